@@ -1,17 +1,20 @@
 //! `cargo xtask release`: what a release must pass beyond `check` and `test`.
 
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 
 use crate::gate::{self, OK, Step, Verdict, cargo};
 use crate::test::{self, Tier};
-use crate::{compat, macos, package, step};
+use crate::{compat, macos, package, servers, step};
 
-const STEPS: [Step; 6] = [
+const STEPS: [Step; 7] = [
     ("features", features),
     ("macos", macos::check),
     ("semver", compat::semver),
     ("package", package::run),
     ("extended", extended),
+    ("postgres", postgres),
     ("faults", faults),
 ];
 
@@ -39,23 +42,39 @@ fn features() -> Result<Verdict> {
     cargo("clippy --locked --package leasehold-cli --no-default-features -- -D warnings")
 }
 
+/// The seeds of CI, of which only a third run on PostgreSQL there.
+fn postgres() -> Result<Verdict> {
+    servers::ready()?;
+    let mut tests = workloads("postgres");
+    for variable in ["LEASEHOLD_FIRST_SEED", "LEASEHOLD_FAULTS", "LEASEHOLD_SEED_FACTOR"] {
+        tests.env_remove(variable);
+    }
+    // These have no entities.
+    step::run(tests.args(["--skip", "elections::", "--skip", "shards::"]))?;
+    Ok(OK)
+}
+
+/// On SQLite, where a seed of an optimised build is several times quicker.
 fn faults() -> Result<Verdict> {
-    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it -- --include-ignored --nocapture";
     // Other seeds in each release. A failure names its own.
     let first_seed = std::time::UNIX_EPOCH.elapsed()?.as_secs() * 1000;
-    let mut tests = step::cargo();
-    tests
-        .env("LEASEHOLD_FIRST_SEED", first_seed.to_string())
-        .args(gate::words(line))
-        // All others are workloads, so a new one cannot be forgotten here.
-        .args(
-            ["bugs::", "clocks::", "findings::", "scripts::", "extended"]
-                .map(|part| ["--skip", part])
-                .concat(),
-        )
-        .env_remove("LEASEHOLD_SEED");
+    let mut tests = workloads("sqlite");
+    tests.env("LEASEHOLD_FIRST_SEED", first_seed.to_string()).args(["--skip", "bugs::"]);
     step::run(tests.env("LEASEHOLD_FAULTS", "100000").env("LEASEHOLD_SEED_FACTOR", "25"))?;
     Ok(OK)
+}
+
+/// Runs the workloads of the test cluster in an optimised build.
+fn workloads(database: &str) -> Command {
+    let line = "test --locked --profile simulation --package leasehold-test-cluster --features _postgres --test it \
+        -- --include-ignored --nocapture --test-threads 1";
+    let mut tests = step::cargo();
+    tests.args(gate::words(line)).env("LEASEHOLD_DATABASE", database).env_remove("LEASEHOLD_SEED");
+    // All others are workloads, so a new one cannot be forgotten here.
+    for part in ["_is_caught", "clocks::", "findings::", "scripts::", "extended"] {
+        tests.args(["--skip", part]);
+    }
+    tests
 }
 
 fn extended() -> Result<Verdict> {

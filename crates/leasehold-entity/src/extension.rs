@@ -2,6 +2,8 @@
 //! Only for our own crates: it may change in any release.
 
 pub mod admin;
+#[cfg(feature = "postgres")]
+pub mod relay;
 
 use crate::{
     Storage,

@@ -42,9 +42,12 @@ pub enum Moment {
     HandoffJoined,
     HandoffReleased,
     HandoffAssumed,
+    /// Only on PostgreSQL. A commit has taken all its locks, and has not ended.
+    OpenCommit,
 }
 
 impl Moment {
+    /// Those that both databases have.
     pub(crate) const ALL: [Self; 15] = [
         Self::BeforeCommit,
         Self::BackPressure,
@@ -80,6 +83,7 @@ impl Moment {
             Self::HandoffJoined => "as the worker of a handoff has ended",
             Self::HandoffReleased => "as a handoff releases its lease",
             Self::HandoffAssumed => "as a successor takes over",
+            Self::OpenCommit => "while a commit is open",
         }
     }
 }

@@ -43,7 +43,12 @@ impl Deref for Cluster {
 impl Cluster {
     pub(crate) fn new(world: Rc<World>, client: Replica) -> Self {
         let mut rng = StdRng::seed_from_u64(world.trial.seed);
-        Self { repertoire: Repertoire::choose(&mut rng), rng: rng.into(), world, client }
+        Self {
+            repertoire: Repertoire::choose(&mut rng, world.trial.postgres.is_some()),
+            rng: rng.into(),
+            world,
+            client,
+        }
     }
 
     /// The seed of this run. Choose the workload by it.
@@ -208,6 +213,13 @@ impl Cluster {
 
     pub(crate) async fn disturb_at(&self, moment: Moment) {
         round::play_at(moment, &self.world, &mut self.begin_round()).await;
+    }
+
+    pub(crate) fn keep_commits_open(&self) {
+        if self.world.trial.postgres.is_some() {
+            let fault = Fault::brief_open_commits(&mut self.rng.borrow_mut());
+            self.world.begin(self.world.next_origin(), fault, None);
+        }
     }
 
     async fn restart_with(&self, replica: &str, main: Option<Rc<Main>>) {

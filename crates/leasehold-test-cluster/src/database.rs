@@ -11,6 +11,7 @@ use leasehold_entity::{
     extension::{self, Failure, Fate, Request, Verb},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
@@ -19,9 +20,18 @@ use std::{
 use tokio::sync::watch;
 
 /// How long a process waits for an answer, as on PostgreSQL.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time enough for a pause or a crash to fall between a request and its answer.
 const LATENCY: Duration = Duration::from_millis(4);
+
+/// A database on a PostgreSQL server, of which a run takes a copy in place of SQLite.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Template {
+    /// The address of a superuser, with the name of any database at its end.
+    pub(crate) server: String,
+    pub(crate) name: String,
+    pub(crate) has_upgrade: bool,
+}
 
 pub(crate) struct Database {
     storage: Storage,

@@ -3,7 +3,7 @@
 
 #[cfg(target_os = "linux")]
 pub use crate::replay::{clock_gettime, getrandom};
-pub use crate::{aim::Moment, search::Findings};
+pub use crate::{aim::Moment, database::Template, search::Findings};
 
 use crate::{Cluster, aim::CALLED_OFF, faults::Kind, log::LOG, search, world};
 use leasehold::{
@@ -25,6 +25,35 @@ pub fn search_and_shrink(
     test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
 ) -> Findings {
     search::search(seeds, search::Goal::SmallFailure, test)
+}
+
+/// Like `search_and_shrink`, but a seed runs on PostgreSQL if it is given a template. `prepare` is called once, and not again in the
+/// process of each seed. So it can start the server, which its result keeps.
+#[track_caller]
+pub fn search_on<C: Fn(u64) -> Option<Template> + Sync>(
+    seeds: Range<u64>,
+    shrinks: bool,
+    prepare: impl FnOnce() -> C,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
+) -> Findings {
+    let goal = if shrinks { search::Goal::SmallFailure } else { search::Goal::AnyFailure };
+    search::search_on(seeds, goal, prepare, test)
+}
+
+/// Whether the database of this run is PostgreSQL.
+#[must_use]
+pub fn is_postgres() -> bool {
+    world::current().is_some_and(|world| world.trial.postgres.is_some())
+}
+
+/// On PostgreSQL, commits stay open for some milliseconds, until the next round of faults or the healing.
+pub fn keep_commits_open(cluster: &Cluster) {
+    cluster.keep_commits_open();
+}
+
+/// Adds a number to the digest, by which two runs are compared.
+pub fn witness(number: i64) {
+    LOG.with_borrow_mut(|log| log.witness(number));
 }
 
 /// Like [`Cluster::disturb`], but only with the faults that wait for this moment. The workload has 12 s to reach it.
@@ -61,4 +90,10 @@ pub fn sql(statements: &[&str]) -> Result<Option<i64>, BoxError> {
 /// The names under which [`Findings::reached`] counts the faults, and the moments at which they are aimed.
 pub fn faults() -> impl Iterator<Item = &'static str> {
     Kind::NAMES.into_iter().chain(Moment::ALL.map(Moment::name)).chain([CALLED_OFF])
+}
+
+/// The same for what only PostgreSQL has.
+#[cfg(feature = "_postgres")]
+pub fn faults_of_postgres() -> impl Iterator<Item = &'static str> {
+    crate::postgres::LIMITS.into_iter().chain([Moment::OpenCommit.name()])
 }

@@ -89,9 +89,29 @@ pub(crate) enum Kind {
     ClockOffset {
         millis: i64,
     },
+    /// Only on PostgreSQL. One commit at a time stays open for so long, with all its locks. If it yields, it ends when another commit
+    /// waits for it. Otherwise that wait times out.
+    OpenCommits {
+        length: Duration,
+        yields: bool,
+    },
+    /// Only on PostgreSQL. A user's transaction locks the rows of an entity that is being written.
+    LockedRows(LockedTable),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LockedTable {
+    State,
+    Alarm,
+    Receipt,
+    Message,
+    History,
+    /// The row of one shard, whatever the entity.
+    Owner,
 }
 
 impl Kind {
+    /// Of the faults that both databases have.
     pub(crate) const NAMES: [&str; 21] = [
         "Crash",
         "Pause",
@@ -211,6 +231,26 @@ impl Fault {
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
         Self { host: Some(host).filter(|_| !may_hit_all || rng.random_bool(0.7)), kind }
+    }
+
+    /// Commits that stay open for so short a time that everything still works.
+    pub(crate) fn brief_open_commits(rng: &mut StdRng) -> Self {
+        Self { host: None, kind: Kind::OpenCommits { length: millis(rng, 5..=60), yields: true } }
+    }
+
+    /// Commits that stay open while a lease ends, or longer than their sender waits.
+    pub(crate) fn long_open_commits(rng: &mut StdRng) -> Self {
+        let lengths = [100..=1000, 1000..=4500, 5500..=15_000];
+        let lengths = lengths.choose(rng).expect("there are three").clone();
+        let kind = Kind::OpenCommits { length: millis(rng, lengths), yields: rng.random_bool(0.7) };
+        Self { host: None, kind }
+    }
+
+    pub(crate) fn locked_rows(rng: &mut StdRng) -> Self {
+        use LockedTable::{Alarm, History, Message, Owner, Receipt, State};
+        // Most commits change a state or a message.
+        let table = [State, State, Message, Message, Alarm, Receipt, History, Owner].choose(rng);
+        Self { host: None, kind: Kind::LockedRows(*table.expect("there are some")) }
     }
 
     /// Whether the client must be served in spite of it, if the `spared` replicas are at worst slow.

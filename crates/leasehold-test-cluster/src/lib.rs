@@ -18,6 +18,8 @@ mod journal;
 mod log;
 mod network;
 mod panics;
+#[cfg(feature = "_postgres")]
+mod postgres;
 mod process;
 mod replay;
 mod report;

@@ -33,6 +33,8 @@ const LONGEST_TTL: Duration = Duration::from_secs(20);
 pub(crate) struct Repertoire {
     kinds: Vec<&'static str>,
     moments: Vec<Moment>,
+    opens_commits: bool,
+    locks_rows: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -60,10 +62,13 @@ enum Planned {
 }
 
 impl Repertoire {
-    pub(crate) fn choose(rng: &mut StdRng) -> Self {
+    pub(crate) fn choose(rng: &mut StdRng, is_postgres: bool) -> Self {
         let count = rng.random_range(4..=Kind::NAMES.len());
         let moments = Moment::ALL.into_iter().filter(|_| rng.random_bool(0.75)).collect();
-        Self { kinds: Kind::NAMES.into_iter().sample(rng, count), moments }
+        let kinds = Kind::NAMES.into_iter().sample(rng, count);
+        let opens_commits = is_postgres && rng.random_bool(0.8);
+        let locks_rows = is_postgres && rng.random_bool(0.6);
+        Self { kinds, moments, opens_commits, locks_rows }
     }
 
     fn fault(&self, rng: &mut StdRng, replicas: Host) -> Fault {
@@ -91,6 +96,26 @@ impl Repertoire {
             }
         }
         plan.extend(rng.random_bool(0.1).then_some((Duration::ZERO, Planned::RollingRestart)));
+        plan.extend(self.plan_rivals(rng));
+        plan
+    }
+
+    /// The faults that make transactions of PostgreSQL overlap.
+    fn plan_rivals(&self, rng: &mut StdRng) -> Vec<(Duration, Planned)> {
+        let mut plan = Vec::new();
+        if self.opens_commits {
+            plan.push((Duration::ZERO, Planned::Blind(Fault::brief_open_commits(rng), None)));
+            if rng.random_bool(0.7) {
+                let at = millis(rng, 20..=6000);
+                plan.extend(aim_at(Moment::OpenCommit, rng).into_iter().map(|planned| (at, planned)));
+            }
+        }
+        if self.locks_rows {
+            for _ in 0..rng.random_range(1..=2) {
+                let length = Length::Fixed(millis(rng, 200..=6000));
+                plan.push((millis(rng, 0..=8000), Planned::Blind(Fault::locked_rows(rng), Some(length))));
+            }
+        }
         plan
     }
 
@@ -148,6 +173,12 @@ fn aim_at(moment: Moment, rng: &mut StdRng) -> Vec<Planned> {
                 Planned::Aimed { moment, delay: millis(rng, 0..=2000), victim, kind, length },
             ]
         }
+        // The next owner claims the shard while the commit of the former one is open.
+        Moment::OpenCommit => {
+            let open = Planned::Blind(Fault::long_open_commits(rng), Some(Length::Fixed(ARMED_FOR)));
+            let (victim, kind, length) = strike(moment, rng);
+            vec![open, now(victim, kind, length)]
+        }
         _ => {
             let (victim, kind, length) = strike(moment, rng);
             // A message is late only if its receiver neither gets the hint nor finds it by a search.
@@ -175,6 +206,9 @@ fn strike(moment: Moment, rng: &mut StdRng) -> (Victim, Kind, Length) {
         }
         Moment::Grant | Moment::Renewal => (Victim::Itself, Kind::Pause),
         Moment::BackPressure => (Victim::Itself, stop),
+        // The store ends the leases at once, so the successor comes in time.
+        Moment::OpenCommit if rng.random_bool(0.5) => (Victim::Itself, Kind::Crash { with_host: false }),
+        Moment::OpenCommit => (Victim::Itself, *own.choose(rng).expect("there are some")),
         Moment::BeforeDelivery => (Victim::Peer, *own.choose(rng).expect("there are some")),
         Moment::BeforeCommit | Moment::BeforeReply | Moment::AfterSave | Moment::TaskEnd | Moment::JobEnd => {
             (Victim::Itself, *own.choose(rng).expect("there are some"))

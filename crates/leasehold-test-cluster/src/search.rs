@@ -2,6 +2,7 @@
 
 use crate::{
     Cluster,
+    database::Template,
     journal::Journal,
     lock, replay,
     report::{Extent, Failure, Reporter, SEED_VARIABLE},
@@ -49,13 +50,29 @@ pub(crate) fn search(
     goal: Goal,
     test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
 ) -> Findings {
+    search_on(seeds, goal, || |_| None, test)
+}
+
+/// The result of `prepare` tells by the seed which runs are on PostgreSQL. It is not called in the process of a trial.
+#[track_caller]
+pub(crate) fn search_on<C: Fn(u64) -> Option<Template> + Sync>(
+    seeds: Range<u64>,
+    goal: Goal,
+    prepare: impl FnOnce() -> C,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
+) -> Findings {
     assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
     let findings = subprocess::serve(&test).unwrap_or_else(|| {
         // A mistake in this setting is named here, and not by each seed.
         watchdog::patience();
+        let template_of = prepare();
         match chosen_trial() {
-            Some(trial) => run_chosen(trial, &test),
-            None => run_seeds(seeds, goal, &test),
+            Some(trial) => run_chosen(Trial { postgres: template_of(trial.seed), ..trial }, &test),
+            None => run_seeds(
+                seeds.map(|seed| Trial { seed, kept: None, postgres: template_of(seed) }),
+                goal,
+                &test,
+            ),
         }
     });
     subprocess::remember(&findings);
@@ -90,7 +107,7 @@ fn run_chosen(trial: Trial, test: &(impl AsyncFn(&Cluster) -> Result<(), BoxErro
 }
 
 fn run_seeds(
-    seeds: Range<u64>,
+    trials: impl Iterator<Item = Trial> + Send,
     goal: Goal,
     test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync),
 ) -> Findings {
@@ -113,8 +130,7 @@ fn run_seeds(
     };
     let mut findings = Findings::default();
     let mut printed = String::new();
-    for (trial, outcome) in run_until_failure(seeds.map(|seed| Trial { seed, kept: None }), &run_and_announce)
-    {
+    for (trial, outcome) in run_until_failure(trials, &run_and_announce) {
         findings.add(&trial, &outcome);
         if outcome.failure.is_some() {
             // Unless a run repeats, it proves nothing that it passes without a fault. Each run that hangs takes the whole patience.
@@ -211,7 +227,7 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
             let kept: BTreeSet<_> =
                 outcome.struck.iter().copied().filter(|fault| !part.contains(fault)).collect();
             if kept.len() < outcome.struck.len() && runs.next().is_some() {
-                let smaller = Trial { seed: trial.seed, kept: Some(kept) };
+                let smaller = Trial { kept: Some(kept), ..trial.clone() };
                 let tried = run(&smaller);
                 if tried.failure.as_deref().map(signature) == wanted {
                     (trial, outcome) = (smaller, tried);
@@ -250,6 +266,6 @@ fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_fo
         };
         Outcome { struck, failure, ..Outcome::default() }
     };
-    let whole = Trial { seed: 7, kept: None };
+    let whole = Trial { seed: 7, kept: None, postgres: None };
     assert_eq!(shrink(whole.clone(), run(&whole), run).0.to_string(), "7:4,21");
 }

@@ -2,6 +2,7 @@
 
 use crate::{
     Cluster,
+    database::Template,
     journal::{Journal, Line, Source},
     log::{LOG, Log, Recorder},
     panics::{self, Thread},
@@ -26,6 +27,8 @@ pub(crate) struct Trial {
     pub(crate) seed: u64,
     /// The planned faults that strike; `None` for all. The others only take their time.
     pub(crate) kept: Option<BTreeSet<u32>>,
+    /// `None` for SQLite. It follows from the seed, so the text leaves it out.
+    pub(crate) postgres: Option<Template>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -115,7 +118,7 @@ impl FromStr for Trial {
         let (seed, kept) = text.split_once(':').map_or((text, None), |(seed, kept)| (seed, Some(kept)));
         let numbers =
             |kept: &str| kept.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::parse).collect();
-        Ok(Self { seed: seed.trim().parse()?, kept: kept.map(numbers).transpose()? })
+        Ok(Self { seed: seed.trim().parse()?, kept: kept.map(numbers).transpose()?, postgres: None })
     }
 }
 

@@ -17,7 +17,10 @@ use leasehold::{
     BoxError, MemoryStore, Node, TokioClock,
     store::{LeaseStore, ManualClock, StoreErrorKind, WallClock},
 };
-use leasehold_entity::extension::{Sql, in_memory};
+use leasehold_entity::{
+    Storage,
+    extension::{Sql, in_memory},
+};
 use leasehold_service::{Network, extension};
 use leasehold_testkit::{Fault as StoreFault, Faults, FaultyStore, faults::Mix};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
@@ -238,7 +241,7 @@ impl World {
     ) -> Result<(), BoxError> {
         CURRENT.set(Rc::downgrade(self));
         let mut client = Process::new(async {
-            let (storage, clock, sql) = in_memory(SystemTime::UNIX_EPOCH + BEGINNING).await?;
+            let (storage, clock, sql) = self.open_database().await?;
             let _ = self.sql.set(sql);
             let _ = self.timed.set((Database::new(storage, self.active().clone()), clock));
             test(&Cluster::new(self.clone(), self.connect(CLIENT, self.node(CLIENT).await?).await?)).await
@@ -274,6 +277,15 @@ impl World {
             self.store_clock.advance(TICK);
         }
         Err(format!("the test has not ended after {LONGEST_RUN:?} of simulated time").into())
+    }
+
+    async fn open_database(&self) -> Result<(Storage, Arc<dyn WallClock>, Sql), BoxError> {
+        let start = SystemTime::UNIX_EPOCH + BEGINNING;
+        #[cfg(feature = "_postgres")]
+        if let Some(template) = &self.trial.postgres {
+            return crate::postgres::open(template, self.trial.seed, self.active().clone(), start);
+        }
+        Ok(in_memory(start).await?)
     }
 
     /// Starts, runs, stops or kills the process of a replica, as the faults demand.

@@ -1,13 +1,13 @@
 //! The power of the test cluster: with default settings, 20 seeds catch each of these bugs of users, and spare their correct forms.
 
-use crate::{MS, SECOND};
+use crate::{MS, SECOND, databases::run};
 use futures_util::future::join_all;
 use leasehold::{
     Term,
     schedule::{self, AtLeastOnce},
 };
 use leasehold_entity::prelude::*;
-use leasehold_test_cluster::{Cluster, extension::search, run};
+use leasehold_test_cluster::{Cluster, extension::search};
 use serde::{Deserialize, Serialize};
 use std::{
     any::Any,

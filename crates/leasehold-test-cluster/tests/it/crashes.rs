@@ -1,8 +1,8 @@
 //! Work that ends its process is set aside, and work that is only there when a process is killed is not.
 
-use crate::{MS, SECOND};
+use crate::{MS, SECOND, databases::run};
 use leasehold_entity::prelude::*;
-use leasehold_test_cluster::{Cluster, abort, extension::sql, run};
+use leasehold_test_cluster::{Cluster, abort, extension::sql};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
@@ -247,7 +247,7 @@ fn work_whose_process_always_ends_while_it_waits_runs_ever_more_rarely() {
 
 #[test]
 fn a_call_that_aborts_ends_with_its_repetitions() {
-    run(crate::seeds(1), async |cluster| {
+    leasehold_test_cluster::run(crate::seeds(1), async |cluster| {
         let (all, facts) = start(cluster).await?;
         let error = all.key("guilty").timeout(120 * SECOND).tell(Msg::Do(Deed::Aborts(0))).await.unwrap_err();
         sleep(30 * SECOND).await;

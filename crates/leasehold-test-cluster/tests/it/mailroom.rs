@@ -2,11 +2,11 @@
 
 mod handoffs;
 
-use crate::{MS, SECOND};
+use crate::{MS, SECOND, databases::run};
 use futures_util::future::join_all;
 use leasehold::shards::{Layout, Shards};
 use leasehold_entity::prelude::*;
-use leasehold_test_cluster::{Cluster, abort, extension::reach, run};
+use leasehold_test_cluster::{Cluster, abort, extension::reach};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};

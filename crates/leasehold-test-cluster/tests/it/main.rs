@@ -5,10 +5,12 @@
 mod bugs;
 mod clocks;
 mod crashes;
+mod databases;
 mod elections;
 mod findings;
 mod mailroom;
 mod office;
+mod packs;
 mod repairs;
 mod scripts;
 mod shards;

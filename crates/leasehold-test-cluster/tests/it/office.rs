@@ -5,9 +5,12 @@
 mod callers;
 mod service;
 
-use crate::{MS, SECOND};
+use crate::{
+    MS, SECOND,
+    databases::{dialect, run},
+};
 use leasehold::BoxError;
-use leasehold_test_cluster::{Cluster, extension::sql, run};
+use leasehold_test_cluster::{Cluster, extension::sql};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use service::{Settings, Shared};
 use std::{sync::Arc, time::Duration};
@@ -114,9 +117,10 @@ async fn operate(cluster: &Cluster, shared: &Shared, rng: &mut StdRng) -> Result
         sleep(rng.random_range(0..15_000) * MS).await;
         cluster.note("a backup is restored");
         for_all_tables(|table| {
+            let with_ids = dialect("", "OVERRIDING SYSTEM VALUE");
             vec![
                 format!("DELETE FROM @{table}"),
-                format!("INSERT INTO @{table} SELECT * FROM backup_{table}"),
+                format!("INSERT INTO @{table} {with_ids} SELECT * FROM backup_{table}"),
             ]
         })?;
     }

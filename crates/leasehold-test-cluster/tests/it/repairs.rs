@@ -1,6 +1,9 @@
 //! An operator repairs work beside its owners, while the disk is sometimes full, and a long history is erased.
 
-use crate::{MS, SECOND};
+use crate::{
+    MS, SECOND,
+    databases::{self, dialect},
+};
 use leasehold_entity::{
     extension::admin::{Action, Admin, Message, Selection},
     prelude::*,
@@ -8,7 +11,7 @@ use leasehold_entity::{
 use leasehold_service::{CallError, Reason};
 use leasehold_test_cluster::{
     Cluster,
-    extension::{reach, search_and_shrink, sql},
+    extension::{reach, sql},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
@@ -29,8 +32,7 @@ const HIDDEN: &str = "entries behind a tombstone";
 #[test]
 #[ignore = "takes long"]
 fn repairs_a_full_disk_and_an_erasure_lose_and_repeat_nothing() {
-    let findings = search_and_shrink(crate::seeds(12), simulate);
-    assert!(findings.failure.is_none(), "{}", findings.failure.unwrap_or_default());
+    let findings = databases::run(crate::seeds(12), simulate);
     let unreached =
         [FULL_DISK, IN_TURN, HIDDEN].into_iter().find(|what| !findings.reached.contains_key(*what));
     assert!(unreached.is_none() || findings.digests.len() == 1, "no seed has reached {unreached:?}");
@@ -139,9 +141,10 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     cluster.start(rng.random_range(2..=3), main).await;
     let (desks, admin) =
         (cluster.network.entities::<Msg>("desks", 2)?, Admin::beside(&cluster.storage).await?);
+    let times = dialect("1, 1 << 50", "now(), now() + interval '1000 years'");
     sql(&[&format!(
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {LONG_HISTORY})
-        INSERT INTO @history (sequence, committed_at, expires_at, bytes, kind, key, trigger) SELECT i, 1, 1 << 50, 0, 'desk', 'long', 'call' FROM n"
+        INSERT INTO @history (sequence, committed_at, expires_at, bytes, kind, key, trigger) SELECT i, {times}, 0, 'desk', 'long', 'call' FROM n"
     )])?;
 
     let [mut of_operator, mut of_disk] = [(); 2].map(|()| StdRng::seed_from_u64(rng.random()));
@@ -214,9 +217,10 @@ fn check_call(desk: &Desk, item: u32, result: &Result<(), CallError>) {
 /// SQLite raises the error itself. This comes early, since erased entries leave free pages.
 async fn fill_disk(rng: &mut StdRng) {
     sleep(rng.random_range(0..10_000) * MS).await;
-    sql(&["PRAGMA max_page_count = 1"]).unwrap();
+    let full = "CREATE TRIGGER full_disk BEFORE INSERT ON @history FOR EACH ROW EXECUTE FUNCTION simulation.full_disk()";
+    sql(&[dialect("PRAGMA max_page_count = 1", full)]).unwrap();
     sleep(10 * SECOND).await;
-    sql(&["PRAGMA max_page_count = 1000000"]).unwrap();
+    sql(&[dialect("PRAGMA max_page_count = 1000000", "DROP TRIGGER full_disk ON @history")]).unwrap();
 }
 
 /// A reader must find the history whole or not at all, and nothing once the erasure is confirmed.
@@ -286,7 +290,8 @@ fn check_aside(notes: &Notes) {
 /// Revives and retries all, until no work and no tombstone is left.
 async fn finish(admin: &Admin) -> Result<(), BoxError> {
     let (all, deadline) = (Selection { kind: "desk", key: None, id: None }, Instant::now() + 120 * SECOND);
-    while count("@message") + count("@history WHERE expires_at = 0") > 0 {
+    let tombstones = dialect("@history WHERE expires_at = 0", "@history WHERE expires_at = 'epoch'");
+    while count("@message") + count(tombstones) > 0 {
         assert!(Instant::now() < deadline, "I20: {:?}", admin.backlog("desk").await?);
         for action in [Action::Revive, Action::Retry] {
             admin.act(&all, action, 100).await?;

@@ -1,13 +1,12 @@
 //! One busy shard, whose terms end or nearly end. Each round aims at one moment, and is checked before another can hide its damage.
 
 use super::{Errand, Msg, Settings, key, start, until_all_is_done};
-use crate::{MS, SECOND};
+use crate::{MS, SECOND, databases::run};
 use futures_util::future::join_all;
 use leasehold_entity::prelude::*;
 use leasehold_test_cluster::{
     Cluster,
-    extension::{Moment, disturb_at},
-    run,
+    extension::{Moment, disturb_at, is_postgres},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::sleep;
@@ -56,7 +55,10 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
             let _ = clerks.key(format!("sender {number}")).tell(burst).await;
         }))
         .await;
-        let (moment, _) = *MOMENTS.choose_weighted(rng, |(_, weight)| *weight)?;
+        let (mut moment, _) = *MOMENTS.choose_weighted(rng, |(_, weight)| *weight)?;
+        if is_postgres() && round % 2 == 1 {
+            moment = Moment::OpenCommit;
+        }
         let drain_at = rng.random_range(100..1500) * MS;
         let drain = async {
             sleep(drain_at).await;

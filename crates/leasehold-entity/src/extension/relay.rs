@@ -1,0 +1,183 @@
+//! The driver of PostgreSQL for a process without sockets. The test cluster relays each request to a runtime that has them.
+
+use super::Verb;
+use crate::{
+    Storage, StorageError,
+    database::{
+        self, AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part,
+        Read, Record, Swept,
+        messages::{Backlog, Found, MessageSearch, TaskSearch},
+    },
+};
+use futures_util::future::BoxFuture;
+use leasehold::{shards::Layout, store::WallClock};
+use std::{fmt, sync::Arc};
+use tokio::sync::oneshot;
+
+/// The real address has a port and the name of a database, which differ between two runs of one seed.
+const ADDRESS: &str = "postgres://simulated";
+
+/// The connections of one process. They are on the runtime that has opened them.
+#[derive(Clone)]
+pub struct Driver(Arc<dyn Database>);
+
+impl Driver {
+    pub async fn open(url: &str) -> Result<Self, StorageError> {
+        Ok(Self(Box::pin(database::open(url, Install::Never)).await?))
+    }
+}
+
+/// One request, which any driver can carry out.
+pub struct Job {
+    pub verb: Verb,
+    /// For a commit, the last entity that it changes.
+    pub key: Option<Arc<str>>,
+    /// Carries it out, and returns whether it has succeeded.
+    pub run: Box<dyn FnOnce(Driver) -> BoxFuture<'static, bool> + Send>,
+}
+
+/// A storage that gives its requests to `relay`. If the future of that ends before the job, the outcome is unknown. `model` only
+/// names the tables.
+pub fn relayed(
+    model: Driver,
+    clock: Arc<dyn WallClock>,
+    relay: impl Fn(Job) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+) -> Storage {
+    Storage::new(Arc::new(Relayed { model, clock, relay: Box::new(relay) }))
+}
+
+struct Relayed {
+    model: Driver,
+    clock: Arc<dyn WallClock>,
+    relay: Box<dyn Fn(Job) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+impl Relayed {
+    fn send<T: Send + 'static, F: Future<Output = Result<T, Fault>> + Send + 'static>(
+        &self,
+        verb: Verb,
+        key: Option<Arc<str>>,
+        request: impl FnOnce(Arc<dyn Database>) -> F + Send + 'static,
+    ) -> Answer<'_, T> {
+        let (sender, mut answer) = oneshot::channel();
+        let run = |driver: Driver| -> BoxFuture<'static, bool> {
+            Box::pin(async move {
+                let answer = request(driver.0).await;
+                let has_succeeded = answer.is_ok();
+                // The process that has asked may have crashed.
+                let _ = sender.send(answer);
+                has_succeeded
+            })
+        };
+        Box::pin(async move {
+            // No real request is answered within one poll.
+            tokio::task::yield_now().await;
+            (self.relay)(Job { verb, key, run: Box::new(run) }).await;
+            match answer.try_recv() {
+                Ok(Ok(value)) => Ok(value),
+                Ok(Err(Fault { kind, why })) => {
+                    Err(Fault { kind, why: why.replace(self.model.0.address(), ADDRESS) })
+                }
+                Err(_) => Err(Fault { kind: FaultKind::Unknown, why: format!("{ADDRESS} has not answered") }),
+            }
+        })
+    }
+}
+
+impl Database for Relayed {
+    fn address(&self) -> &str {
+        ADDRESS
+    }
+
+    fn id(&self) -> Answer<'_, String> {
+        self.send(Verb::Other, None, |database| async move { database.id().await })
+    }
+
+    fn table(&self, name: &str) -> String {
+        self.model.0.table(name)
+    }
+
+    fn clock(&self) -> Arc<dyn WallClock> {
+        self.clock.clone()
+    }
+
+    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
+        let name = name.to_owned();
+        self.send(Verb::Other, None, |database| async move { database.has_table(&name).await })
+    }
+
+    fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
+        let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
+        self.send(Verb::Other, None, move |database| async move {
+            let values: Vec<_> = values.iter().map(String::as_str).collect();
+            database.query(sql, &values).await
+        })
+    }
+
+    fn assign<'a>(
+        &'a self,
+        kind: &'a str,
+        to: &'a Layout,
+        replacing: Option<&'a str>,
+    ) -> Answer<'a, (String, i64)> {
+        let kind = kind.to_owned();
+        let to = to.clone();
+        let replacing = replacing.map(str::to_owned);
+        self.send(Verb::Other, None, |database| async move {
+            database.assign(&kind, &to, replacing.as_deref()).await
+        })
+    }
+
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
+        let key = parts.iter().rev().find_map(last_key);
+        self.send(Verb::Commit, key, |database| async move { database.commit(parts).await })
+    }
+
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
+        self.send(Verb::Read, None, |database| async move { database.read(reads).await })
+    }
+
+    fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
+        self.send(Verb::SearchAlarms, None, |database| async move { database.due(search).await })
+    }
+
+    fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
+        self.send(Verb::SearchAlarms, None, |database| async move { database.search(search).await })
+    }
+
+    fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
+        self.send(Verb::SearchAlarms, None, |database| async move { database.due_tasks(search).await })
+    }
+
+    fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
+        self.send(Verb::Other, None, |database| async move { database.mark(marks).await })
+    }
+
+    fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
+        self.send(Verb::Other, None, |database| async move { database.count(kind).await })
+    }
+
+    fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
+        self.send(Verb::Other, None, move |database| async move { database.sweep(swept, limit).await })
+    }
+}
+
+fn last_key(part: &Part) -> Option<Arc<str>> {
+    if &*part.kind == CHECKPOINT {
+        return None;
+    }
+    let of_state = part.states.last().map(|(key, _)| key);
+    of_state.or_else(|| part.mail.last().map(|(key, _)| key)).cloned()
+}
+
+impl fmt::Debug for Driver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Driver({})", self.0.address())
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Job").field("verb", &self.verb).field("key", &self.key).finish_non_exhaustive()
+    }
+}

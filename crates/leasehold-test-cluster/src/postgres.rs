@@ -1,0 +1,273 @@
+//! A real PostgreSQL server in simulated time, with the real driver and the real SQL.
+//!
+//! The thread of the run blocks while a second thread carries out one request, so no simulated time passes. Requests overlap only
+//! where a fault says so: a commit stays open, or a user's transaction has locked rows. The fault also decides how a wait for such a
+//! *rival* ends, and so a seed repeats exactly.
+
+mod backend;
+mod template;
+
+use crate::{
+    aim::{self, Moment},
+    database::{RESPONSE_TIMEOUT, Template},
+    faults::{Active, CLIENT, Host, Kind, millis},
+    lock,
+    log::LOG,
+    replay,
+};
+use backend::{Backend, Conduct, Ending};
+use futures_util::future::LocalBoxFuture;
+use leasehold::{
+    BoxError,
+    store::{TestWallClock, WallClock},
+};
+use leasehold_entity::{
+    Storage, StorageError,
+    extension::{
+        Sql, Verb,
+        relay::{Job, relayed},
+    },
+};
+use rand::{SeedableRng, rngs::StdRng};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, mpsc},
+    thread,
+    time::{Duration, SystemTime},
+};
+use tokio::{
+    runtime::{self, Handle},
+    time::sleep,
+};
+
+type Result<T> = std::result::Result<T, BoxError>;
+type Errand = Box<dyn for<'a> FnOnce(&'a mut Backend) -> LocalBoxFuture<'a, ()> + Send>;
+
+/// What the runs count.
+pub(crate) const LIMITS: [&str; 6] =
+    [COMMIT_WAITS, OTHER_WAITS, TIMES_OUT_FOR_COMMIT, TIMES_OUT_FOR_ROWS, OUTLASTS_SENDER, UPGRADE];
+const COMMIT_WAITS: &str = "a commit that waits for an open commit";
+const OTHER_WAITS: &str = "a repair or upkeep that waits for another transaction";
+const TIMES_OUT_FOR_COMMIT: &str = "a commit that fails beside an open commit";
+const TIMES_OUT_FOR_ROWS: &str = "a commit that fails beside locked rows";
+const OUTLASTS_SENDER: &str = "an open commit that its sender has given up";
+const UPGRADE: &str = "an upgrade of the tables";
+
+/// The simulated time that a wait for a lock takes before it fails. The functions allow 10 ms to 500 ms.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Like `in_memory`, in a new copy of the template.
+pub(crate) fn open(
+    template: &Template,
+    seed: u64,
+    faults: Active,
+    start: SystemTime,
+) -> Result<(Storage, Arc<dyn WallClock>, Sql)> {
+    let clock: Arc<dyn WallClock> = Arc::new(TestWallClock::starting_at(start));
+    // Most workloads last longer than this, and the others keep the earlier tables to their end.
+    let upgrade_after = millis(&mut StdRng::seed_from_u64(seed), 0..=90_000);
+    let server = Server {
+        errands: start_backend(template.clone(), seed)?,
+        faults,
+        clock: clock.clone(),
+        runtimes: BTreeMap::new(),
+        open_commit: None,
+        has_locked_rows: false,
+        upgrade_at: template.has_upgrade.then_some(start + upgrade_after),
+    };
+    let model = server.ask(async |backend| backend.driver(CLIENT).await)?;
+    let server = Arc::new(Mutex::new(server));
+    let of_storage = server.clone();
+    let storage = relayed(model, clock.clone(), move |job| Box::pin(relay(of_storage.clone(), job)));
+    let sql = move |statements: &[&str]| {
+        lock(&server).execute(statements).map_err(|error| StorageError::Database(format!("{error:?}")))
+    };
+    Ok((storage, clock, Box::new(sql)))
+}
+
+/// The thread runs nothing between two errands, so its tasks and random numbers do not race with those of the run.
+fn start_backend(template: Template, seed: u64) -> Result<mpsc::Sender<Errand>> {
+    let (errands, queue) = mpsc::channel::<Errand>();
+    let (report, started) = mpsc::channel();
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    thread::spawn(move || {
+        // A driver may be the first to ask for the id of the process.
+        replay::seed_randomness(!seed);
+        match runtime.block_on(Backend::open(&template, seed)) {
+            Ok(mut backend) => {
+                let _ = report.send(Ok(()));
+                for errand in queue {
+                    runtime.block_on(errand(&mut backend));
+                }
+            }
+            Err(error) => _ = report.send(Err(format!("the run has no database: {error:?}"))),
+        }
+    });
+    started.recv()??;
+    Ok(errands)
+}
+
+/// Carries out a request, and lets the simulated time pass that a rival adds to it.
+async fn relay(server: Arc<Mutex<Server>>, job: Job) {
+    let takes = lock(&server).run(job).expect("the server works");
+    if !takes.is_zero() {
+        sleep(takes).await;
+        lock(&server).catch_up().expect("the server works");
+    }
+}
+
+/// What the thread of the run knows of the server.
+struct Server {
+    errands: mpsc::Sender<Errand>,
+    faults: Active,
+    clock: Arc<dyn WallClock>,
+    /// By host: the runtime of the process that has its driver.
+    runtimes: BTreeMap<Host, runtime::Id>,
+    /// There is at most one. It outlasts its process.
+    open_commit: Option<OpenCommit>,
+    has_locked_rows: bool,
+    upgrade_at: Option<SystemTime>,
+}
+
+#[derive(Clone, Copy)]
+struct OpenCommit {
+    host: Host,
+    until: SystemTime,
+    /// Whether it ends as soon as another commit waits for it.
+    yields: bool,
+    /// Whether it still occupies the connection that its host has for commits.
+    blocks_driver: bool,
+}
+
+fn reach(what: &str) {
+    LOG.with_borrow_mut(|log| log.reach(what));
+}
+
+impl Server {
+    /// Blocks the thread of the run, and so all its processes.
+    fn ask<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&mut Backend) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (sender, answer) = mpsc::channel();
+        let errand: Errand =
+            Box::new(move |backend| Box::pin(async move { _ = sender.send(work(backend).await) }));
+        self.errands.send(errand).map_err(|_| "the thread of the database has ended")?;
+        answer.recv()?
+    }
+
+    /// Does what has become due since the last request. Nothing could have noticed it earlier.
+    fn catch_up(&mut self) -> Result<()> {
+        let now = self.clock.time();
+        let is_over = |commit: &mut OpenCommit| {
+            now >= commit.until
+                || !self.faults.has(commit.host, |kind| matches!(kind, Kind::OpenCommits { .. }))
+        };
+        if self.open_commit.take_if(is_over).is_some() {
+            self.ask(async |backend| backend.end_open_commit().await)?;
+        }
+        if self.has_locked_rows && !self.faults.has(CLIENT, |kind| matches!(kind, Kind::LockedRows(_))) {
+            self.has_locked_rows = false;
+            self.ask(async |backend| backend.unlock_rows().await)?;
+        }
+        if self.upgrade_at.take_if(|at| now >= *at).is_some() {
+            reach(UPGRADE);
+            LOG.with_borrow_mut(|log| log.note("the tables of the last release are upgraded"));
+            let upgrade = "DO $$ BEGIN EXECUTE (SELECT statement FROM simulation.upgrade); END $$";
+            self.execute(&[upgrade, "CALL simulation.remove_lock_timeouts()"])?;
+        }
+        Ok(())
+    }
+
+    /// Returns the simulated time that the request takes.
+    fn run(&mut self, job: Job) -> Result<Duration> {
+        self.catch_up()?;
+        let host = LOG.with_borrow(|log| log.host);
+        let is_commit = job.verb == Verb::Commit;
+        self.reconnect(host, is_commit)?;
+        if let Some(key) = job.key.clone() {
+            self.lock_rows(key)?;
+        }
+        let rival = self.open_commit;
+        let opening = if is_commit && rival.is_none() { self.opening(host) } else { None };
+        let is_rival_stubborn = self.has_locked_rows || rival.is_some_and(|commit| !commit.yields);
+        let conduct = Conduct { stays_open: opening.is_some(), times_out: is_commit && is_rival_stubborn };
+        let now = self.clock.time();
+        let ending = self.ask(async move |backend| backend.run(host, now, job, conduct).await)?;
+
+        match (ending, opening) {
+            (Ending::Open, Some((length, yields))) => {
+                self.open_commit =
+                    Some(OpenCommit { host, until: now + length, yields, blocks_driver: true });
+                aim::reach(Moment::OpenCommit);
+                if length > RESPONSE_TIMEOUT {
+                    reach(OUTLASTS_SENDER);
+                }
+                Ok(length.min(RESPONSE_TIMEOUT))
+            }
+            (Ending::Waited, _) => {
+                reach(if is_commit { COMMIT_WAITS } else { OTHER_WAITS });
+                self.open_commit = None;
+                self.has_locked_rows = false;
+                Ok(Duration::ZERO)
+            }
+            (Ending::Failed, _) if conduct.times_out => {
+                reach(if self.has_locked_rows { TIMES_OUT_FOR_ROWS } else { TIMES_OUT_FOR_COMMIT });
+                Ok(LOCK_TIMEOUT)
+            }
+            _ => Ok(Duration::ZERO),
+        }
+    }
+
+    /// For how long a commit of this host stays open, and whether it yields.
+    fn opening(&self, host: Host) -> Option<(Duration, bool)> {
+        self.faults.find(host, |kind| match kind {
+            Kind::OpenCommits { length, yields } => Some((length, yields)),
+            _ => None,
+        })
+    }
+
+    /// A new process has a new driver. So has one that has given up an open commit, in place of a new connection.
+    fn reconnect(&mut self, host: Host, is_commit: bool) -> Result<()> {
+        let runtime = Handle::current().id();
+        let is_new = self.runtimes.insert(host, runtime).is_some_and(|before| before != runtime);
+        let blocking = self.open_commit.as_mut().filter(|commit| commit.host == host && commit.blocks_driver);
+        if is_new || is_commit && blocking.is_some() {
+            if let Some(commit) = blocking {
+                commit.blocks_driver = false;
+            }
+            self.ask(async move |backend| {
+                backend.disconnect(host);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The fault takes the first key that is about to be written, and has rows in its table.
+    fn lock_rows(&mut self, key: Arc<str>) -> Result<()> {
+        let table = self
+            .faults
+            .find(CLIENT, |kind| if let Kind::LockedRows(table) = kind { Some(table) } else { None });
+        if let Some(table) = table
+            && !self.has_locked_rows
+        {
+            self.has_locked_rows = self.ask(async move |backend| backend.lock_rows(table, &key).await)?;
+        }
+        Ok(())
+    }
+
+    /// The statements of a workload are one step, so those that may wait for a lock come after the end of all rivals.
+    fn execute(&mut self, statements: &[&str]) -> Result<Option<i64>> {
+        self.catch_up()?;
+        let only_selects = statements.iter().all(|statement| statement.trim_start().starts_with("SELECT"));
+        if !only_selects {
+            self.open_commit = None;
+            self.has_locked_rows = false;
+            self.ask(async |backend| backend.end_rivals().await)?;
+        }
+        let sql = statements.join(";").replace('@', "");
+        let now = self.clock.time();
+        self.ask(async move |backend| backend.execute(now, &sql).await)
+    }
+}

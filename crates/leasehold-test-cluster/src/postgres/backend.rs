@@ -1,0 +1,241 @@
+//! The connections of one run to its database. They live on a thread with the real clock and real sockets, and decide nothing.
+
+use super::Result;
+use crate::{
+    database::Template,
+    faults::{Host, LockedTable},
+};
+use leasehold_entity::extension::relay::{Driver, Job};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
+use tokio::{task::JoinHandle, time::timeout};
+use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
+
+/// The driver's time limits are real, so they are as long as it allows.
+const LIMITS: &str = "response_timeout=60s&connect_timeout=60";
+/// Most requests have ended by then, so few need a look at the locks.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+
+/// What a request does about the other transactions.
+#[derive(Clone, Copy)]
+pub(super) struct Conduct {
+    /// It stops just before its end, if it has written an owner row.
+    pub(super) stays_open: bool,
+    /// Its wait for a lock fails. Otherwise the holder of that lock ends.
+    pub(super) times_out: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    Succeeded,
+    Failed,
+    /// The other transactions have ended for it.
+    Waited,
+    Open,
+}
+
+pub(super) struct Backend {
+    url: String,
+    /// For the settings of the run, the gate, and the statements of the workload.
+    control: Client,
+    /// A user's transaction that locks rows.
+    locker: Client,
+    has_locked_rows: bool,
+    drivers: BTreeMap<Host, Driver>,
+    /// The commit that waits at the gate.
+    open_commit: Option<JoinHandle<bool>>,
+    /// The time, and whether waits time out, as the database has them.
+    settings: (SystemTime, bool),
+    /// Keeps the database from other runs.
+    _lock: Client,
+    /// The place of a row breaks ties in an index, and depends on which old rows have been pruned. That depends on the transactions
+    /// of the whole server, unless a snapshot keeps all rows.
+    _snapshot: Client,
+}
+
+pub(super) async fn connect(url: &str) -> Result<Client> {
+    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+/// The first column of the first row of the last statement.
+async fn select(client: &Client, sql: &str) -> Result<Option<String>> {
+    let messages = client.simple_query(sql).await?;
+    let is_end = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::CommandComplete(_));
+    let of_last = messages.split_inclusive(is_end).next_back().unwrap_or_default();
+    Ok(of_last
+        .iter()
+        .find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => Some(row.get(0).map(str::to_owned)),
+            _ => None,
+        })
+        .flatten())
+}
+
+impl Backend {
+    /// Replaces the first database that no other run uses. So even a run that is killed leaves nothing behind for long.
+    pub(super) async fn open(template: &Template, seed: u64) -> Result<Self> {
+        let lock = connect(&template.server).await?;
+        let first_free =
+            "SELECT 'run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
+        let name = select(&lock, first_free).await?.ok_or("too many runs use the server")?;
+        lock.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
+        lock.batch_execute(&format!("CREATE DATABASE {name} TEMPLATE {}", template.name)).await?;
+
+        let url = template.url_of(&name);
+        let control = connect(&url).await?;
+        // Each seed has 2^24 random numbers of its own.
+        let first_draw = (seed & 0xffff_ffff) << 24;
+        let prepare =
+            format!("SET search_path = leasehold_entity; SELECT setval('simulation.draws', {first_draw})");
+        control.batch_execute(&prepare).await?;
+        let snapshot = connect(&url).await?;
+        snapshot.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await?;
+        Ok(Self {
+            locker: connect(&url).await?,
+            url,
+            control,
+            has_locked_rows: false,
+            drivers: BTreeMap::new(),
+            open_commit: None,
+            settings: (SystemTime::UNIX_EPOCH, false),
+            _lock: lock,
+            _snapshot: snapshot,
+        })
+    }
+
+    async fn set(&mut self, time: SystemTime, times_out: bool) -> Result<()> {
+        if self.settings != (time, times_out) {
+            self.settings = (time, times_out);
+            let micros = time.duration_since(SystemTime::UNIX_EPOCH)?.as_micros();
+            let millis = u8::from(times_out);
+            let set = format!(
+                "SELECT setval('simulation.micros', {micros}), setval('simulation.lock_timeout', {millis})"
+            );
+            self.control.batch_execute(&set).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn driver(&mut self, host: Host) -> Result<Driver> {
+        if !self.drivers.contains_key(&host) {
+            self.drivers.insert(host, Driver::open(&format!("{}?{LIMITS}", self.url)).await?);
+        }
+        Ok(self.drivers[&host].clone())
+    }
+
+    /// The next request of the host gets a new driver. An open commit keeps its connection.
+    pub(super) fn disconnect(&mut self, host: Host) {
+        self.drivers.remove(&host);
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        host: Host,
+        time: SystemTime,
+        job: Job,
+        conduct: Conduct,
+    ) -> Result<Ending> {
+        self.set(time, conduct.times_out).await?;
+        let job = (job.run)(self.driver(host).await?);
+        let ending = |has_succeeded| if has_succeeded { Ending::Succeeded } else { Ending::Failed };
+        if conduct.stays_open {
+            self.control
+                .batch_execute("SELECT pg_advisory_lock(1), setval('simulation.is_gate_armed', 1)")
+                .await?;
+            let mut job = tokio::spawn(job);
+            let Some(has_succeeded) = self.until_waiting(&mut job, "'advisory'").await? else {
+                self.open_commit = Some(job);
+                return Ok(Ending::Open);
+            };
+            self.control
+                .batch_execute("SELECT pg_advisory_unlock(1), setval('simulation.is_gate_armed', 0)")
+                .await?;
+            return Ok(ending(has_succeeded));
+        }
+        let has_rival = self.open_commit.is_some() || self.has_locked_rows;
+        if conduct.times_out || !has_rival {
+            return Ok(ending(job.await));
+        }
+        let mut job = tokio::spawn(job);
+        // The open commit waits for the advisory lock of the gate, so that sort of wait does not count.
+        if let Some(has_succeeded) =
+            self.until_waiting(&mut job, "'transactionid', 'tuple', 'relation'").await?
+        {
+            return Ok(ending(has_succeeded));
+        }
+        self.end_rivals().await?;
+        job.await?;
+        Ok(Ending::Waited)
+    }
+
+    /// Returns the result of the job, or `None` as soon as a session waits for one of these types of locks.
+    async fn until_waiting(&self, job: &mut JoinHandle<bool>, types: &str) -> Result<Option<bool>> {
+        let waiter = format!(
+            "SELECT 1 FROM pg_locks WHERE NOT granted AND locktype IN ({types})
+              AND (SELECT datid FROM pg_stat_get_activity(pid)) = (SELECT oid FROM pg_database WHERE datname = real_current_database())"
+        );
+        loop {
+            if let Ok(ended) = timeout(LOOK_EVERY, &mut *job).await {
+                return Ok(Some(ended?));
+            }
+            if select(&self.control, &waiter).await?.is_some() {
+                return Ok(None);
+            }
+        }
+    }
+
+    pub(super) async fn end_open_commit(&mut self) -> Result<()> {
+        if let Some(job) = self.open_commit.take() {
+            self.control.batch_execute("SELECT pg_advisory_unlock(1)").await?;
+            job.await?;
+        }
+        Ok(())
+    }
+
+    /// Locks the rows of a key, as far as no open commit has them. Returns whether there are any.
+    pub(super) async fn lock_rows(&mut self, table: LockedTable, key: &str) -> Result<bool> {
+        let of_key = format!("kind <> 'checkpoint' AND key = '{}'", key.replace('\'', "''"));
+        let rows = match table {
+            LockedTable::State => format!("state WHERE {of_key}"),
+            LockedTable::Alarm => format!("alarm WHERE {of_key}"),
+            LockedTable::Receipt => format!("receipt WHERE {of_key}"),
+            LockedTable::Message => format!("message WHERE {of_key}"),
+            LockedTable::History => format!("history WHERE {of_key}"),
+            LockedTable::Owner => "owner WHERE kind <> 'checkpoint' ORDER BY kind, lease LIMIT 1".to_owned(),
+        };
+        // A workload may have taken the table away, as if it were of an earlier release.
+        let name = rows.split(' ').next().unwrap_or_default();
+        if select(&self.locker, &format!("SELECT to_regclass('leasehold_entity.{name}')")).await?.is_none() {
+            return Ok(false);
+        }
+        let lock = format!("BEGIN; SELECT 1 FROM leasehold_entity.{rows} FOR UPDATE SKIP LOCKED");
+        self.has_locked_rows = select(&self.locker, &lock).await?.is_some();
+        if !self.has_locked_rows {
+            self.locker.batch_execute("ROLLBACK").await?;
+        }
+        Ok(self.has_locked_rows)
+    }
+
+    pub(super) async fn unlock_rows(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.has_locked_rows) {
+            self.locker.batch_execute("ROLLBACK").await?;
+        }
+        Ok(())
+    }
+
+    /// The commit ends first, so that a request which waits for the rows cannot race with it.
+    pub(super) async fn end_rivals(&mut self) -> Result<()> {
+        self.end_open_commit().await?;
+        self.unlock_rows().await
+    }
+
+    /// Returns the number that the last statement selects.
+    pub(super) async fn execute(&mut self, time: SystemTime, sql: &str) -> Result<Option<i64>> {
+        self.set(time, false).await?;
+        Ok(select(&self.control, sql).await?.map(|number| number.parse()).transpose()?)
+    }
+}

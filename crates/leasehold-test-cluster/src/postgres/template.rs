@@ -1,0 +1,37 @@
+//! The database of which each run gets a copy.
+
+use super::{Result, backend::connect};
+use crate::database::Template;
+
+impl Template {
+    /// Makes the database `name` on a throw-away server, whose superuser has the address `url`. `tables` is the SQL that makes
+    /// the empty tables of the entities. Each run that lasts long enough runs the SQL `upgrade` at a time that its seed chooses.
+    pub fn create(url: &str, name: &str, tables: &str, upgrade: Option<&str>) -> Result<Self> {
+        let template = Self { server: url.into(), name: name.into(), has_upgrade: upgrade.is_some() };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(template.fill(tables, upgrade.unwrap_or_default()))?;
+        Ok(template)
+    }
+
+    /// The address of another database of the same server.
+    pub(super) fn url_of(&self, database: &str) -> String {
+        let server = self.server.rsplit_once('/').map_or("", |(before, _)| before);
+        format!("{server}/{database}")
+    }
+
+    async fn fill(&self, tables: &str, upgrade: &str) -> Result<()> {
+        let create = format!("CREATE DATABASE {} ENCODING 'UTF8' TEMPLATE template0", self.name);
+        connect(&self.server).await?.batch_execute(&create).await?;
+        let client = connect(&self.url_of(&self.name)).await?;
+        client.batch_execute(include_str!("simulation.sql")).await?;
+        client.batch_execute(tables).await?;
+        let rest = "UPDATE leasehold_entity.layout SET id = 'simulated';
+            CALL simulation.remove_lock_timeouts();
+            CREATE CONSTRAINT TRIGGER gate AFTER UPDATE ON leasehold_entity.owner INITIALLY DEFERRED
+              FOR EACH ROW EXECUTE FUNCTION simulation.gate();
+            CREATE TABLE simulation.upgrade (statement text)";
+        client.batch_execute(rest).await?;
+        client.execute("INSERT INTO simulation.upgrade VALUES ($1)", &[&upgrade]).await?;
+        Ok(())
+    }
+}

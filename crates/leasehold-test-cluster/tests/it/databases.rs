@@ -1,0 +1,79 @@
+//! Gives each seed of a workload its database.
+//!
+//! With the feature `_postgres`, every third seed runs on a real PostgreSQL server. `LEASEHOLD_DATABASE=postgres` or `sqlite` chooses one
+//! database for all seeds.
+
+#[cfg(feature = "_postgres")]
+mod postgres;
+
+use leasehold::BoxError;
+use leasehold_test_cluster::{
+    Cluster,
+    extension::{self, Findings, Template, is_postgres, sql},
+};
+use std::ops::Range;
+
+/// The tables whose rows must be the same after two runs of a seed.
+const TABLES: [&str; 8] =
+    ["state", "alarm", "receipt", "message", "owner", "suspect", "history", "history_floor"];
+
+/// Like [`leasehold_test_cluster::run`]. `LEASEHOLD_SHRINK=0` reports a failure as it is, which is quicker.
+#[track_caller]
+pub(crate) fn run(
+    seeds: Range<u64>,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
+) -> Findings {
+    let shrinks = std::env::var_os("LEASEHOLD_SHRINK").is_none_or(|setting| setting != "0");
+    let findings = extension::search_on(seeds, shrinks, choose, async |cluster| {
+        cluster.note(format_args!("the database is {}", dialect("SQLite", "PostgreSQL")));
+        test(cluster).await?;
+        witness_rows()
+    });
+    if let Some(report) = &findings.failure {
+        let is_postgres = findings.digests.keys().last().is_some_and(|seed| is_on_postgres(*seed));
+        let database = if is_postgres { "postgres and the feature `_postgres`" } else { "sqlite" };
+        panic!("{report}\nThat command needs LEASEHOLD_DATABASE={database}.");
+    }
+    findings
+}
+
+/// The one of two texts that is for the database of this run.
+pub(crate) fn dialect<'a>(sqlite: &'a str, postgres: &'a str) -> &'a str {
+    if is_postgres() { postgres } else { sqlite }
+}
+
+/// Whether a seed runs on PostgreSQL.
+pub(crate) fn is_on_postgres(seed: u64) -> bool {
+    let has_feature = cfg!(feature = "_postgres");
+    match std::env::var("LEASEHOLD_DATABASE").unwrap_or_default().trim() {
+        "" => has_feature && seed.is_multiple_of(3),
+        "sqlite" => false,
+        "postgres" if has_feature => true,
+        "postgres" => panic!("LEASEHOLD_DATABASE=postgres needs the feature `_postgres`"),
+        other => panic!("LEASEHOLD_DATABASE is {other:?}, and neither `postgres` nor `sqlite`"),
+    }
+}
+
+fn choose() -> impl Fn(u64) -> Option<Template> + Sync {
+    let needs_server = is_on_postgres(0);
+    #[cfg(feature = "_postgres")]
+    let server = needs_server.then(postgres::Server::start);
+    #[cfg(feature = "_postgres")]
+    return move |seed| server.as_ref().filter(|_| is_on_postgres(seed)).map(|server| server.template(seed));
+    #[cfg(not(feature = "_postgres"))]
+    {
+        assert!(!needs_server);
+        |_| None
+    }
+}
+
+/// A difference in the server shows at the latest in its rows.
+fn witness_rows() -> Result<(), BoxError> {
+    if is_postgres() {
+        for table in TABLES {
+            let hash = sql(&[&format!("SELECT sum(hashtext(t::text)) FROM @{table} t")])?;
+            extension::witness(hash.unwrap_or(0));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! The server of one search, with the tables of this release and those of the last one.
+
+use leasehold_entity::Storage;
+use leasehold_test_cluster::extension::Template;
+use leasehold_testkit::postgres::{Postgres, PostgresServer};
+use tokio::runtime::{Builder, Runtime};
+
+const LAST_RELEASE: &str = include_str!("../../../../leasehold-entity/tests/stored/dd4909c/postgres.sql");
+/// The dump has rows, and grants to a role.
+const EMPTY: &str = "SET search_path = leasehold_entity;
+    TRUNCATE state, alarm, receipt, assignment, owner, lease_store, message, suspect, history, history_floor, task_run RESTART IDENTITY;
+    DROP SCHEMA leasehold CASCADE";
+/// A run has five of its own, and three for each process, also for a while after its end.
+const CONNECTIONS_OF_RUN: usize = 64;
+
+pub(super) struct Server {
+    current: Template,
+    earlier: Template,
+    _server: PostgresServer,
+    /// It reads the server's log.
+    _runtime: Runtime,
+}
+
+impl Server {
+    pub(super) fn start() -> Self {
+        let runs = std::thread::available_parallelism().map_or(1, usize::from);
+        let postgres = Postgres::new()
+            .config("max_connections", &(runs * CONNECTIONS_OF_RUN).to_string())
+            .config("shared_buffers", "128MB")
+            // It would move rows, and change plans, at a real time.
+            .config("autovacuum", "off")
+            // The faults cause thousands of errors.
+            .config("log_min_error_statement", "panic")
+            .config("log_error_verbosity", "terse");
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let server = runtime.block_on(postgres.start()).unwrap();
+        server.sql("CREATE ROLE app");
+
+        let url = server.socket_url();
+        let install = install_sql();
+        let current = Template::create(&url, "current", &install, None).unwrap();
+        let earlier =
+            Template::create(&url, "earlier", &format!("{LAST_RELEASE};{EMPTY}"), Some(&install)).unwrap();
+        Self { current, earlier, _server: server, _runtime: runtime }
+    }
+
+    /// Of the seeds that are multiples of three, as of all seeds, a quarter begins with the tables of the last release.
+    pub(super) fn template(&self, seed: u64) -> Template {
+        if seed / 3 % 4 == 1 { self.earlier.clone() } else { self.current.clone() }
+    }
+}
+
+/// `LEASEHOLD_INSTALL_SQL` names a file that takes its place. So a fault can be planted without a build.
+fn install_sql() -> String {
+    match std::env::var_os("LEASEHOLD_INSTALL_SQL") {
+        Some(path) => std::fs::read_to_string(path).unwrap(),
+        None => Storage::postgres_sql("leasehold").unwrap(),
+    }
+}
