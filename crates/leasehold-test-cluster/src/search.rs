@@ -269,3 +269,60 @@ fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_fo
     let whole = Trial { seed: 7, kept: None, postgres: None };
     assert_eq!(shrink(whole.clone(), run(&whole), run).0.to_string(), "7:4,21");
 }
+
+#[test]
+fn a_failure_that_passes_when_it_is_repeated_is_not_shrunk() {
+    let outcome =
+        Outcome { struck: (0..30).collect(), failure: Some("by chance".into()), ..Outcome::default() };
+    let whole = Trial { seed: 7, kept: None };
+    let run = |trial: &Trial| {
+        assert_eq!(*trial, whole);
+        Outcome::default()
+    };
+    let failure = repeat_and_shrink(Failure::new(whole.clone(), outcome, Extent::Last), run);
+    assert!(failure.warning.unwrap().contains("A second run has passed"));
+}
+
+/// The program of the unit tests has no `exact_replay!`.
+#[cfg(test)]
+mod without_exact_replay {
+    use super::*;
+    use leasehold_testkit::{
+        process::{Process, is_role},
+        steps::{PATIENCE, blocking_eventually},
+    };
+
+    const ROLE: &str = "search::without_exact_replay::role_of_hanging_test";
+
+    #[test]
+    fn a_panic_in_a_blocking_call_fails_the_run() {
+        let findings = search(0..1, Goal::AnyFailure, async |_| {
+            let _ = tokio::task::spawn_blocking(|| panic!("in a call")).await;
+            Ok(())
+        });
+        assert!(findings.failure.unwrap().contains("in a call"));
+    }
+
+    #[test]
+    #[ignore = "a process that another test starts"]
+    fn role_of_hanging_test() {
+        if is_role(ROLE) {
+            crate::run(0..1, async |cluster| {
+                cluster.note("the last words");
+                loop {
+                    thread::park();
+                }
+            });
+        }
+    }
+
+    #[test]
+    #[ignore = "takes long"]
+    fn a_hang_ends_the_program_with_a_report() {
+        let mut process = Process::spawn(Process::role(ROLE).env("LEASEHOLD_PATIENCE", "4")).unwrap();
+        assert_eq!(process.blocking_exit(PATIENCE).code(), Some(101));
+        for part in ["the last words", "client hangs"] {
+            blocking_eventually(part, || process.printed().1.contains(part));
+        }
+    }
+}

@@ -2,7 +2,11 @@
 
 use crate::SECOND;
 use leasehold::BoxError;
-use leasehold_test_cluster::{Cluster, Replica, extension::search};
+use leasehold_test_cluster::{
+    Cluster, Replica,
+    extension::{search, search_and_shrink},
+};
+use leasehold_testkit::needs;
 use std::{
     collections::{BTreeSet, HashSet},
     panic::{UnwindSafe, catch_unwind},
@@ -138,4 +142,80 @@ fn a_mistake_in_a_test_is_named_and_never_passes() {
         let report = report_of(|| leasehold_test_cluster::run(seed..seed + 1, test));
         assert!(report.contains(cause), "{cause}: {report}");
     }
+}
+
+#[test]
+fn a_panic_on_any_thread_fails_the_run() {
+    needs::linux();
+    fn fail() {
+        assert_eq!(1, 2, "on a thread");
+    }
+    for seed in 0..4 {
+        let work = move |term: leasehold::Term| async move {
+            match seed {
+                0 => _ = term.spawn_blocking(|_| fail()).await,
+                1 => _ = tokio::task::spawn_blocking(fail).await,
+                2 => _ = std::thread::spawn(fail).join(),
+                _ => {}
+            }
+            // The last seed fails only while the processes are ended, after the test has returned.
+            let _guard = (seed == 3).then(|| OnDrop(|| _ = std::thread::spawn(fail).join()));
+            std::future::pending::<()>().await;
+        };
+        let test = async |cluster: &Cluster| {
+            cluster.start(1, async move |replica| Ok(replica.node.election("l").lead(work).await?)).await;
+            sleep(SECOND).await;
+            Ok(())
+        };
+        let report = search(seed..seed + 1, test).failure.unwrap_or_else(|| panic!("seed {seed} has passed"));
+        assert!(report.contains("a thread panicked at") && report.contains("on a thread"), "{report}");
+    }
+}
+
+struct OnDrop(fn());
+
+impl Drop for OnDrop {
+    fn drop(&mut self) {
+        self.0();
+    }
+}
+
+#[test]
+fn a_shrunk_report_has_the_notable_messages_since_the_first_fault_and_a_whole_command() {
+    needs::linux();
+    let main = async |replica: Replica| {
+        Ok(replica.node.election("l").lead(|_| std::future::pending::<()>()).await?)
+    };
+    let findings = search_and_shrink(0..1, async |cluster| {
+        cluster.start(1, main).await;
+        sleep(SECOND).await;
+        cluster.start(1, main).await;
+        cluster.crash("r1").await;
+        tracing::warn!(target: "leasehold", "the explanation");
+        sleep(15 * SECOND).await;
+        (0..100).for_each(|number| tracing::info!(target: "leasehold", "recovery {number}."));
+        Err("the end".into())
+    });
+    let report = findings.failure.unwrap();
+    for part in ["WARN the explanation", "r2 INFO acquired", "recovery 99."] {
+        assert!(report.contains(part), "{part}: {report}");
+    }
+    for part in ["r1 INFO acquired", "recovery 0.", "does not repeat"] {
+        assert!(!report.contains(part), "{part}: {report}");
+    }
+    let command = report.lines().last().unwrap();
+    let filter = format!(" -- --include-ignored --exact {}", std::thread::current().name().unwrap());
+    assert!(command.starts_with("LEASEHOLD_SEED=0 cargo test") && command.ends_with(&filter), "{command}");
+}
+
+#[test]
+fn a_failure_that_does_not_repeat_has_a_warning() {
+    needs::linux();
+    // The id of the process stands for any number that does not come from the seed.
+    let findings = search_and_shrink(0..1, async |cluster| {
+        cluster.note(std::process::id());
+        Err("always".into())
+    });
+    let report = findings.failure.unwrap();
+    assert!(report.contains("does not repeat. A second run has failed after other events"), "{report}");
 }
