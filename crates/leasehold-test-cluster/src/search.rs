@@ -274,7 +274,7 @@ fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_fo
 fn a_failure_that_passes_when_it_is_repeated_is_not_shrunk() {
     let outcome =
         Outcome { struck: (0..30).collect(), failure: Some("by chance".into()), ..Outcome::default() };
-    let whole = Trial { seed: 7, kept: None };
+    let whole = Trial { seed: 7, kept: None, postgres: None };
     let run = |trial: &Trial| {
         assert_eq!(*trial, whole);
         Outcome::default()

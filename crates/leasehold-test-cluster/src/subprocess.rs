@@ -214,7 +214,7 @@ pub(crate) fn serve(test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Syn
         let written = fs::write(folder.join(OUTCOME), json);
         std::process::exit(i32::from(written.is_err()))
     };
-    end(on_new_thread(|| watchdog::watch(&journal, |hang| end(hang), || run_exactly(trial, &journal, test))));
+    end(on_new_thread(|| watchdog::watch(&journal, end, || run_exactly(trial, &journal, test))));
     unreachable!("the process has ended")
 }
 
