@@ -47,16 +47,29 @@ const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@
   AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')
   AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
 
+/// The revision of the installation on PostgreSQL. Raise it once in each release that changes `postgres/sql`, or that change does not
+/// reach existing tables.
+const REVISION: u32 = 1;
+
+/// The revision that is installed, or 0 for that of a release up to 0.1.6.
+///
+/// It stands in the body of `assign`, which all releases have. So it goes whenever an earlier release or its dump replaces the
+/// functions, which would leave an object of its own behind. Reading it needs no right, and no transaction's snapshot hides it.
+const INSTALLED_REVISION: &str =
+    "coalesce(substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
+  FROM 'revision CONSTANT int := ([0-9]+)')::int, 0)";
+
 /// Only for PostgreSQL.
 pub(crate) async fn is_current(database: &dyn Database) -> Result<bool, Fault> {
     static SQL: LazyLock<String> = LazyLock::new(|| format!("SELECT '' WHERE {IS_CURRENT}"));
     Ok(!database.query(&SQL, &[]).await?.is_empty())
 }
 
-/// Whether the functions on PostgreSQL are those of this release. It adds no table to those of 0.1.6.
+/// Whether the functions on PostgreSQL have this revision, or a later one.
 pub(crate) async fn has_latest_functions(database: &dyn Database) -> Result<bool, Fault> {
-    const FIND: &str = "SELECT '' WHERE to_regproc('@sweep_history') IS NOT NULL AND to_regproc('@sweep_history_of') IS NOT NULL";
-    Ok(!database.query(FIND, &[]).await?.is_empty())
+    static SQL: LazyLock<String> =
+        LazyLock::new(|| format!("SELECT '' WHERE {INSTALLED_REVISION} >= {REVISION}"));
+    Ok(!database.query(&SQL, &[]).await?.is_empty())
 }
 
 /// The name and the count of the group that has the kind.
@@ -133,6 +146,10 @@ pub(crate) trait Database: Send + Sync {
     /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
     /// a copy of the database, `@now` for the time, `@epoch` for the beginning of 1970, and `@millis(column)` for a time in
     /// milliseconds since then. `@numbers($1)` selects the numbers of a value that is a JSON array, as the column `value`.
+    ///
+    /// Two more keep SQLite from choosing by its statistics. `id = @each($2)` holds for each number of the last value, which is such an
+    /// array; SQLite runs the statement once for each. `@indexed_by(name)` follows a table, and names the index that SQLite must use;
+    /// `TABLE_pkey` is its primary key.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.
@@ -330,13 +347,15 @@ pub(crate) struct AlarmSearch {
     pub(crate) limit: u32,
 }
 
-/// Replaces each `@numbers($n)` by what `select` makes of the parameter.
-fn expand_numbers(sql: &str, select: impl Fn(&str) -> String) -> String {
-    let mut pieces = sql.split("@numbers(");
-    let first = pieces.next().unwrap_or_default().to_owned();
-    pieces
-        .filter_map(|piece| piece.split_once(')'))
-        .fold(first, |sql, (value, rest)| sql + &select(value) + rest)
+/// Replaces each use of a placeholder, such as `@numbers(`, by what `replacement` makes of its argument.
+pub(crate) fn expand(sql: &str, placeholder: &str, replacement: impl Fn(&str) -> String) -> String {
+    let mut pieces = sql.split(placeholder);
+    let mut expanded = pieces.next().unwrap_or_default().to_owned();
+    for (argument, rest) in pieces.filter_map(|piece| piece.split_once(')')) {
+        expanded += &replacement(argument);
+        expanded += rest;
+    }
+    expanded
 }
 
 fn leases(layout: &Layout) -> Vec<String> {

@@ -61,6 +61,8 @@ mod error;
 #[doc(hidden)]
 pub mod extension;
 mod key;
+#[cfg(all(test, feature = "sqlite"))]
+mod plans;
 mod shard;
 
 pub use api::{

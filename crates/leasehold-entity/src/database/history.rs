@@ -93,7 +93,8 @@ pub(crate) async fn read(
                 FROM (SELECT *, sum(bytes) OVER (ORDER BY sequence ", $order, ") - bytes AS earlier FROM (
                     SELECT * FROM @history WHERE kind = $1 AND key = $2 AND sequence < CAST($6 AS bigint)
                         AND sequence > (SELECT max(sequence) FROM (SELECT CAST($3 AS bigint) AS sequence UNION ALL
-                            SELECT sequence FROM @history WHERE expires_at = @epoch AND kind || '' = $1 AND key || '' = $2) bounds)
+                            SELECT sequence FROM @history @indexed_by(history_expires_at)
+                            WHERE expires_at = @epoch AND kind || '' = $1 AND key || '' = $2) bounds)
                         AND (expires_at > @now) IS TRUE ORDER BY sequence ", $order, " LIMIT (SELECT CAST($4 AS bigint))) entries) page
                 WHERE earlier < CAST($5 AS bigint) ORDER BY sequence ", $order
             )

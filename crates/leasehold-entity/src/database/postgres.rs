@@ -1,5 +1,5 @@
 //! Entities in PostgreSQL. Each request is one statement, so a paused process holds no lock, and a pooler can lend any session.
-//! All but the rare ones call a function of `postgres/sql`.
+//! Each that searches a table calls a function of `postgres/sql`.
 //!
 //! A row that a function does not see counts as missing. So it is called only if the tables are whole: a restore
 //! makes their keys after it has loaded their rows, and no policy may hide a row from this role. That check is no part of the
@@ -13,13 +13,14 @@ mod commits;
 mod functions;
 mod history;
 mod messages;
+mod queries;
 mod reads;
 
 pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, SLOTS,
-    Swept, check_layout, expand_numbers, has_latest_functions, is_current, leases,
+    Swept, check_layout, has_latest_functions, is_current, leases,
     messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
     no_tables,
 };
@@ -78,7 +79,7 @@ pub(crate) struct Postgres {
     functions: Functions,
     /// Whether the tables of release 0.1.6 were there when last looked for. An installation or a restore can change that.
     is_current: AtomicBool,
-    /// The same for the functions of this release.
+    /// The same for the functions of this revision, or of a later one.
     has_latest_functions: AtomicBool,
 }
 
@@ -340,32 +341,8 @@ impl Database for Postgres {
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
-        // Neither changes in a failover or in a restore into the same database.
-        let instance = match self.may_identify_server {
-            true => "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))",
-            false => "current_database()::text",
-        };
-        let sql = expand_numbers(sql, |array| {
-            format!("SELECT value::bigint FROM json_array_elements_text({array}::json)")
-        });
-        let sql = sql.replace("@instance", instance).replace("@now", "clock_timestamp()");
-        let sql =
-            sql.replace("@millis(", "1000 * extract(epoch FROM ").replace("@epoch", "timestamptz 'epoch'");
-        let query = Query::new(
-            sql.replace('@', &format!("\"{}\".", self.schema)),
-            &vec![Type::TEXT; values.len()],
-            None,
-        );
         let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
-        Box::pin(async move {
-            let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
-            let rows = self.send(&self.background, &query, &values).await.map_err(|failure| failure.fault)?;
-            let column = |row: &Row, at| match row.try_get::<_, Option<i64>>(at) {
-                Ok(number) => Ok(number.map(|number| number.to_string()).unwrap_or_default()),
-                Err(_) => get::<Option<String>>(row, at).map(Option::unwrap_or_default),
-            };
-            rows.iter().map(|row| (0..row.len()).map(|at| column(row, at)).collect()).collect()
-        })
+        Box::pin(async move { self.run_query(sql, &values).await })
     }
 
     fn assign<'a>(

@@ -4,10 +4,11 @@
 
 mod history;
 mod messages;
+mod queries;
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, Mark, OwnerRow, PROCESS,
-    Part, Read, Record, State, Swept, Table, check_layout, expand_numbers,
+    Part, Read, Record, State, Swept, Table, check_layout,
     history::{count_erasures, share_of},
     leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
@@ -21,8 +22,8 @@ use leasehold::{
 };
 use leasehold_sqlite::{Config, SqliteStore};
 use rusqlite::{
-    Connection, ErrorCode, OpenFlags, OptionalExtension, Params, Row, TransactionBehavior, params,
-    params_from_iter, types::ValueRef,
+    CachedStatement, Connection, ErrorCode, OpenFlags, OptionalExtension, Params, Row, TransactionBehavior,
+    params,
 };
 use std::{
     collections::HashSet,
@@ -35,6 +36,9 @@ use std::{
 /// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to 100 ms, and a
 /// process that commits without a break would then shut out the others.
 const TRIES: i32 = 4000;
+
+/// What the names of the tables and indexes begin with.
+const PREFIX: &str = "leasehold_entity_";
 
 const UTF_8: &str = "UTF-8";
 
@@ -117,6 +121,11 @@ impl Sqlite {
         let db = lock(&self.writer);
         let run = |_, sql: &&str| first(&db, &sql.replace('@', &self.table("")), (), |row| row.get(0));
         Ok(statements.iter().try_fold(None, run).map_err(|error| fault(&self.address, &error))?)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn connection(&self) -> &Mutex<Connection> {
+        &self.writer
     }
 
     /// `work` is given the time.
@@ -228,7 +237,7 @@ impl Database for Sqlite {
     }
 
     fn table(&self, name: &str) -> String {
-        format!("leasehold_entity_{name}")
+        format!("{PREFIX}{name}")
     }
 
     fn clock(&self) -> Arc<dyn WallClock> {
@@ -241,26 +250,8 @@ impl Database for Sqlite {
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
-        let (values, prefix): (Vec<_>, _) =
-            (values.iter().copied().map(str::to_owned).collect(), self.table(""));
-        self.transaction(!sql.starts_with("SELECT"), move |db, now| {
-            let sql = expand_numbers(sql, |array| format!("SELECT value FROM json_each({array})"));
-            let sql = sql.replace("@instance", &format!("'{}'", inode(db))).replace("@now", &now.to_string());
-            let sql =
-                sql.replace("@millis", "").replace("@epoch", "0").replace('@', &prefix).replace('$', "?");
-            let mut statement = db.prepare_cached(&sql)?;
-            let columns = statement.column_count();
-            let text = |value: ValueRef<'_>| match value {
-                ValueRef::Integer(number) => number.to_string(),
-                // A damaged text must not hide the other rows.
-                other => String::from_utf8_lossy(other.as_bytes().unwrap_or_default()).into_owned(),
-            };
-            statement
-                .query_map(params_from_iter(values), |row| {
-                    (0..columns).map(|at| row.get_ref(at).map(text)).collect()
-                })?
-                .collect()
-        })
+        let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
+        self.transaction(!sql.starts_with("SELECT"), move |db, now| queries::run(db, sql, values, now))
     }
 
     fn assign<'a>(
@@ -280,7 +271,7 @@ impl Database for Sqlite {
                 }
             }
             let group = "SELECT group_name, shards FROM leasehold_entity_assignment WHERE kind = ?";
-            db.query_row(group, [&kind], |row| Ok((row.get(0)?, row.get(1)?)))
+            prepare(db, group)?.query_row([&kind], |row| Ok((row.get(0)?, row.get(1)?)))
         })
     }
 
@@ -311,7 +302,7 @@ impl Database for Sqlite {
                 (shards.into_iter().collect(), except.into_iter().collect());
             let sql =
                 "SELECT key, slot FROM leasehold_entity_alarm WHERE kind = ? AND due_at <= ? ORDER BY due_at";
-            let mut due = db.prepare_cached(sql)?;
+            let mut due = prepare(db, sql)?;
             let rows = due.query_map(params![&*kind, now], |row| Ok((row.get(0)?, row.get(1)?)))?;
             let is_wanted = |(key, slot): &(String, u32)| {
                 shards.contains(&i64::from(slot % count)) && !except.contains(key)
@@ -359,9 +350,13 @@ impl Database for Sqlite {
         };
         let delete = move |db: &Connection, now| match swept {
             Swept::Receipts => {
-                let sql = "DELETE FROM leasehold_entity_receipt
-                    WHERE rowid IN (SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?)";
-                execute(db, sql, params![now, limit])
+                let expired = "SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?";
+                delete_each(
+                    db,
+                    expired,
+                    params![now, limit],
+                    "DELETE FROM leasehold_entity_receipt WHERE rowid = ?",
+                )
             }
             Swept::Histories => history::sweep(db, limit, now),
         };
@@ -472,12 +467,35 @@ fn read(
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The statements that this thread has prepared, for the test of plans.
+    pub(crate) static PREPARED: std::cell::RefCell<std::collections::BTreeSet<String>> = Default::default();
+}
+
+fn prepare<'a>(db: &'a Connection, sql: &str) -> rusqlite::Result<CachedStatement<'a>> {
+    #[cfg(test)]
+    PREPARED.with_borrow_mut(|prepared| prepared.insert(sql.to_owned()));
+    db.prepare_cached(sql)
+}
+
 fn execute(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<usize> {
-    db.prepare_cached(sql)?.execute(values)
+    prepare(db, sql)?.execute(values)
+}
+
+/// Deletes the rows whose ids `find` selects, and returns their number. For `rowid IN (…)`, SQLite would scan a table that was analysed
+/// while it was small.
+fn delete_each(db: &Connection, find: &str, values: impl Params, delete: &str) -> rusqlite::Result<usize> {
+    let ids: Vec<i64> = prepare(db, find)?.query_map(values, |row| row.get(0))?.collect::<Result<_, _>>()?;
+    let mut delete = prepare(db, delete)?;
+    for id in &ids {
+        delete.execute([id])?;
+    }
+    Ok(ids.len())
 }
 
 fn exists(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<bool> {
-    db.prepare_cached(sql)?.exists(values)
+    prepare(db, sql)?.exists(values)
 }
 
 fn first<T>(
@@ -486,5 +504,5 @@ fn first<T>(
     values: impl Params,
     read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
 ) -> rusqlite::Result<Option<T>> {
-    db.prepare_cached(sql)?.query_row(values, read).optional()
+    prepare(db, sql)?.query_row(values, read).optional()
 }

@@ -128,7 +128,7 @@ impl Admin {
         Self::new(storage.database().clone()).await
     }
 
-    async fn new(database: Arc<dyn Database>) -> Result<Self> {
+    pub(crate) async fn new(database: Arc<dyn Database>) -> Result<Self> {
         let has_messages = database.has_table("message").await.map_err(unchanged)?;
         Ok(Self { database, has_messages })
     }
@@ -196,9 +196,10 @@ impl Admin {
 
     async fn alarm(&self, kind: &str, key: &str) -> Result<Option<Alarm>> {
         const ALARM: &str = "SELECT CAST(@millis(due_at) AS bigint), failures, CASE WHEN failures > 0 THEN (
-                SELECT reply FROM @receipt WHERE key = $2 AND kind || '' = $1 AND substr(call_id, 1, length($3)) = $3
+                SELECT reply FROM @receipt @indexed_by(receipt_key)
+                WHERE key = $2 AND kind || '' = $1 AND substr(call_id, 1, length($3)) = $3
                 ORDER BY @millis(expires_at) + 0 DESC LIMIT 1) END
-            FROM @alarm WHERE kind = $1 AND key = $2";
+            FROM @alarm WHERE kind = $1 AND key BETWEEN $2 AND $2 ORDER BY key";
         let read = |row: &mut Columns| Alarm {
             due_at_ms: row.optional(),
             failures: row.get(),
@@ -247,7 +248,8 @@ impl Admin {
         const HAS_ENTRIES: &str =
             "SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1";
         // Deletes up to `$4` entries, but not the latest `$3`, or the one before these.
-        const OLDEST_ENTRIES: &str = "DELETE FROM @history WHERE kind = $1 AND key = $2 AND sequence <= (SELECT max(sequence) FROM (
+        const OLDEST_ENTRIES: &str = "DELETE FROM @history @indexed_by(history_pkey)
+            WHERE kind = $1 AND key = $2 AND sequence <= (SELECT max(sequence) FROM (
                 SELECT sequence FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
                     SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
                 ORDER BY sequence LIMIT (SELECT CAST($4 AS bigint))) oldest)

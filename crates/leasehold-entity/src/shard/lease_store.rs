@@ -41,7 +41,8 @@ const PUT: &str = "INSERT INTO @lease_store AS t (kind, lease, id, address, inst
 const SET_ADDRESS: &str = "UPDATE @lease_store SET address = $2 WHERE id = $1";
 const SET_CONTESTED: &str = "UPDATE @lease_store SET is_contested = true WHERE kind = $1 AND lease = $2";
 const CONTESTED: &str = "SELECT DISTINCT id FROM @lease_store WHERE is_contested";
-const OBJECT: &str = "UPDATE @lease_store SET is_contested = false, objections = objections + 1 WHERE is_contested AND id = $1";
+const OBJECT: &str = "UPDATE @lease_store @indexed_by(lease_store_contested)
+    SET is_contested = false, objections = objections + 1 WHERE is_contested AND id = $1";
 
 /// A store of leases, as one database knows it. While this lives, it objects to other stores that want its rows.
 pub(crate) struct LeaseStore {

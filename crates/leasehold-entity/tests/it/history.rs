@@ -6,7 +6,7 @@ use crate::{
 };
 use futures_util::future::{join_all, try_join_all};
 use leasehold::store::{SystemWallClock, WallClock};
-use leasehold_entity::{History, HistoryEntry, Storage, StorageError, TestEntity, extension::admin::Admin};
+use leasehold_entity::{History, HistoryEntry, StorageError, TestEntity, extension::admin::Admin};
 use leasehold_service::call;
 use leasehold_testkit::steps::eventually;
 use std::{
@@ -223,12 +223,6 @@ async fn a_long_history_is_hidden_by_its_erasure_and_deleted_later(cluster: Clus
 async fn the_commit_of_an_erasure_deletes_a_bounded_number_of_entries() {
     let cluster = Cluster::postgres().await;
     cluster.storage().await;
-    // The first tables with histories lack this function, and an installation must add it.
-    cluster.sql("DROP FUNCTION @sweep_history_of");
-    let admin = Admin::open(&cluster.url(), false).await.unwrap();
-    assert!(admin.diagnose().await.unwrap().iter().any(|finding| finding.code == "old-tables"));
-    Storage::install(&cluster.url()).await.unwrap();
-    admin.need_upgraded_tables().await.unwrap();
     let agents = keeping(&cluster, "a", &World::new(0), 60 * MINUTE).await;
     let keys = ["a", "b", "c", "d", "e", "f"];
     for key in keys {

@@ -6,6 +6,7 @@
 //! | `mail_program` | the same with messages, timers and tasks, which came with 0.1.5 |
 //! | `history_program` | the same with histories, which came with 0.1.6 |
 //! | `stored`, `stored_mail`, `stored_history` | the recorded databases |
+//! | `revisions` | installations over the functions of an earlier and of a later release |
 //! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of 0.1.6 |
 //! | `fleet` | a rolling upgrade and its rollback; one from 0.1.4 with transfers by message |
 //! | `fleet_mail` | one in which both versions have messages, timers and tasks |
@@ -23,6 +24,7 @@ mod history_program;
 mod mail_program;
 mod program;
 mod progress;
+mod revisions;
 mod stored;
 mod stored_history;
 mod stored_mail;

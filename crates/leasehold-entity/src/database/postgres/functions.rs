@@ -1,7 +1,10 @@
 //! The functions in `sql`: their installation, and the statements that call them.
 
 use super::{NUMBERS, TEXTS, history, invalid, messages};
-use crate::{StorageError, database::IS_CURRENT};
+use crate::{
+    StorageError,
+    database::{INSTALLED_REVISION, IS_CURRENT, REVISION},
+};
 use leasehold_postgres::{
     Schema,
     extension::{Query, may_hide_rows},
@@ -11,7 +14,8 @@ use tokio_postgres::types::Type;
 
 /// Plans are kept, so none may depend on a table that is still small.
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
-    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off";
+    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
+    SET enable_incremental_sort = off";
 /// Only a warning shows that a commit has stopped waiting for a standby.
 const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
 /// A policy that is added while a read waits for the table then makes it fail. Writes cannot have this, because the user's
@@ -35,10 +39,15 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
         include_str!("sql/sending.sql"),
         include_str!("sql/upgrade.sql"),
     ];
-    let sql = include_str!("sql/install.sql").replace("@parts@", &parts.join("\n"));
-    let sql =
-        sql.replace("@is current@", &IS_CURRENT.replace('@', "@schema@.")).replace("@settings@", SETTINGS);
-    Ok(sql.replace("@schema@", &format!("\"{name}\"")).replace("@name@", &name))
+    let sql = include_str!("sql/install.sql")
+        .replace("@parts@", &parts.join("\n"))
+        .replace("@is current@", &IS_CURRENT.replace('@', "@schema@."))
+        .replace("@installed revision@", &INSTALLED_REVISION.replace('@', "@schema@."))
+        .replace("@revision@", &REVISION.to_string())
+        .replace("@settings@", SETTINGS)
+        .replace("@schema@", &format!("\"{name}\""))
+        .replace("@name@", &name);
+    Ok(sql)
 }
 
 /// For the sweeps, which share their session with the searches.

@@ -1,6 +1,6 @@
 //! The statements for histories.
 
-use super::{execute, exists, first};
+use super::{delete_each, execute, exists, first, prepare};
 use crate::database::{
     history::{Head, NewEntry},
     millis,
@@ -9,6 +9,8 @@ use rusqlite::{Connection, Result, params};
 
 /// So many erased histories take equal shares of a sweep, so that a long one holds up no short one.
 const TOMBSTONES: u32 = 100;
+
+const DELETE: &str = "DELETE FROM leasehold_entity_history WHERE rowid = ?";
 
 pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<Head> {
     let latest = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
@@ -48,11 +50,10 @@ pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64
 
 /// Deletes the oldest entries before a tombstone, and that one when it is alone. Returns the number of the former.
 fn sweep_erased(db: &Connection, (kind, key, sequence): (&str, &str, i64), limit: u32) -> Result<u32> {
-    let oldest = "DELETE FROM leasehold_entity_history WHERE rowid IN (
-        SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?)";
+    let oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
     let tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
         AND NOT EXISTS (SELECT 1 FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence < ?3)";
-    let deleted = execute(db, oldest, params![kind, key, sequence, limit])?;
+    let deleted = delete_each(db, oldest, params![kind, key, sequence, limit], DELETE)?;
     execute(db, tombstone, params![kind, key, sequence])?;
     Ok(deleted as u32)
 }
@@ -67,9 +68,9 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);
     }
-    let tombstones: Vec<(String, String, i64)> = db
-        .prepare_cached(
-            "SELECT kind, key, sequence FROM leasehold_entity_history WHERE expires_at = 0 LIMIT ?",
+    let tombstones: Vec<(String, String, i64)> = prepare(db,
+            "SELECT kind, key, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
+        WHERE expires_at = 0 LIMIT ?",
         )?
         .query_map([limit.min(TOMBSTONES)], |row| row.try_into())?
         .collect::<Result<_>>()?;
@@ -78,14 +79,18 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     for (kind, key, sequence) in tombstones {
         has_more |= sweep_erased(db, (&kind, &key, sequence), share)? == share;
     }
-    let delete = "DELETE FROM leasehold_entity_history
-        WHERE rowid IN (SELECT rowid FROM leasehold_entity_history WHERE expires_at > 0 AND expires_at < ? LIMIT ?) RETURNING sequence";
-    let gone: Vec<i64> = db
-        .prepare_cached(delete)?
-        .query_map(params![now, limit], |row| row.get(0))?
-        .collect::<Result<_>>()?;
+    let expired =
+        "SELECT rowid, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
+        WHERE expires_at > 0 AND expires_at < ? LIMIT ?";
+    let gone: Vec<(i64, i64)> =
+        prepare(db, expired)?.query_map(params![now, limit], |row| row.try_into())?.collect::<Result<_>>()?;
+    let mut highest = 0;
+    for (id, sequence) in &gone {
+        execute(db, DELETE, [id])?;
+        highest = highest.max(*sequence);
+    }
     let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
-    execute(db, raise, [gone.iter().max().unwrap_or(&0)])?;
+    execute(db, raise, [highest])?;
     Ok(if has_more { limit as usize } else { gone.len() })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once gets an earlier time.
 
-use super::{execute, first};
+use super::{execute, first, prepare, queries::indexed_by};
 use crate::database::{
     messages::{
         Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
@@ -59,9 +59,12 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         );
         execute(db, sql, params![kind, erasure.slot, key])?;
         execute(db, sql!("DELETE", "dead", "kind = ? AND key = ? AND due_at IS NULL"), [kind, key])?;
-        let sql = "UPDATE leasehold_entity_receipt SET reply = '', expires_at = min(expires_at, ?)
-            WHERE key = ? AND +kind = ? AND call_id IS NOT ?";
-        execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
+        let index = indexed_by(db, "receipt_key");
+        let sql = format!(
+            "UPDATE leasehold_entity_receipt {index} SET reply = '', expires_at = min(expires_at, ?)
+            WHERE key = ? AND kind = ? AND call_id IS NOT ?"
+        );
+        execute(db, &sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
     }
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;
@@ -113,7 +116,7 @@ pub(super) fn read(
     for (sql, second, task, most) in
         [(mailbox, page.slot, "", PAGE_ROWS), (named, 1, "", PAGE_ROWS)].into_iter().chain(tasks)
     {
-        let mut statement = db.prepare_cached(sql)?;
+        let mut statement = prepare(db, sql)?;
         let (mut rows, mut count, mut bytes) = (statement.query(params![kind, second, key])?, 0, 0);
         while count < most as usize
             && bytes < PAGE_BYTES as usize
@@ -211,11 +214,14 @@ fn due(
     limit: u32,
     is_wanted: impl Fn(&DueRow) -> bool,
 ) -> Result<Vec<DueRow>> {
-    let mut statement = db.prepare_cached(sql!(
-        "SELECT key, slot, id, coalesce(task, '')",
-        "due",
-        "kind = ? AND (task IS NULL) = ? AND name IS NOT NULL AND due_at < ? ORDER BY due_at"
-    ))?;
+    let mut statement = prepare(
+        db,
+        sql!(
+            "SELECT key, slot, id, coalesce(task, '')",
+            "due",
+            "kind = ? AND (task IS NULL) = ? AND name IS NOT NULL AND due_at < ? ORDER BY due_at"
+        ),
+    )?;
     let read = |row: &Row<'_>| row.try_into().map(|(key, slot, id, task)| DueRow { key, slot, id, task });
     let rows = statement.query_map(params![kind, is_timer, now], read)?;
     rows.filter(|row| row.as_ref().map_or(true, &is_wanted)).take(limit as usize).collect()
@@ -223,11 +229,14 @@ fn due(
 
 pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
     let (mut backlog, mut first_id) = (Backlog::default(), i64::MAX);
-    let mut statement = db.prepare_cached(sql!(
-        "SELECT key, count(*), min(id)",
-        "mailbox",
-        "kind = ? AND name IS NULL AND due_at IS NOT NULL GROUP BY slot, key"
-    ))?;
+    let mut statement = prepare(
+        db,
+        sql!(
+            "SELECT key, count(*), min(id)",
+            "mailbox",
+            "kind = ? AND name IS NULL AND due_at IS NOT NULL GROUP BY slot, key"
+        ),
+    )?;
     let mut mailboxes = statement.query([kind])?;
     while backlog.waiting < MAX_COUNTED.into()
         && let Some(row) = mailboxes.next()?

@@ -83,8 +83,8 @@ impl Admin {
                     process is not set aside, large values are read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
             } else if self.has_messages && self.has_earlier_functions().await? {
-                let text = "The tables are those of an earlier release, so each erasure needs the right to delete histories, and \
-                    trouble with the receipts stops the sweep of histories. Run `leasehold doctor --migrate` as their owner.";
+                let text = "The tables are those of an earlier release, so each erasure needs the right to delete histories, \
+                    trouble with the receipts stops the sweep of histories, and outdated statistics can slow reads down. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
             }
             for index in self.query(INVALID, &[], Columns::get::<String>).await? {

@@ -10,13 +10,16 @@ use super::{Admin, Message, Result, check_key, rows::messages};
 use crate::database::{columns::Columns, slot_of};
 use serde_json::json;
 
-/// Finds the first `$5` rows with a condition, behind the key `$2` and the id `$3`, and up to the key `$4`.
+/// Finds the first `$5` rows with a condition, behind the key `$2` and the id `$3`, and up to the key `$4`. The index on PostgreSQL has
+/// no ids, so the rows are sorted. The subquery finds the last key that the page can need, so that no later one is read.
 macro_rules! page {
     ($condition:literal) => {
         concat!(
             "SELECT key, id FROM @message WHERE kind = $1 AND ",
             $condition,
-            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= $4 ORDER BY key, id LIMIT CAST($5 AS bigint)"
+            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= coalesce((SELECT key FROM @message WHERE kind = $1 AND ",
+            $condition,
+            " AND key > $2 AND key <= $4 ORDER BY key LIMIT 1 OFFSET CAST($5 AS bigint)), $4) ORDER BY key, id LIMIT CAST($5 AS bigint)"
         )
     };
 }
@@ -31,7 +34,7 @@ macro_rules! mailbox {
 /// The rows with the ids `$2` that meet a condition. No index but that of the ids fits this form.
 macro_rules! by_ids {
     ($condition:literal) => {
-        concat!(" WHERE id IN (@numbers($2)) AND kind || '' = $1 AND (", $condition, ") IS TRUE")
+        concat!(" WHERE id = @each($2) AND kind || '' = $1 AND (", $condition, ") IS TRUE")
     };
 }
 
@@ -188,8 +191,10 @@ impl Admin {
         after: &str,
         limit: usize,
     ) -> Result<Vec<String>> {
-        const FIND: &str = "SELECT key FROM @alarm WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 ORDER BY key LIMIT CAST($4 AS bigint)";
-        const RETRY: &str = "UPDATE @alarm SET due_at = @now WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 RETURNING key";
+        const FIND: &str = "SELECT key FROM @alarm @indexed_by(alarm_failing)
+            WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 ORDER BY key LIMIT CAST($4 AS bigint)";
+        const RETRY: &str = "UPDATE @alarm @indexed_by(alarm_failing) SET due_at = @now
+            WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 RETURNING key";
         let mut after = after.to_owned();
         loop {
             // No key has a NUL, so this is the next text.

@@ -24,7 +24,7 @@ macro_rules! rows {
     // A task pauses without a failure while no program can read it, and after crashes.
     (put_off_tasks) => { concat!(rows!(paused_tasks), " WHERE failures = 0") };
     (paused_tasks) => { rows!("key, id, failures", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now)", "due_at") };
-    (failing_alarms) => { rows!("key, failures", "@alarm", "failures > 0", "key") };
+    (failing_alarms) => { rows!("key, failures", "@alarm @indexed_by(alarm_failing)", "failures > 0", "key") };
     ($columns:literal, $table:literal, $condition:literal, $order:literal) => {
         concat!(
             "(SELECT ", $columns, " FROM ", $table, " WHERE kind = $1 AND ", $condition, " ORDER BY ", $order,
@@ -175,7 +175,7 @@ impl Admin {
     }
 
     /// `None` if its work has been done meanwhile.
-    async fn describe(&self, kind: &str, key: String) -> Result<Option<Stuck>> {
+    pub(crate) async fn describe(&self, kind: &str, key: String) -> Result<Option<Stuck>> {
         // Only the first message of a mailbox can have failed, unless dead letters were revived before it.
         const WORK: &str = "SELECT (SELECT count(*) FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key = $2
                 AND name IS NULL AND due_at IS NOT NULL) + count(name) OVER (),
@@ -184,11 +184,11 @@ impl Admin {
                 AND key BETWEEN $2 AND $2 AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id LIMIT 100) mailbox
             UNION ALL
             SELECT name, failures, CASE WHEN task IS NOT NULL THEN sent_at WHEN due_at <= @now THEN due_at END, error,
-                due_at > @now FROM @message
-                WHERE kind = $1 AND key = $2 AND name IS NOT NULL AND (due_at <= @now OR (failures > 0 OR task IS NOT NULL) AND due_at IS NOT NULL) IS TRUE) work
+                due_at > @now
+            FROM (SELECT * FROM @message WHERE kind = $1 AND key BETWEEN $2 AND $2 AND name IS NOT NULL
+                AND (due_at <= @now OR (failures > 0 OR task IS NOT NULL) AND due_at IS NOT NULL) IS TRUE ORDER BY key, name) named) work
             ORDER BY failures DESC, is_put_off DESC LIMIT 1";
-        const IS_DUE: &str =
-            "SELECT key FROM @alarm WHERE kind = $1 AND key = $2 AND (due_at <= @now) IS TRUE";
+        const IS_DUE: &str = "SELECT key FROM @alarm WHERE kind = $1 AND key BETWEEN $2 AND $2 AND (due_at <= @now) IS TRUE ORDER BY key";
         let mut stuck = Stuck { key, waiting: 0, failures: 0, since_ms: None, error: None };
         let read = |row: &mut Columns| (row.get(), row.get(), row.optional(), row.optional());
         if self.can_run(WORK)

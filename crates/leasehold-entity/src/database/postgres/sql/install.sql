@@ -1,4 +1,4 @@
--- The tables of leasehold's entities and checkpoints, layout 1. This is one statement, and it may be repeated.
+-- The tables of leasehold's entities and checkpoints, layout 1, revision @revision@. This is one statement, and it may be repeated.
 --
 -- A role that does not own the schema needs:
 --   GRANT USAGE ON SCHEMA @schema@ TO app;
@@ -8,6 +8,7 @@ DECLARE
   path pg_catalog.text := pg_catalog.current_setting('search_path');
   patience pg_catalog.text := pg_catalog.current_setting('lock_timeout');
   is_new pg_catalog.bool := false;
+  installed_revision pg_catalog.int4;
   -- The tables and functions that were there before.
   earlier pg_catalog.oid[];
   grant_statement pg_catalog.text;
@@ -38,8 +39,11 @@ END first;
 -- This makes what is missing, all or nothing. Replicas of earlier releases work with it, and this release works without it.
 <<layout_1>>
 BEGIN
-EXIT layout_1 WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1)
-  OR to_regproc('@schema@.sweep_history') IS NOT NULL AND to_regproc('@schema@.sweep_history_of') IS NOT NULL AND @is current@;
+EXIT layout_1 WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
+installed_revision := @installed revision@;
+-- The functions of a later revision serve this release too, but its replicas may need them as they are.
+EXIT layout_1 WHEN installed_revision > @revision@;
+EXIT layout_1 WHEN installed_revision = @revision@ AND @is current@;
 -- All releases make these. An empty table in place of a lost one would pass for entities without rows.
 EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);

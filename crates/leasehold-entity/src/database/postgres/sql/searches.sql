@@ -72,3 +72,19 @@ BEGIN
     ORDER BY due_at LIMIT 1)));
   RETURN NEXT;
 END $$;
+
+-- Runs one of the rare statements of a replica or of the program `leasehold`, with the rights of its caller, and returns each row as
+-- texts. A statement cannot change the settings of the planner for itself, and a session behind a pooler does not keep them.
+CREATE OR REPLACE FUNCTION @schema@.run_statement(statement text, VARIADIC parameters text[] DEFAULT '{}')
+RETURNS SETOF text[] LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  result record;
+BEGIN
+  IF statement !~ '^SELECT|RETURNING' THEN
+    EXECUTE statement USING parameters[1], parameters[2], parameters[3], parameters[4], parameters[5], parameters[6];
+    RETURN;
+  END IF;
+  FOR result IN EXECUTE statement USING parameters[1], parameters[2], parameters[3], parameters[4], parameters[5], parameters[6] LOOP
+    RETURN NEXT ARRAY(SELECT value FROM json_each_text(to_json(result)));
+  END LOOP;
+END $$;

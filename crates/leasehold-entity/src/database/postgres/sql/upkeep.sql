@@ -1,5 +1,8 @@
 CREATE OR REPLACE FUNCTION @schema@.assign(of_kind text, to_group text, leases text[], replacing text)
-RETURNS SETOF @schema@.assignment LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+RETURNS SETOF @schema@.assignment LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  -- That of all these functions. Installations and replicas read it in this text.
+  revision CONSTANT int := @revision@;
 BEGIN
   INSERT INTO @schema@.assignment AS a VALUES (of_kind, to_group, cardinality(leases))
     ON CONFLICT (kind) DO UPDATE SET group_name = excluded.group_name, shards = excluded.shards

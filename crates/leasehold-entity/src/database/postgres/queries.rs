@@ -1,0 +1,83 @@
+//! The rare statements of [`Database::query`](crate::database::Database::query).
+
+use super::{CallFailure, Postgres, get};
+use crate::database::{Fault, expand};
+use leasehold_postgres::extension::Query;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio_postgres::{
+    Row,
+    error::SqlState,
+    types::{ToSql, Type},
+};
+
+/// The function `run_statement` takes so many values.
+const MOST_VALUES: usize = 6;
+
+impl Postgres {
+    /// Puts the SQL of PostgreSQL in place of each `@`.
+    fn translate(&self, sql: &str) -> String {
+        // Neither changes in a failover or in a restore into the same database.
+        let instance = match self.may_identify_server {
+            true => "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))",
+            false => "current_database()::text",
+        };
+        let numbers =
+            |array: &str| format!("SELECT value::bigint FROM json_array_elements_text({array}::json)");
+        let sql = expand(sql, "@numbers(", numbers);
+        let sql = expand(&sql, "@each(", |array| format!("ANY (ARRAY({}))", numbers(array)));
+        expand(&sql, "@indexed_by(", |_| String::new())
+            .replace("@instance", instance)
+            .replace("@now", "clock_timestamp()")
+            .replace("@millis(", "1000 * extract(epoch FROM ")
+            .replace("@epoch", "timestamptz 'epoch'")
+            .replace('@', &format!("\"{}\".", self.schema))
+    }
+
+    /// A statement that searches a table runs within `run_statement`, if that is installed.
+    pub(super) async fn run_query(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, Fault> {
+        let searches_table = sql.contains("FROM @") || sql.contains("UPDATE @");
+        let sql = self.translate(sql);
+        if searches_table && self.has_latest_functions.load(Relaxed) {
+            match self.run_with_settings(&sql, values).await {
+                Err(CallFailure { code: Some(code), .. }) if may_lack_function(&code) => {}
+                answer => return answer.map_err(|failure| failure.fault),
+            }
+        }
+        let rows = self.send_texts(sql, values).await.map_err(|failure| failure.fault)?;
+        rows.iter().map(|row| (0..row.len()).map(|column| text_in(row, column)).collect()).collect()
+    }
+
+    async fn run_with_settings(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, CallFailure> {
+        assert!(values.len() <= MOST_VALUES, "too many values for {sql}");
+        let parameters: String = (1..=values.len()).map(|number| format!(", ${number}")).collect();
+        // The statement is no parameter, so that the server's views and logs show it.
+        let call = format!("SELECT \"{}\".run_statement($sql${sql}$sql${parameters})", self.schema);
+        let mut rows = Vec::new();
+        for row in self.send_texts(call, values).await? {
+            let columns: Vec<Option<String>> = get(&row, 0)?;
+            rows.push(columns.into_iter().map(Option::unwrap_or_default).collect());
+        }
+        Ok(rows)
+    }
+
+    async fn send_texts(&self, sql: String, values: &[String]) -> Result<Vec<Row>, CallFailure> {
+        let query = Query::new(sql, &vec![Type::TEXT; values.len()], None);
+        let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
+        self.send(&self.background, &query, &values).await
+    }
+}
+
+/// A restore may have removed it, and a role that only reads may have no right to call it.
+fn may_lack_function(code: &SqlState) -> bool {
+    [SqlState::UNDEFINED_FUNCTION, SqlState::INVALID_SCHEMA_NAME, SqlState::INSUFFICIENT_PRIVILEGE]
+        .contains(code)
+}
+
+/// The column is a text or a `bigint`. NULL becomes the empty text.
+fn text_in(row: &Row, column: usize) -> Result<String, Fault> {
+    let text = match row.try_get::<_, Option<i64>>(column) {
+        Ok(number) => number.map(|number| number.to_string()),
+        Err(_) => get(row, column)?,
+    };
+    Ok(text.unwrap_or_default())
+}

@@ -1,0 +1,79 @@
+//! No plan depends on statistics. Every statement runs on large tables, after analyses that mislead the planner, and may read only
+//! what its request needs.
+//!
+//! * `tables`: the rows, and the analyses.
+//! * `requests`: what the driver is asked, and how many rows each request may read.
+//! * `postgres` and `sqlite`: each database's own counts of what a statement has read.
+//! * `sources`: the statements in the source code. One that no request runs fails the test.
+
+#[cfg(feature = "_all-tests")]
+mod postgres;
+mod requests;
+mod sources;
+mod sqlite;
+mod tables;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One run of a statement.
+struct Execution {
+    sql: String,
+    /// The rows that it has read, or a number that grows like them.
+    reads: u64,
+    plan: String,
+    /// Whether no part of its plan was skipped.
+    is_whole: bool,
+}
+
+/// A way to a database beside the driver.
+trait Observer {
+    const IS_POSTGRES: bool;
+
+    /// Runs a statement that is not measured.
+    async fn run(&mut self, sql: &str);
+
+    /// The statements that the driver has run since the last call.
+    async fn take_executions(&mut self) -> Vec<Execution>;
+}
+
+#[derive(Default)]
+struct Report {
+    /// The texts of all statements that have run as a whole.
+    statements: BTreeSet<String>,
+    /// For each request and statement that has read too much, the first such plan and all circumstances.
+    excesses: BTreeMap<(String, String), (String, Vec<String>)>,
+}
+
+impl Report {
+    fn add(&mut self, circumstances: &str, request: &str, most_reads: u64, execution: Execution) {
+        let Execution { sql, reads, plan, is_whole } = execution;
+        if reads > most_reads {
+            let key = (request.to_owned(), sql.clone());
+            let (_, cases) = self.excesses.entry(key).or_insert_with(|| (plan, Vec::new()));
+            cases.push(format!("{reads} > {most_reads} {circumstances}"));
+        }
+        if is_whole {
+            self.statements.insert(sql);
+        }
+    }
+
+    /// Each of `expected` is a statement or a part of one, as the pieces of text that it must have.
+    fn assert_passed(&self, expected: &[Vec<String>]) {
+        let mut failures = Vec::new();
+        for ((request, sql), (plan, cases)) in &self.excesses {
+            failures.push(format!("`{request}` reads too much:\n  {}\n{sql}\n{plan}", cases.join("\n  ")));
+        }
+        for pieces in expected {
+            let is_match = |sql: &String| pieces.iter().all(|piece| sql.contains(piece));
+            if !self.statements.iter().any(is_match) {
+                failures.push(format!("No request in `plans/requests.rs` runs all of: {}", pieces.join("…")));
+            }
+        }
+        assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    }
+}
+
+/// With one space between its words.
+fn one_line(sql: &str) -> String {
+    sql.split_whitespace().collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,419 @@
+//! Asks a driver for all that it does, and bounds what each statement reads.
+
+use super::{
+    Observer, Report, sources,
+    tables::{HOT, ROWS},
+};
+use crate::{
+    database::{
+        self, Alarm, AlarmSearch, CHECKPOINT, Database, Fault, Mark, Part, Read, Receipt, Record, State,
+        Swept, Table,
+        history::{Cursor, Head, NewEntry},
+        messages::{
+            Due, KnownTasks, Mail, MessageSearch, NewMessage, PAGE_ROWS, PageRead, TaskSearch, Update,
+        },
+        slot_of, waits,
+    },
+    extension::admin::{Action, Admin, Order, Selection},
+};
+use bytes::Bytes;
+use leasehold::shards::Layout;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+/// The limit of each search, sweep and page that has one.
+const LIMIT: u32 = 4;
+/// What a statement may read for a few keys, or up to [`LIMIT`]. That is a few descents of an index.
+pub(super) const LOOKUP: u64 = 30;
+/// The page of a key has a fixed size. Each of its rows can be on another page of the table, and SQLite reads two sorts with one statement.
+const PAGE: u64 = 2 * PAGE_ROWS as u64;
+/// For a statement that must read all rows of one sort by its nature. Each use says why.
+const ONE_SORT: u64 = ROWS + ROWS / 4;
+/// For the counts of a kind, whose limits are beyond these tables. The same statements must read nothing of the kind `idle`.
+const WHOLE_KIND: u64 = 10 * ROWS;
+
+const HOUR: Duration = Duration::from_hours(1);
+
+/// Rises, and is above the numbers of the rows that fill the tables.
+pub(super) fn new_number() -> i64 {
+    static NEXT: AtomicI64 = AtomicI64::new(1_000_000);
+    NEXT.fetch_add(1, Relaxed)
+}
+
+#[track_caller]
+fn ok<T>(answer: Result<T, Fault>) -> T {
+    answer.map_err(|fault| fault.why).unwrap()
+}
+
+pub(super) struct Requests<'a, O> {
+    database: Arc<dyn Database>,
+    admin: Admin,
+    pub(super) observer: &'a mut O,
+    report: &'a mut Report,
+    circumstances: String,
+    /// The one shard of the kind `k`.
+    layout: Layout,
+    /// Of the last commit of that shard.
+    sequence: i64,
+    /// A new key in the middle of the others, which gets a row of each sort.
+    cold: Arc<str>,
+}
+
+impl<'a, O: Observer> Requests<'a, O> {
+    pub(super) async fn new(
+        database: Arc<dyn Database>,
+        observer: &'a mut O,
+        report: &'a mut Report,
+        circumstances: String,
+    ) -> Self {
+        let admin = Admin::new(database.clone()).await.unwrap();
+        observer.take_executions().await;
+        let layout = Layout::new("group", 1).unwrap();
+        let cold = format!("5 cold {}", new_number()).into();
+        Self { database, admin, observer, report, circumstances, layout, sequence: 0, cold }
+    }
+
+    /// Bounds each statement since the last check.
+    async fn check(&mut self, request: &str, most_reads: u64) {
+        let executions = self.observer.take_executions().await;
+        assert!(!executions.is_empty(), "no statement of `{request}` was seen");
+        for execution in executions {
+            self.report.add(&self.circumstances, request, most_reads, execution);
+        }
+    }
+
+    /// The index of dead letters on PostgreSQL has no ids, so a page of them reads all of its key.
+    async fn check_pages_of_hot_key(&mut self, request: &str) {
+        for execution in self.observer.take_executions().await {
+            let is_sorted = O::IS_POSTGRES && execution.sql.contains("due_at IS NULL AND (key, id) >");
+            let most_reads = if is_sorted { ONE_SORT } else { LOOKUP };
+            self.report.add(&self.circumstances, request, most_reads, execution);
+        }
+    }
+
+    pub(super) async fn query(&mut self, request: &str, most_reads: u64, sql: &'static str, values: &[&str]) {
+        ok(self.database.query(sql, values).await);
+        self.check(request, most_reads).await;
+    }
+
+    pub(super) async fn run_all(&mut self) {
+        self.run_those_of_replicas().await;
+        self.constants().await;
+        self.inspections().await;
+        self.counts().await;
+        self.repairs().await;
+    }
+
+    /// On PostgreSQL, these call the functions.
+    pub(super) async fn run_those_of_replicas(&mut self) {
+        self.claims().await;
+        self.commits().await;
+        self.reads().await;
+        self.changes_of_messages().await;
+        self.searches().await;
+        self.upkeep().await;
+        self.erasure().await;
+        self.claims().await;
+    }
+
+    fn next_part(&self) -> Part {
+        Part {
+            kind: "k".into(),
+            lease: self.layout.lease(0).as_str().into(),
+            fence: 1,
+            previous: Some(self.sequence),
+            sequence: self.sequence + 1,
+            ..Part::default()
+        }
+    }
+
+    async fn commit(&mut self, request: &str, part: Part) {
+        self.sequence = part.sequence;
+        assert!(ok(self.database.commit([part].into()).await).is_empty(), "{request}");
+        self.check(request, LOOKUP).await;
+    }
+
+    async fn commit_mail(&mut self, request: &str, key: &str, mail: Mail) {
+        self.commit(request, Part { mail: vec![(key.into(), Arc::new(mail))], ..self.next_part() }).await;
+    }
+
+    async fn claims(&mut self) {
+        ok(self.database.assign("k", &self.layout, Some("group")).await);
+        ok(database::group_of(&*self.database, "k").await);
+        self.check("assign", LOOKUP).await;
+
+        let checkpoint = || Part {
+            kind: CHECKPOINT.into(),
+            lease: "5 checkpoint".into(),
+            fence: new_number(),
+            sequence: 1,
+            ..Part::default()
+        };
+        self.commit("claim a checkpoint", checkpoint()).await;
+        self.commit("claim a shard", Part { previous: None, ..self.next_part() }).await;
+
+        let repeated =
+            Part { previous: Some(self.sequence - 1), sequence: self.sequence, ..self.next_part() };
+        assert_eq!(ok(self.database.commit([repeated].into()).await).len(), 1);
+        self.check("repeat a commit", LOOKUP).await;
+    }
+
+    /// A call of a key that changes its state, and keeps a history.
+    fn call(&self, key: &Arc<str>, id: &str) -> Part {
+        let entry = NewEntry {
+            head: Head { sequence: new_number(), expires_at_ms: 0 },
+            trigger: "call",
+            variant: None,
+            sender: None,
+            trace_id: None,
+            recorded: None,
+            keep: HOUR,
+        };
+        Part {
+            states: vec![(key.clone(), Some(State { version: 1, json: "0".into() }))],
+            receipts: vec![(key.clone(), Receipt { id: id.into(), reply: "0".into(), keep: HOUR })],
+            entries: vec![(key.clone(), Arc::new(entry))],
+            ..self.next_part()
+        }
+    }
+
+    async fn commits(&mut self) {
+        for key in [self.cold.clone(), HOT.into()] {
+            self.commit("commit a lone call", self.call(&key, &new_number().to_string())).await;
+        }
+        self.write_cold_key().await;
+    }
+
+    /// Gives the cold key a state, an alarm that has failed, two messages, a dead letter, a timer and a task.
+    async fn write_cold_key(&mut self) {
+        let key = self.cold.clone();
+        let row = |name: Option<&str>, task, due| NewMessage {
+            kind: "k",
+            key: key.clone(),
+            slot: slot_of(&key),
+            name: name.map(Arc::from),
+            task,
+            version: 1,
+            body: Bytes::new(),
+            due,
+        };
+        let now = Due::After(Duration::ZERO);
+        let sent = vec![
+            row(None, None, now),
+            row(None, None, now),
+            row(None, None, Due::Never),
+            row(Some("timer"), None, now),
+            row(Some("task"), Some(("job", "id".into())), now),
+        ];
+        let mail = Mail { sent, cancelled: vec!["timer".into(), "task".into()], ..Mail::default() };
+        let alarm = Alarm { slot: slot_of(&key), delay: Duration::ZERO, failures: 1 };
+        let mut part = self.call(&key, &new_number().to_string());
+        part.states.push((format!("{key} new").into(), Some(State { version: 1, json: "0".into() })));
+        part.alarms.push((key.clone(), Some(alarm)));
+        part.mail.push((key, Arc::new(mail)));
+        self.commit("commit a batch", part).await;
+    }
+
+    /// Another transaction has inserted the same receipt, so the commit waits in vain.
+    #[cfg(feature = "_all-tests")]
+    pub(super) async fn commit_with_held_receipt(&mut self, key: &str, id: &str) {
+        let mut part = self.call(&key.into(), id);
+        part.alarms.push((key.into(), None));
+        assert!(self.database.commit([part].into()).await.is_err());
+        self.check("commit beside a lock", LOOKUP).await;
+    }
+
+    async fn read(&mut self, request: &str, most_reads: u64, key: &str, of: Table) -> Option<Record> {
+        let mut records = ok(self.database.read(vec![Read::whole("k".into(), key.into(), of)]).await);
+        self.check(request, most_reads).await;
+        records.remove(0)
+    }
+
+    async fn reads(&mut self) {
+        for key in [&*self.cold.clone(), HOT, "5 absent"] {
+            self.read("read a state", LOOKUP, key, Table::State).await;
+            self.read("read an alarm", LOOKUP, key, Table::Alarm).await;
+            self.read("read the head of a history", LOOKUP, key, Table::History).await;
+            self.read("read a receipt", LOOKUP, key, Table::Receipt("welcome".into())).await;
+        }
+        self.read("read a pack", LOOKUP, HOT, Table::MarkedReceipt("\x7fproxy01".into())).await;
+        self.read("read an owner row", LOOKUP, self.layout.lease(0).as_str(), Table::Owner).await;
+        self.read("read a full page", PAGE, HOT, page_of(HOT)).await;
+    }
+
+    async fn changes_of_messages(&mut self) {
+        let key = self.cold.clone();
+        let Some(Record::Page(page)) = self.read("read a short page", LOOKUP, &key, page_of(&key)).await
+        else {
+            panic!("the cold key has no page");
+        };
+        let id_of = |trigger| page.rows.iter().find(|row| row.trigger() == trigger).unwrap().id;
+        let failure = Update::failure(id_of("timer"), 1, "", Some(HOUR));
+        self.commit_mail("fail a timer", &key, Mail { update: Some(failure), ..Mail::default() }).await;
+        let result = Update::Result { id: id_of("task"), version: 1, body: Bytes::new() };
+        self.commit_mail("end a task", &key, Mail { update: Some(result), ..Mail::default() }).await;
+        let handled = Some(id_of("message"));
+        self.commit_mail("handle a message", &key, Mail { handled, ..Mail::default() }).await;
+        let cancelled = vec!["t".into()];
+        self.commit_mail("cancel one of many timers", HOT, Mail { cancelled, ..Mail::default() }).await;
+    }
+
+    async fn searches(&mut self) {
+        for kind in ["k", "idle"] {
+            let kind = Arc::<str>::from(kind);
+            let alarms = AlarmSearch {
+                kind: kind.clone(),
+                count: 1,
+                shards: vec![0],
+                except: vec!["a".into()],
+                limit: LIMIT,
+            };
+            ok(self.database.due(alarms).await);
+            self.check("search for alarms", LOOKUP).await;
+
+            // The search must step over the mailbox of the hot key.
+            let after = (slot_of(HOT), String::new());
+            let except = vec!["a".into()];
+            let messages =
+                MessageSearch { kind: kind.clone(), count: 1, shards: vec![0], after, except, limit: LIMIT };
+            ok(self.database.search(messages).await);
+            self.check("search for messages and timers", LOOKUP).await;
+
+            let except = KnownTasks {
+                running: vec![0],
+                types: vec!["a".into()],
+                of_keys: vec![("job".into(), "a".into())],
+            };
+            ok(self
+                .database
+                .due_tasks(TaskSearch { kind, count: 1, shards: vec![0], except, limit: LIMIT })
+                .await);
+            self.check("search for tasks", LOOKUP).await;
+        }
+    }
+
+    async fn upkeep(&mut self) {
+        for interruptions in [1, 0] {
+            let mark = Mark { kind: "k".into(), work: "5".into(), crashes: 0, interruptions };
+            ok(self.database.mark(vec![mark]).await);
+            self.check("mark a suspect", LOOKUP).await;
+        }
+        ok(self.database.sweep(Swept::Receipts, LIMIT).await);
+        self.check("sweep receipts", LOOKUP).await;
+        ok(self.database.sweep(Swept::Histories, LIMIT).await);
+        self.check("sweep histories", LOOKUP).await;
+        for (kind, most_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
+            ok(self.database.count(kind.into()).await);
+            self.check(&format!("count the messages of {kind}"), most_reads).await;
+        }
+    }
+
+    async fn erasure(&mut self) {
+        self.admin.erase("k", &self.layout.lease(0), &[self.cold.to_string()]).await.unwrap();
+        self.check("erase a key", LOOKUP).await;
+    }
+
+    /// The statements that a replica sends now and then. They are taken from the source, so that no replica has to run.
+    async fn constants(&mut self) {
+        const STORES: &str = "shard/lease_store.rs";
+        const RUNS: &str = "shard/task_runs.rs";
+        const SUSPECTS: &str = "shard/probation.rs";
+        const CHECKPOINTS: &str = "api/stored_checkpoint.rs";
+        let statements: [(&str, &str, u64, &[&str]); 17] = [
+            (STORES, "PUT", LOOKUP, &[CHECKPOINT, "5", "id", "", ""]),
+            (STORES, "FIND", LOOKUP, &[CHECKPOINT, "5"]),
+            (STORES, "SET_CONTESTED", LOOKUP, &[CHECKPOINT, "5"]),
+            (STORES, "CONTESTED", LOOKUP, &[]),
+            (STORES, "OBJECT", LOOKUP, &["id"]),
+            // A store that has moved has nearly all rows.
+            (STORES, "SET_ADDRESS", ONE_SORT, &["other", ""]),
+            (RUNS, "REMOVED", LOOKUP, &["[700, 7000]"]),
+            (RUNS, "WAITING", LOOKUP, &["idle", "1", "[0]", "[0]"]),
+            (RUNS, "WAITING", WHOLE_KIND, &["k", "1", "[0]", "[0]"]),
+            (RUNS, "PUT", LOOKUP, &["k", "replica", "[]"]),
+            (RUNS, "REMOVE", LOOKUP, &["k", "replica"]),
+            (SUSPECTS, "LIST", LOOKUP, &["idle"]),
+            (SUSPECTS, "FORGET", LOOKUP, &["idle"]),
+            // It reads all checkpoints, and not the owner rows of shards.
+            (CHECKPOINTS, "LIST", ONE_SORT, &["5"]),
+            (CHECKPOINTS, "OWNER", LOOKUP, &["5", "1", ""]),
+            (CHECKPOINTS, "STORE", LOOKUP, &["5", "5\n"]),
+            (CHECKPOINTS, "STORE", LOOKUP, &["5 absent", "5 absent\n"]),
+        ];
+        for (file, name, most_reads, values) in statements {
+            self.query(&format!("{name} in {file}"), most_reads, sources::constant(file, name), values).await;
+        }
+    }
+
+    async fn inspections(&mut self) {
+        let limit = LIMIT as usize;
+        self.write_cold_key().await;
+        self.admin.keys("k", "", "5", limit).await.unwrap();
+        self.check("list keys", LOOKUP).await;
+        self.admin.entity("k", &self.cold, limit).await.unwrap();
+        self.check("show a key with few rows", LOOKUP).await;
+        self.admin.entity("k", HOT, limit).await.unwrap();
+        self.check_pages_of_hot_key("show a key with many rows").await;
+        for key in [&*self.cold.clone(), HOT, "5 erased"] {
+            for cursor in [Cursor::After(ROWS as i64 / 2), Cursor::Before(ROWS as i64 / 2)] {
+                self.admin.history("k", key, cursor, limit).await.unwrap();
+                self.check("read a history", LOOKUP).await;
+            }
+        }
+        ok(waits::of_all_kinds(&*self.database).await);
+        self.check("find the longest waits", LOOKUP).await;
+    }
+
+    async fn counts(&mut self) {
+        for (kind, most_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
+            self.admin.backlog(kind).await.unwrap();
+            self.check(&format!("count the backlog of {kind}"), most_reads).await;
+        }
+        for order in [Order::Failures, Order::Oldest, Order::Most] {
+            self.admin.stuck("idle", order, 1).await.unwrap();
+            self.check("find no stuck keys", LOOKUP).await;
+        }
+        self.admin.describe("k", self.cold.to_string()).await.unwrap();
+        self.check("describe a stuck key", LOOKUP).await;
+    }
+
+    async fn repairs(&mut self) {
+        let limit = LIMIT as usize;
+        let id = self.admin.send("k", &self.cold, "0").await.unwrap();
+        self.check("send a message", LOOKUP).await;
+        self.admin.act(&Selection { kind: "k", key: None, id: Some(id) }, Action::Drop, limit).await.unwrap();
+        self.check("drop a row by its id", LOOKUP).await;
+
+        let cold = self.cold.clone();
+        for (of, key) in [("a kind", None), ("a key with few", Some(&*cold)), ("a key with many", Some(HOT))]
+        {
+            for action in [Action::List, Action::Retry, Action::SetAside, Action::Revive, Action::Drop] {
+                if action == Action::SetAside && key.is_none() {
+                    continue;
+                }
+                self.admin.act(&Selection { kind: "k", key, id: None }, action, limit).await.unwrap();
+                let request = format!("{action:?} rows of {of}");
+                if key == Some(HOT) {
+                    self.check_pages_of_hot_key(&request).await;
+                } else {
+                    self.check(&request, LOOKUP).await;
+                }
+            }
+        }
+        // No order sets the index of failing alarms apart, and an update has none. So PostgreSQL may read all alarms of the kind.
+        let most_reads = if O::IS_POSTGRES { 2 * ONE_SORT } else { LOOKUP };
+        for (kind, key) in [("k", None), ("k", Some(&*cold)), ("idle", None)] {
+            self.admin.retry_alarms(kind, key, "5", limit).await.unwrap();
+            self.check("retry alarms", most_reads).await;
+        }
+    }
+}
+
+fn page_of(key: &str) -> Table {
+    Table::Page(PageRead { slot: slot_of(key), tasks: vec![("job".into(), LIMIT)], running: vec![0] })
+}

@@ -1,0 +1,112 @@
+//! Finds the statements in the Rust source of this crate.
+
+use super::one_line;
+use crate::database::expand;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// A text with one of these is SQL, or a part from which a macro makes it.
+const SIGNS_OF_SQL: [&str; 8] =
+    ["SELECT ", "INSERT ", "UPDATE ", "DELETE ", "WHERE ", " AND ", " NULL", " > "];
+
+/// A text with one of these has no plan that matters.
+const EXEMPT: &[&str] = &[
+    // It reads the catalog.
+    "to_reg",
+    "pg_",
+    "current_setting",
+    "sqlite_schema",
+    // It reads the one row of `layout`.
+    "_layout",
+    "@layout",
+    ".layout",
+    // It is put around another statement.
+    "run_statement",
+    // It is shown to people.
+    "DELETE ON ALL TABLES",
+    "and run: DELETE",
+    // It asks whether the database answers.
+    "SELECT ''",
+];
+
+fn source() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+}
+
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in folder.read_dir().unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            files.extend(files_in(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// The values of the string literals.
+fn literals(code: &str) -> Vec<String> {
+    let mut literals = Vec::new();
+    let code = code.replace("'\"'", "");
+    let mut chars = code.chars().peekable();
+    while let Some(next) = chars.next() {
+        if next == '/' && chars.peek() == Some(&'/') {
+            chars.find(|c| *c == '\n');
+        } else if next == '"' {
+            let mut literal = String::new();
+            loop {
+                match chars.next().expect("a literal ends") {
+                    '"' => break,
+                    '\\' => literal.extend(chars.next()),
+                    other => literal.push(other),
+                }
+            }
+            literals.push(one_line(&literal));
+        }
+    }
+    literals
+}
+
+/// The text of a constant that is private to its module.
+pub(super) fn constant(file: &str, name: &str) -> &'static str {
+    let code = fs::read_to_string(source().join(file)).unwrap();
+    let (_, rest) =
+        code.split_once(&format!("const {name}: &str")).unwrap_or_else(|| panic!("{file} has no {name}"));
+    literals(rest).swap_remove(0).leak()
+}
+
+/// All SQL outside the modules `skipped`, each as the pieces that a driver does not replace. `prefix` is what it puts before tables.
+pub(super) fn statements(skipped: &[&str], prefix: &str) -> Vec<Vec<String>> {
+    let mut statements = Vec::new();
+    for file in files_in(&source()) {
+        let module = file.strip_prefix(source()).unwrap().with_extension("");
+        let is_test = module.starts_with("plans") || module.ends_with("tests");
+        if is_test || skipped.iter().any(|skipped| module.starts_with(skipped)) {
+            continue;
+        }
+        for literal in literals(&fs::read_to_string(&file).unwrap()) {
+            let has_any = |words: &[&str]| words.iter().any(|word| literal.contains(word));
+            if has_any(&SIGNS_OF_SQL) && !has_any(EXEMPT) {
+                statements.push(pieces(&literal, prefix));
+            }
+        }
+    }
+    assert!(!statements.is_empty());
+    statements
+}
+
+fn pieces(sql: &str, prefix: &str) -> Vec<String> {
+    const GAP: &str = "\0";
+    let mut sql = sql.to_owned();
+    for with_argument in ["@numbers(", "@each(", "@indexed_by("] {
+        sql = expand(&sql, with_argument, |_| GAP.to_owned());
+    }
+    for placeholder in ["@now", "@instance", "@epoch", "@millis(", "{array}", "{index}"] {
+        sql = sql.replace(placeholder, GAP);
+    }
+    sql.replace('@', prefix).split(GAP).map(|piece| piece.trim().to_owned()).collect()
+}
