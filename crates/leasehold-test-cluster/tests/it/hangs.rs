@@ -54,10 +54,11 @@ fn file(name: &str) -> PathBuf {
 
 /// Blocks this thread while another one works in real time, as the client of a real server does.
 fn block_until_released() {
-    fs::write(file("pid"), std::process::id().to_string()).unwrap();
     let helper = thread::spawn(|| {
+        // The watchdog gets some looks at this turn, both before the process is stopped and afterwards.
+        thread::sleep(SECOND / 2);
+        fs::write(file("pid"), std::process::id().to_string()).unwrap();
         blocking_eventually("the release", || file("release").exists());
-        // The watchdog gets some looks at the turn.
         thread::sleep(SECOND / 2);
     });
     helper.join().unwrap();
