@@ -24,6 +24,7 @@ mod machine;
 mod pacer;
 mod page;
 pub(crate) mod receipt;
+mod repetitions;
 mod row;
 mod steps;
 mod task_run;
@@ -39,7 +40,6 @@ use crate::{
 use call::Call;
 use driver::Driver;
 use futures_util::future::BoxFuture;
-use hashlink::LinkedHashMap;
 use leasehold::{
     BoxError, Term,
     extension::{Handler, Input},
@@ -49,16 +49,13 @@ use leasehold_service::{
     Reason,
     extension::{Attempt, Header, KeyedCall, KeyedHandler, Outlet},
 };
-use machine::{Key, Next, Work};
-use receipt::KEEP_RECEIPT;
+use machine::{Key, Next};
+use repetitions::Repetitions;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, Weak},
 };
-use tokio::{
-    sync::{Notify, oneshot, watch},
-    time::Instant,
-};
+use tokio::sync::{Notify, oneshot, watch};
 
 pub(crate) struct Keys {
     shard: Arc<Shard>,
@@ -70,12 +67,8 @@ pub(crate) struct Keys {
 #[derive(Default)]
 struct Table {
     active: HashMap<Arc<str>, Box<Active>>,
-    repeated: Repeated,
+    repetitions: Repetitions,
 }
-
-/// The ids of repeated calls, and their arrival. A first attempt whose turn comes after that of its repetition must find the receipt
-/// too. It can only come to this term: an earlier one could not commit it.
-type Repeated = LinkedHashMap<Arc<str>, Instant>;
 
 /// A key's machine, and what it holds in the world outside.
 struct Active {
@@ -88,13 +81,17 @@ struct Active {
     /// For a page that is still to be read.
     ticket: Option<Box<(Ticket, Share)>>,
     has_driver: bool,
-    /// Set while the failure of a rejected turn is being stored, and closed after that. No later turn may come before.
+    /// Set while the machine recovers a row. It is closed after that, which wakes the driver.
     recovery: Option<watch::Receiver<()>>,
     /// Dropping it ends a long sleep of the driver.
     wake: Option<oneshot::Sender<()>>,
 }
 
 impl Active {
+    fn has_ready_call(&self) -> bool {
+        self.key.has_ready_call(|call| call.is_parked())
+    }
+
     /// Tells the machine if the committer has rejected a turn, which it can do at any time.
     fn note_rejection(&mut self) {
         if self.lineage.rejection.get().is_some() {
@@ -112,9 +109,14 @@ impl Keys {
     }
 
     /// Gives a key work, and a driver if it has none.
-    fn activate(self: &Arc<Self>, key: Arc<str>, sort: Sort, add: impl FnOnce(&mut Active, &mut Repeated)) {
+    fn activate(
+        self: &Arc<Self>,
+        key: Arc<str>,
+        sort: Sort,
+        add: impl FnOnce(&mut Active, &mut Repetitions),
+    ) {
         let mut table = lock(&self.table);
-        let Table { active, repeated } = &mut *table;
+        let Table { active, repetitions } = &mut *table;
         let active = active.entry(key).or_insert_with_key(|key| {
             Box::new(Active {
                 key: Key::new(key.clone(), self.shard.kind.settings.keep_history.is_some()),
@@ -127,7 +129,7 @@ impl Keys {
                 wake: None,
             })
         });
-        add(active, repeated);
+        add(active, repetitions);
         active.wake = None;
         if !std::mem::replace(&mut active.has_driver, true) {
             let lineage = active.lineage.clone();
@@ -141,11 +143,11 @@ impl Keys {
         self.update_with(key, |active, _| change(active))
     }
 
-    fn update_with<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut Active, &Repeated) -> T) -> T {
-        let Table { active: all, repeated } = &mut *lock(&self.table);
+    fn update_with<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut Active, &Repetitions) -> T) -> T {
+        let Table { active: all, repetitions } = &mut *lock(&self.table);
         let active = all.get_mut(key).expect("a key is active while it has a driver or a turn");
-        let result = change(active, repeated);
-        if !active.has_driver && active.recovery.is_none() && active.key.is_settled() {
+        let result = change(active, repetitions);
+        if !active.has_driver && active.key.is_at_rest() {
             self.unload(active);
             all.remove(key);
             if all.is_empty() && self.shard.outlet.is_closed() {
@@ -157,17 +159,11 @@ impl Keys {
 
     /// What the driver of a key is to do.
     fn next(&self, key: &Arc<str>) -> Next<Box<Call>> {
-        self.update_with(key, |active, repeated| {
+        self.update_with(key, |active, repetitions| {
             active.note_rejection();
-            let mut next = active.key.next(active.ticket.is_some());
-            match &mut next {
-                Next::Turn(Work::Call(call))
-                    if call.header.attempt == Attempt::First && repeated.contains_key(&call.header.id) =>
-                {
-                    call.header.attempt = Attempt::Repeated;
-                }
-                Next::Stop => active.has_driver = false,
-                _ => {}
+            let next = active.key.next(active.ticket.is_some(), repetitions, |call| call.is_parked());
+            if matches!(next, Next::Stop) {
+                active.has_driver = false;
             }
             next
         })
@@ -186,21 +182,12 @@ impl Keys {
     /// Moves the state of a settled key to the cache, and gives its room back.
     fn unload(&self, active: &mut Active) {
         active.note_rejection();
-        let (state, value) = active.key.unload();
+        let committed = active.key.unload();
         active.share = None;
         // A missing row is not remembered, because a restore may be about to load it.
-        if let Some(state) = state {
+        if let Some((state, value)) = committed {
             lock(&self.common.cache).put((self.shard.owner.number, active.lineage.key.clone()), state, value);
         }
-    }
-}
-
-fn note_repetition(repeated: &mut Repeated, header: &Header) {
-    if header.attempt == Attempt::Repeated {
-        repeated.insert(header.id.clone(), Instant::now());
-    }
-    while repeated.front().is_some_and(|(_, arrived)| arrived.elapsed() > KEEP_RECEIPT) {
-        repeated.pop_front();
     }
 }
 
@@ -245,8 +232,8 @@ impl KeyedHandler for Keys {
             header.attempt = Attempt::First;
         }
         let mut call = Box::new(Call::new(self.common.runner.variant(&inner), header, inner));
-        self.activate(call.header.key.clone(), Sort::Call, |active, repeated| {
-            note_repetition(repeated, &call.header);
+        self.activate(call.header.key.clone(), Sort::Call, |active, repetitions| {
+            repetitions.on_arrival(&call.header, call.timing.arrived);
             if active.has_driver {
                 call.inner.queue();
             }

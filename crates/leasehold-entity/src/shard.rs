@@ -16,7 +16,7 @@ pub(crate) use assignment::other_group;
 pub(crate) use due::{FIRST_ALLOWANCE, Ticket, Wanted, weight};
 pub(crate) use kind::{Kind, Settings};
 pub(crate) use places::{Place, Running};
-pub(crate) use probation::{Probation, Step, Suspect, Suspects};
+pub(crate) use probation::{CrashCounts, MAX_CRASHES, Probation, Step, Suspect, Suspects};
 pub(crate) use search::LONGEST_PAUSE;
 
 use crate::{

@@ -9,7 +9,7 @@ use crate::{
 use leasehold_service::Reason;
 use std::sync::{
     Arc, Mutex, OnceLock,
-    atomic::{AtomicBool, AtomicU32, Ordering::SeqCst},
+    atomic::{AtomicU32, Ordering::SeqCst},
 };
 use tokio::time::Instant;
 use tracing::Span;
@@ -23,8 +23,6 @@ pub(crate) struct Lineage {
     /// All its requests wait in the line of this sort, so that they keep their order.
     pub(crate) sort: Sort,
     pub(crate) rejection: OnceLock<Rejection>,
-    /// Set once the change that has caused the rejection has ended.
-    is_blamed: AtomicBool,
     /// Why the latest read of its rows has failed.
     pub(crate) read_error: Mutex<Option<String>>,
     /// How many waits of a handler there are for these changes.
@@ -59,17 +57,12 @@ impl Rejection {
 
 impl Lineage {
     pub(crate) fn new(key: Arc<str>, sort: Sort) -> Arc<Self> {
-        let (rejection, is_blamed, read_error, awaited_by) = Default::default();
-        Arc::new(Self { key, sort, rejection, is_blamed, read_error, awaited_by })
+        let (rejection, read_error, awaited_by) = Default::default();
+        Arc::new(Self { key, sort, rejection, read_error, awaited_by })
     }
 
     pub(crate) fn is_awaited(&self) -> bool {
         self.awaited_by.load(SeqCst) > 0
-    }
-
-    /// Each rejected change asks this when it ends. Only the first one, which is the cause, gets the rejection.
-    pub(crate) fn take_blame(&self) -> Option<&Rejection> {
-        self.rejection.get().filter(|_| !self.is_blamed.swap(true, SeqCst))
     }
 }
 

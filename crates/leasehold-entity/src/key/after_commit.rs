@@ -1,6 +1,11 @@
 //! What follows when the committer is done with a turn: its reply, its events, its tasks and timers, or the count of its failure.
 
-use super::{Keys, call::Call, machine::Ending, row};
+use super::{
+    Keys,
+    call::Call,
+    machine::{Ending, Fate, Sequel},
+    row,
+};
 use crate::{
     StorageError, TARGET,
     commit::{Lineage, Rejection, Sort},
@@ -9,6 +14,7 @@ use crate::{
     shard::{LONGEST_PAUSE, Shard, Suspect, Ticket, Wanted},
 };
 use bytes::Bytes;
+use leasehold::store::AttemptId;
 use leasehold_service::Reason;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -35,73 +41,126 @@ pub(super) enum Concern {
     },
 }
 
+/// The recovery of a key's machine. It ends when this is dropped, so that the driver never waits for a task that is gone.
+struct Recovery {
+    keys: Arc<Keys>,
+    rejected: Arc<Lineage>,
+    /// The driver waits until this is dropped.
+    _signal: watch::Sender<()>,
+}
+
+pub(super) const fn fate_of(result: &Result<(), StorageError>) -> Fate {
+    match result {
+        Ok(()) => Fate::Committed,
+        Err(StorageError::Invalid(_)) => Fate::Rejected,
+        Err(_) => Fate::Unknown,
+    }
+}
+
 impl AfterCommit {
-    /// After an error other than a rejection, the term ends. A call is then dropped, so that its proxy repeats it.
     pub(super) fn run(self, result: Result<(), StorageError>) {
         let Self { keys, lineage, mail, events, concern } = self;
-        let (shard, key) = (&keys.shard, &lineage.key);
-        let is_rejected = matches!(result, Err(StorageError::Invalid(_)));
-        let blame = if is_rejected { lineage.take_blame() } else { None };
-        // Before the events, so that a cancelled task publishes nothing after them.
-        let mail = mail.filter(|_| result.is_ok());
-        mail.iter().for_each(|mail| shard.kind.places.cancel(key, mail));
-        if !events.is_empty() && (result.is_ok() || is_rejected) {
-            shard.outlet.settle(key, if is_rejected { &[] } else { &events });
+        let shard = &keys.shard;
+        let key = &lineage.key;
+        let fate = fate_of(&result);
+        let committed_mail = if fate == Fate::Committed { mail } else { None };
+        // The tasks are cancelled before the events leave, so that they publish nothing after them.
+        if let Some(mail) = &committed_mail {
+            shard.kind.places.cancel(key, mail);
         }
-        let needs_recovery = blame.is_some() && matches!(concern, Concern::Row { .. });
-        let recovery = needs_recovery.then(|| watch::Sender::new(()));
-        keys.update(key, |active| {
-            active.key.end();
-            if let Some(recovery) = &recovery {
-                active.recovery = Some(recovery.subscribe());
+        if !events.is_empty() {
+            match fate {
+                Fate::Committed => shard.outlet.settle(key, &events),
+                Fate::Rejected => shard.outlet.settle(key, &[]),
+                Fate::Unknown => {}
             }
-        });
-        // Only now, because a page leaves out the names that an uncommitted turn has set.
-        if let Some(mail) = mail {
+        }
+        let (sequel, recovery) = end_submission(&keys, &lineage, fate);
+        // The new rows are announced only now, because a page leaves out the names that an uncommitted turn has set.
+        if let Some(mail) = committed_mail {
             shard.kind.places.add_started(key, &mail);
             wake_for_timers(shard, key, &mail);
         }
-        match (concern, result) {
-            (Concern::Call(call, Ok(reply)), Ok(())) if call.header.watch => {
-                call.inner.answer(shard.outlet.with_position(&reply));
+        match concern {
+            Concern::Call(call, answer) => answer_call(shard, &lineage, call, answer, result),
+            Concern::Row { row, ticket, convict } => {
+                if sequel == Sequel::ClearMark
+                    && let Some(convict) = convict
+                {
+                    convict.clear();
+                }
+                if let Some(recovery) = recovery {
+                    shard.owner.term.spawn(recovery.run(row, ticket));
+                }
             }
-            (Concern::Call(call, Ok(reply)), Ok(())) => call.inner.answer(reply),
-            (Concern::Call(call, Err(reason)), Ok(())) => call.inner.refuse(reason),
-            (Concern::Call(call, _), Err(StorageError::Invalid(why))) => {
-                call.inner.refuse(lineage.rejection.get().map_or_else(|| turn_error(why), Rejection::reason));
-            }
-            (Concern::Row { convict: Some(convict), .. }, Ok(())) => convict.clear(),
-            (Concern::Row { row, ticket, .. }, Err(_))
-                if let Some((blame, recovery)) = blame.zip(recovery) =>
-            {
-                let error = blame.is_of_content().then(|| blame.why.clone());
-                shard.owner.term.spawn(recover(keys.clone(), lineage.clone(), row, error, ticket, recovery));
-            }
-            _ => {}
         }
     }
 }
 
-/// Follows the rejection of a row's turn. That is a failure only if there is an `error` in what it has written.
-async fn recover(
-    keys: Arc<Keys>,
-    rejected: Arc<Lineage>,
-    row: Box<Message>,
-    error: Option<String>,
-    ticket: Option<Arc<Ticket>>,
-    recovery: watch::Sender<()>,
+/// Tells the machine that its oldest submission has ended, and begins the recovery that it may ask for.
+fn end_submission(keys: &Arc<Keys>, lineage: &Arc<Lineage>, fate: Fate) -> (Sequel, Option<Recovery>) {
+    keys.update(&lineage.key, |active| {
+        let sequel = active.key.end(fate);
+        if sequel != Sequel::Recover {
+            return (sequel, None);
+        }
+        let (signal, receiver) = watch::channel(());
+        active.recovery = Some(receiver);
+        (sequel, Some(Recovery { keys: keys.clone(), rejected: lineage.clone(), _signal: signal }))
+    })
+}
+
+#[expect(clippy::boxed_local, reason = "a call is large, and has been in its box since its arrival")]
+fn answer_call(
+    shard: &Shard,
+    lineage: &Lineage,
+    call: Box<Call>,
+    answer: Result<Bytes, Reason>,
+    result: Result<(), StorageError>,
 ) {
-    let (shard, key) = (&keys.shard, &rejected.key);
-    if let Some(error) = error {
-        log_failure(shard, &row, &error);
-        let writes = row::failure(key, &row, &error, shard.kind.settings.max_failures);
-        // If this is rejected too, the committer has logged that, and the row comes again as it was.
-        let _ = shard.owner.commit(&Lineage::new(key.clone(), rejected.sort), writes).await;
+    match (result, answer) {
+        (Ok(()), Ok(reply)) if call.header.watch => call.inner.answer(shard.outlet.with_position(&reply)),
+        (Ok(()), Ok(reply)) => call.inner.answer(reply),
+        (Ok(()), Err(reason)) => call.inner.refuse(reason),
+        (Err(StorageError::Invalid(why)), _) => {
+            let reason = lineage.rejection.get().map_or_else(|| turn_error(why), Rejection::reason);
+            call.inner.refuse(reason);
+        }
+        // The term ends after any other error. The call is dropped, so that its proxy repeats it.
+        (Err(_), _) => {}
     }
-    keys.update(key, |active| active.recovery = None);
-    drop(recovery);
-    ticket.iter().for_each(|ticket| ticket.step_aside());
-    sleep(REJECTED_PAUSE).await;
+}
+
+impl Recovery {
+    /// Commits what the machine decides for the row that has caused a rejection.
+    async fn run(self, row: Box<Message>, ticket: Option<Arc<Ticket>>) {
+        let shard = &self.keys.shard;
+        let key = &self.rejected.key;
+        if let Some(rejection) = self.rejected.rejection.get()
+            && let Some(writes) = self.keys.update(key, |active| {
+                active.key.submit_recovery(&row, rejection, &shard.kind.settings, AttemptId::random)
+            })
+        {
+            log_failure(shard, &row, &rejection.why);
+            // If this is rejected too, the committer has logged that, and the row comes again as it was.
+            let _ = shard.owner.commit(&Lineage::new(key.clone(), self.rejected.sort), writes).await;
+        }
+        drop(self);
+        // The key reads no page while its ticket lives, so the row pauses even if nothing was written.
+        if let Some(ticket) = &ticket {
+            ticket.step_aside();
+        }
+        sleep(REJECTED_PAUSE).await;
+    }
+}
+
+impl Drop for Recovery {
+    fn drop(&mut self) {
+        self.keys.update(&self.rejected.key, |active| {
+            active.key.end_recovery();
+            active.recovery = None;
+        });
+    }
 }
 
 /// For those that the search would find too late.
@@ -159,7 +218,7 @@ pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {
 pub(super) fn log_suspect(shard: &Shard, row: &Message, suspect: &Suspect) {
     let (lease, trigger, id) =
         (shard.owner.term.name(), row.trigger(), (!row.is_set_alarm()).then_some(row.id));
-    if let crashes @ 2.. = suspect.interruptions() {
+    if let crashes @ 2.. = suspect.counts().interruptions {
         tracing::warn!(target: TARGET, %lease, trigger, id, crashes, "work that was under way at several crashes runs again");
     }
 }

@@ -53,8 +53,8 @@ impl Cache {
         taken
     }
 
-    /// The key must not be in the cache.
     pub(super) fn put(&mut self, key: CacheKey, idle: Idle, value: Option<Value>) {
+        debug_assert!(!self.entries.contains_key(&key), "a key takes its state out before it has another");
         if let Some(value) = value.filter(|_| idle.state.json.len() >= LEAST_WITH_VALUE) {
             self.value_bytes += VALUE_FACTOR * idle.state.json.len();
             self.values.insert(key.clone(), (value, VALUE_FACTOR * idle.state.json.len()));

@@ -29,11 +29,20 @@ impl Call {
         let timing = Timing { variant, arrived, timeout: inner.deadline() - arrived };
         Self { inner, id: CallId::of_header(&header), header, timing, parent: Span::current() }
     }
+
+    /// Whether its caller has too many unread replies. Other threads change that at any time.
+    pub(super) fn is_parked(&self) -> bool {
+        !self.inner.has_room_for_reply()
+    }
 }
 
 impl Queued for Box<Call> {
     fn header(&self) -> &Header {
         &self.header
+    }
+
+    fn header_mut(&mut self) -> &mut Header {
+        &mut self.header
     }
 
     fn id(&self) -> &CallId {
@@ -42,9 +51,5 @@ impl Queued for Box<Call> {
 
     fn variant(&self) -> Option<&'static str> {
         self.timing.variant
-    }
-
-    fn is_parked(&self) -> bool {
-        !self.inner.has_room_for_reply()
     }
 }

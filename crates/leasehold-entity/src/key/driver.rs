@@ -22,7 +22,7 @@ use crate::{
     error::turn_error,
     shard::{Shard, Suspect},
 };
-use leasehold::extension::OwnedSpan;
+use leasehold::{extension::OwnedSpan, store::AttemptId};
 use leasehold_service::{Reason, extension::Estimate};
 use pages::OpenPage;
 use std::{
@@ -72,7 +72,8 @@ impl Driver {
                 Next::ReadPage => Box::pin(self.read_page()).await,
                 Next::ClosePage(rest) => self.close_page(rest),
                 Next::Settle => _ = Box::pin(async { self.wait(pin!(self.settle()), || None).await }).await,
-                Next::Restart => Box::pin(self.restart()).await,
+                Next::AwaitRecovery => Box::pin(self.await_recovery()).await,
+                Next::Restart => self.restart(),
                 Next::Pause => {
                     Box::pin(self.pause(pauses.get_or_insert_with(room::parked_pauses).next_delay())).await;
                 }
@@ -83,11 +84,14 @@ impl Driver {
         }
     }
 
-    /// Gives the key a new lineage after a rejection.
-    async fn restart(&mut self) {
+    async fn await_recovery(&self) {
         if let Some(mut recovery) = self.update(|active| active.recovery.clone()) {
             let _ = self.wait(pin!(recovery.changed()), || None).await;
         }
+    }
+
+    /// Gives the key a new lineage after a rejection.
+    fn restart(&mut self) {
         self.lineage = Lineage::new(self.lineage.key.clone(), self.lineage.sort);
         self.update(|active| {
             active.key.restart();
@@ -104,7 +108,8 @@ impl Driver {
             other => match (work, other.err()) {
                 (Work::Call(call), Some(reason)) => call.inner.refuse(reason),
                 (Work::Call(call), None) => self.update(|active| active.key.put_back(call)),
-                (Work::Row(row), reason) => self.update(|active| active.key.skip(&row, reason.is_none())),
+                (Work::Row(_), Some(_)) => self.update(|active| active.key.skip_page()),
+                (Work::Row(row), None) => self.update(|active| active.key.put_back_row(&row)),
             },
         }
     }
@@ -243,25 +248,22 @@ impl Driver {
         span: OwnedSpan,
     ) {
         let shard = self.shard();
-        let (has_run, is_set_aside) =
-            (matches!(ending, Ending::Done(_)), matches!(ending, Ending::SetAside(_)));
+        let has_run = matches!(ending, Ending::Done(_));
         if let Work::Row(row) = &work {
             after_commit::log_ending(shard, row, &ending);
         }
-        let Submission { writes, events, answer } = self.update(|active| {
-            let submission = active.key.submit(&work, ending, took, &shard.kind.settings);
+        let Submission { writes, events, answer, keeps_mark } = self.update(|active| {
+            let submission = active.key.submit(&work, ending, took, &shard.kind.settings, AttemptId::random);
             active.grow_share();
             submission
         });
-        // A crash before the commit must find the verdict still there.
-        let convict = suspect.and_then(|suspect| {
-            if is_set_aside {
-                Some(suspect)
-            } else {
+        let convict = match suspect {
+            Some(suspect) if !keeps_mark => {
                 suspect.clear();
                 None
             }
-        });
+            kept => kept,
+        };
         let concern = match (work, &self.page) {
             (Work::Call(mut call), _) => {
                 if has_run && !call.header().watch {

@@ -1,76 +1,110 @@
-//! One key, as a pure state machine: it has no clock, no lock and no I/O. It owns the state, its value, the receipts and the page.
+//! One key, as a pure state machine. It owns the state, its value, the receipts and the page. It has no clock, no lock, no randomness
+//! and no I/O: what it needs of the world is an argument.
 //!
-//! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be dropped at any point. The
-//! other methods choose the next work, take in what the database has, or forget what can be read again. The [parent module](super)
-//! explains room, pages and allowances.
+//! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be dropped at any point. Two
+//! further transitions write, and both only move the row of a turn: [`Key::submit_precaution`] before that turn, and
+//! [`Key::submit_recovery`] after its rejection. The other methods choose the next work, take in what the database has, or forget what
+//! can be read again. The [parent module](super) explains room, pages and allowances.
+//!
+//! ```text
+//! a turn       next ─► questions, learn ─┬─────────────────────────────────────────┬─► begin ─► submit ─► end
+//!                                        └─► judge ─► submit_precaution ─► end ────┘
+//!
+//! a rejection  end of the first rejected turn ─┬───────────────────────────────────┬─► restart
+//!                                              └─► submit_recovery ─► end_recovery ┘
+//! ```
+//!
+//! The lower path of a turn is that of a suspect, and the lower path of a rejection is that of a row. A method that is called out of
+//! this order panics, because the key could otherwise lose a turn, or run it twice.
 
+mod submission;
 #[cfg(test)]
 mod tests;
 
+pub(super) use submission::{Ending, Queued, Submission};
+
 use super::{
-    CallId,
     call_id::without_mark,
-    handler::{Outcome, Unreadable, Value},
+    handler::{Unreadable, Value},
     page::{Page, Rest, is_cancelled},
-    receipt::{self, KEEP_RECEIPT},
-    row,
+    receipt,
+    repetitions::Repetitions,
+    row::{self, Precaution, Verdict},
 };
 use crate::{
-    commit::Writes,
+    commit::{Rejection, Writes},
     database::{
-        Alarm, Receipt, Record, State, Table,
+        Receipt, Record, State, Table,
         history::Head,
         messages::{Mail, Message, Rows},
-        slot_of,
     },
-    error::turn_error,
-    shard::{FIRST_ALLOWANCE, Settings, weight},
+    shard::{CrashCounts, FIRST_ALLOWANCE, Settings, weight},
 };
 use bytes::Bytes;
-use leasehold_service::{
-    Reason,
-    extension::{Attempt, Header},
-};
+use leasehold::store::AttemptId;
+use leasehold_service::{Reason, extension::Attempt};
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
+use submission::may_have_receipt;
 
-/// A receipt of up to this size needs no room of its own, so those of all queued calls are read together.
+/// A receipt of up to this size needs no room of its own, so those of all queued calls are read together. Most replies are far
+/// smaller, and a thousand such receipts take only a megabyte.
 const SMALL_RECEIPT: usize = 1 << 10;
-
-/// A call, as far as the machine needs to know it.
-pub(super) trait Queued {
-    fn header(&self) -> &Header;
-    fn id(&self) -> &CallId;
-    fn variant(&self) -> Option<&'static str>;
-    /// Whether its caller has too many unread replies. It then lets others pass.
-    fn is_parked(&self) -> bool;
-}
 
 pub(super) struct Key<C> {
     name: Arc<str>,
-    /// With the changes of all submitted turns. `None` while it is unknown; `Some(None)` without a row.
+    /// The state with the changes of all submitted turns. `None` while it is unknown; `Some(None)` if the table has none.
     state: Option<Option<State>>,
-    /// Always that of `state`. A turn takes it away, so no handler's change can stay in it.
+    /// The value of `state`. A turn takes it away, so no handler's change can stay in it.
     value: Option<Value>,
     keeps_history: bool,
-    /// With the entries of all submitted turns. `None` while it is unknown.
+    /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
     head: Option<Box<Head>>,
-    /// What a read of the state may bring.
+    /// How many bytes a read of the state may bring.
     state_allowance: usize,
-    /// By the id of a queued call: the text of its receipt, or that it has none.
+    /// What is known of the receipts of queued calls, by their ids: the text, or that there is none.
     receipts: HashMap<Arc<str>, Option<Bytes>>,
     /// The size of the present call's receipt, if that is not small.
     large_receipt: usize,
     calls: VecDeque<C>,
     page: Option<Page>,
-    /// Calls and pages take turns.
-    is_turn_of_page: bool,
+    /// Whether the page comes before the calls. They alternate, so that neither starves the other.
+    is_page_next: bool,
+    stage: Stage,
+    /// The submissions that have not ended, the oldest first.
     uncommitted: VecDeque<Uncommitted>,
-    /// Whether the database has rejected a submitted turn. All that the key knows may then be built on that turn.
-    is_rejected: bool,
+    standing: Standing,
+}
+
+/// How far the turn has come that [`Key::next`] has chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    NoTurn,
+    /// The handler may begin as soon as the key knows enough.
+    Chosen,
+    /// The row keeps ending its process, and must be set aside.
+    Convicted,
+    /// The handler must wait until a precaution is submitted and committed.
+    NeedsPrecaution,
+    AwaitsPrecaution,
+    /// The handler has got the state.
+    Begun,
+}
+
+/// Whether the database has rejected a submission since the last restart. All that the key knows may then be built on that one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    Sound,
+    /// The next submission that ends as rejected is the cause.
+    Rejected,
+    /// The cause was the turn of a row, whose failure is still to be counted.
+    NeedsRecovery,
+    AwaitsRecovery,
+    /// The cause has ended, and so has its recovery. Further submissions are rejected only because they follow it.
+    Blamed,
 }
 
 /// What is kept of a key without work.
@@ -79,13 +113,24 @@ pub(super) struct Idle {
     head: Option<Box<Head>>,
 }
 
-/// What later turns must know of an earlier one that the tables do not show yet.
+/// What later turns must know of a submission that the tables do not show yet.
 #[derive(Clone)]
 pub(super) struct Uncommitted {
+    origin: Origin,
     sets_state: bool,
     sets_alarm: bool,
     receipt: Option<Receipt>,
     mail: Option<Arc<Mail>>,
+}
+
+/// What a submission was made for. That decides its [`Sequel`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Call,
+    Row,
+    /// A row that is set aside, because it keeps ending its process.
+    Convict,
+    Precaution,
 }
 
 /// What a turn is for. A row is a message, a timer, the result of a task, or the alarm.
@@ -99,39 +144,34 @@ pub(super) enum Next<C> {
     Turn(Work<C>),
     ReadPage,
     ClosePage(Rest),
-    /// Waits until all submitted turns have ended.
+    /// The driver waits until all submissions have ended.
     Settle,
-    /// Calls [`Key::restart`], and commits the later turns apart from the rejected ones.
+    /// The driver waits for [`Key::end_recovery`].
+    AwaitRecovery,
+    /// The driver calls [`Key::restart`], and commits the later turns apart from the rejected ones.
     Restart,
-    /// Waits a little, because all calls are parked.
+    /// The driver waits a little, because all calls are parked.
     Pause,
     Stop,
 }
 
-/// How a turn has ended.
-pub(super) enum Ending {
-    Done(Outcome),
-    Failed {
-        error: String,
-        unreadable: Option<Unreadable>,
-    },
-    /// The handler has not run, and the message waits for a program that can read it and its state.
-    PutOff {
-        error: String,
-        pause: Duration,
-    },
-    /// The handler has not run, because the call has a receipt: its reply.
-    Repeated(Result<Bytes, Reason>),
-    /// The handler has not run, because the row keeps ending its process: the cause.
-    SetAside(String),
+/// What has become of a submission.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Committed,
+    Rejected,
+    /// The owner has ended, and the term ends with it.
+    Unknown,
 }
 
-/// What is to be committed for a turn, and what follows that commit.
-pub(super) struct Submission {
-    pub(super) writes: Writes,
-    pub(super) events: Vec<Bytes>,
-    /// For a call. An error may reveal uncommitted state, so it waits like a reply.
-    pub(super) answer: Result<Bytes, Reason>,
+/// What must follow the end of a submission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sequel {
+    Nothing,
+    /// The row is a dead letter now, so its mark of probation can go.
+    ClearMark,
+    /// The row has caused a rejection. [`Key::submit_recovery`] and [`Key::end_recovery`] must follow.
+    Recover,
 }
 
 impl<C> Work<C> {
@@ -140,184 +180,263 @@ impl<C> Work<C> {
     }
 }
 
+impl Uncommitted {
+    fn erases(&self) -> bool {
+        self.mail.as_ref().is_some_and(|mail| mail.erasure.is_some())
+    }
+}
+
 /// Turns.
 impl<C: Queued> Key<C> {
-    /// Makes a turn a part of the key's history. What this returns must go to the committer at once, and [`end`](Self::end) must be
-    /// called when that is done with it. `took` is the time of its handler.
+    /// The answer to a call that has had its turn before.
+    pub(super) fn repetition(&self, call: &C) -> Option<Result<Bytes, Reason>> {
+        if !may_have_receipt(call) {
+            return None;
+        }
+        let known = self.receipts.get(call.id().stored()).expect("the receipt of the call was not read");
+        known.as_ref().map(|receipt| receipt::reply_for(receipt, call.id(), call.variant()))
+    }
+
+    /// Gives a handler the state, and its value if that is known.
+    pub(super) fn begin(&mut self) -> (Option<State>, Option<Value>) {
+        self.advance(Stage::Chosen, Stage::Begun);
+        assert!(self.head.is_some() || !self.keeps_history, "the head of the history was not read");
+        let state = self.state.clone().expect("the state was not read");
+        (state, self.value.take())
+    }
+
+    /// Lets a turn take effect. What this returns must go to the committer at once, and [`end`](Self::end) must be called when that
+    /// is done with it. `took` is the time of the handler. `new_id` names the receipt that keeps the error of an alarm.
     pub(super) fn submit(
         &mut self,
         work: &Work<C>,
         ending: Ending,
         took: Duration,
         settings: &Settings,
+        new_id: impl FnOnce() -> AttemptId,
     ) -> Submission {
-        let is_unreadable = matches!(
+        let stage = match ending {
+            Ending::Done(_) | Ending::Failed { .. } | Ending::PutOff { .. } => Stage::Begun,
+            Ending::Repeated(_) => Stage::Chosen,
+            Ending::SetAside(_) => Stage::Convicted,
+        };
+        self.advance(stage, Stage::NoTurn);
+        let origin = match (work, &ending) {
+            (Work::Call(_), _) => Origin::Call,
+            (Work::Row(_), Ending::SetAside(_)) => Origin::Convict,
+            (Work::Row(_), _) => Origin::Row,
+        };
+        let may_await_repair = matches!(
             ending,
             Ending::Failed { unreadable: Some(Unreadable::State), .. } | Ending::PutOff { .. }
         );
         let (mut submission, value) = match work {
-            Work::Call(call) => of_call(&self.name, call, ending, settings.keep_receipts),
+            Work::Call(call) => submission::of_call(&self.name, call, ending, settings.keep_receipts),
             Work::Row(row) => {
-                let is_dead = match ending {
-                    Ending::SetAside(_) => true,
-                    Ending::Failed { .. } => row::is_last_try(row, settings.max_failures),
-                    _ => false,
-                };
-                if let Some(page) = &mut self.page {
-                    page.spend(took);
-                    if row.name.is_none() && !matches!(ending, Ending::Done(_)) {
-                        page.hold_messages(is_dead);
-                    }
-                }
-                of_row(&self.name, row, ending, settings)
+                self.note_turn_of_page(row, &ending, took, settings);
+                submission::of_row(&self.name, row, ending, settings, new_id)
             }
         };
-        if let Some((entry, head)) =
-            submission.writes.entry.as_mut().and_then(Arc::get_mut).zip(self.head.as_mut())
+        // A crash before the commit of the dead letter must find the verdict still there.
+        submission.keeps_mark = origin == Origin::Convict;
+        self.number_entry(&mut submission.writes);
+        if submission.writes.state.is_some() {
+            self.state = submission.writes.state.clone();
+            self.value = value;
+        } else if may_await_repair && !self.has_uncommitted_state() {
+            // The next turn reads the state again, so that a repair of it is found at once.
+            self.state = None;
+        }
+        self.add_uncommitted(origin, &submission.writes);
+        submission
+    }
+
+    /// The oldest submission has ended.
+    pub(super) fn end(&mut self, fate: Fate) -> Sequel {
+        let ended = self.uncommitted.pop_front().expect("nothing was submitted");
+        match (fate, ended.origin) {
+            (Fate::Committed, Origin::Convict) => Sequel::ClearMark,
+            (Fate::Committed, Origin::Precaution) if self.stage == Stage::AwaitsPrecaution => {
+                self.stage = Stage::Chosen;
+                Sequel::Nothing
+            }
+            (Fate::Committed | Fate::Unknown, _) => Sequel::Nothing,
+            (Fate::Rejected, origin) => self.blame(origin),
+        }
+    }
+
+    /// Takes back a call whose turn was dropped. It comes before the other calls.
+    pub(super) fn put_back(&mut self, call: C) {
+        self.drop_turn();
+        self.calls.push_front(call);
+    }
+
+    /// Takes back a row that lacks room. It comes again at once, in the next page, and so do all others of its page.
+    pub(super) fn put_back_row(&mut self, row: &Message) {
+        self.drop_turn();
+        self.page.as_mut().expect("a row comes from a page").put_off(row);
+    }
+
+    /// The turn of a row was dropped, so no later row of its page may have one. The search finds them again.
+    pub(super) fn skip_page(&mut self) {
+        self.drop_turn();
+        self.page = Some(Page::empty());
+    }
+
+    fn drop_turn(&mut self) {
+        assert_ne!(self.stage, Stage::NoTurn, "no turn was chosen");
+        self.stage = Stage::NoTurn;
+    }
+
+    #[track_caller]
+    fn advance(&mut self, from: Stage, to: Stage) {
+        assert_eq!(self.stage, from, "the steps of a turn are out of order");
+        self.stage = to;
+    }
+
+    fn note_turn_of_page(&mut self, row: &Message, ending: &Ending, took: Duration, settings: &Settings) {
+        let page = self.page.as_mut().expect("a row comes from a page");
+        page.spend(took);
+        let is_message = row.name.is_none();
+        if is_message && !matches!(ending, Ending::Done(_)) {
+            let is_dead = match ending {
+                Ending::SetAside(_) => true,
+                Ending::Failed { .. } => row::is_last_try(row, settings.max_failures),
+                _ => false,
+            };
+            page.hold_messages(is_dead);
+        }
+    }
+
+    /// Gives the new entry of the history the next number.
+    fn number_entry(&mut self, writes: &mut Writes) {
+        if let Some(entry) = writes.entry.as_mut().and_then(Arc::get_mut)
+            && let Some(head) = &mut self.head
         {
             head.sequence = head.sequence.saturating_add(1);
             entry.head = **head;
         }
-        let Writes { state, alarm, receipt, mail, .. } = &submission.writes;
-        if state.is_some() {
-            (self.state, self.value) = (state.clone(), value);
-        } else if is_unreadable && !self.uncommitted.iter().any(|turn| turn.sets_state) {
-            // So that a row which somebody has repaired is found at once.
-            self.state = None;
-        }
-        if let Some(receipt) = receipt
+    }
+
+    /// Lets later turns see the receipts and the rows as they will be after this commit.
+    fn add_uncommitted(&mut self, origin: Origin, writes: &Writes) {
+        let submitted = Uncommitted {
+            origin,
+            sets_state: writes.state.is_some(),
+            sets_alarm: writes.alarm.is_some(),
+            receipt: writes.receipt.clone(),
+            mail: writes.mail.clone(),
+        };
+        if let Some(receipt) = &submitted.receipt
             && let Some(known) = self.receipts.get_mut(&receipt.id)
         {
             *known = Some(receipt.reply.clone());
         }
-        if mail.as_ref().is_some_and(|mail| mail.erasure.is_some()) {
+        if submitted.erases() {
             self.receipts.clear();
         }
         if let Some(page) = &mut self.page {
-            page.forget(alarm.is_some(), mail.as_deref());
+            page.forget(submitted.sets_alarm, submitted.mail.as_deref());
         }
-        let (sets_state, sets_alarm) = (state.is_some(), alarm.is_some());
-        self.uncommitted.push_back(Uncommitted {
-            sets_state,
-            sets_alarm,
-            receipt: receipt.clone(),
-            mail: mail.clone(),
-        });
-        submission
+        self.uncommitted.push_back(submitted);
     }
 
-    /// The oldest submission is committed, or has failed.
-    pub(super) fn end(&mut self) {
-        self.uncommitted.pop_front();
+    fn has_uncommitted_state(&self) -> bool {
+        self.uncommitted.iter().any(|submitted| submitted.sets_state)
+    }
+}
+
+/// Probation, for a row that was under way at a crash.
+impl<C: Queued> Key<C> {
+    /// Decides by the counts of its mark whether the chosen row may run.
+    pub(super) fn judge(&mut self, counts: CrashCounts) -> Verdict {
+        let verdict = row::verdict(counts);
+        let stage = match verdict {
+            Verdict::Run => Stage::Chosen,
+            Verdict::RunAfter(_) => Stage::NeedsPrecaution,
+            Verdict::SetAside(_) => Stage::Convicted,
+        };
+        self.advance(Stage::Chosen, stage);
+        verdict
     }
 
-    /// The database has rejected a submitted turn, and will reject all that follow it. No further turn begins before a
-    /// [restart](Self::restart). The queued calls stay, because nothing of them is built on that turn.
+    /// Puts the chosen row off before its turn. What this returns must be committed and [ended](Self::end) like a turn.
+    pub(super) fn submit_precaution(
+        &mut self,
+        row: &Message,
+        precaution: &Precaution,
+        new_id: impl FnOnce() -> AttemptId,
+    ) -> Writes {
+        self.advance(Stage::NeedsPrecaution, Stage::AwaitsPrecaution);
+        let writes = row::put_off(&self.name, row, &precaution.error, precaution.pause, new_id);
+        self.add_uncommitted(Origin::Precaution, &writes);
+        writes
+    }
+}
+
+/// Rejections.
+impl<C: Queued> Key<C> {
+    /// The database has rejected a change of the key, and will reject all that follow it. No further turn is chosen before a
+    /// [restart](Self::restart). The queued calls stay, because nothing of them is built on that change.
     pub(super) fn reject(&mut self) {
-        self.is_rejected = true;
-        // The rows of the page must not pass the rejected one. The search finds them again.
-        if self.page.is_some() {
-            self.page = Some(Page::empty());
+        if self.standing == Standing::Sound {
+            self.standing = Standing::Rejected;
         }
+    }
+
+    /// Only the first submission that ends as rejected is the cause.
+    fn blame(&mut self, origin: Origin) -> Sequel {
+        self.reject();
+        if self.standing != Standing::Rejected {
+            return Sequel::Nothing;
+        }
+        match origin {
+            Origin::Row | Origin::Convict => {
+                self.standing = Standing::NeedsRecovery;
+                Sequel::Recover
+            }
+            // A caller learns of the rejection. The handler of a row has not run before its precaution.
+            Origin::Call | Origin::Precaution => {
+                self.standing = Standing::Blamed;
+                Sequel::Nothing
+            }
+        }
+    }
+
+    /// Counts the failure of the row that has caused the rejection, if the database has refused what its turn wrote. What this
+    /// returns must be committed apart from the rejected turns.
+    pub(super) fn submit_recovery(
+        &mut self,
+        row: &Message,
+        rejection: &Rejection,
+        settings: &Settings,
+        new_id: impl FnOnce() -> AttemptId,
+    ) -> Option<Writes> {
+        assert_eq!(self.standing, Standing::NeedsRecovery, "no row is to be recovered");
+        self.standing = Standing::AwaitsRecovery;
+        if !rejection.is_of_content() {
+            return None;
+        }
+        Some(row::failure(&self.name, row, &rejection.why, settings.max_failures, new_id))
+    }
+
+    /// The recovery is committed, or given up. In the second case, the row comes again as it was.
+    pub(super) fn end_recovery(&mut self) {
+        assert!(self.is_recovering(), "no row is being recovered");
+        self.standing = Standing::Blamed;
     }
 
     /// Forgets all but the queued calls, so that the next turn begins with what the database has.
     pub(super) fn restart(&mut self) {
-        assert!(self.is_settled(), "a turn that has not ended would be forgotten");
+        assert_ne!(self.standing, Standing::Sound, "nothing was rejected");
+        assert!(self.is_at_rest(), "a write that has not ended would be forgotten");
         let calls = std::mem::take(&mut self.calls);
         *self = Self { calls, ..Self::new(self.name.clone(), self.keeps_history) };
     }
 
-    /// What a handler begins with.
-    pub(super) fn begin(&mut self) -> (Option<State>, Option<Value>) {
-        (self.state.clone().flatten(), self.value.take())
+    const fn is_recovering(&self) -> bool {
+        matches!(self.standing, Standing::NeedsRecovery | Standing::AwaitsRecovery)
     }
-
-    /// The answer to a call that has had its turn before.
-    pub(super) fn repetition(&self, call: &C) -> Option<Result<Bytes, Reason>> {
-        let receipt = self.receipts.get(call.id().stored()).filter(|_| may_have_receipt(call))?.as_ref()?;
-        Some(receipt::reply_for(receipt, call.id(), call.variant()))
-    }
-
-    /// A row has not got its turn, so no later one of its page may. They come again at once if it `lacks_room`, and otherwise when
-    /// the search finds them.
-    pub(super) fn skip(&mut self, row: &Message, lacks_room: bool) {
-        match &mut self.page {
-            Some(page) if lacks_room => page.put_off(row),
-            page => *page = Some(Page::empty()),
-        }
-    }
-}
-
-/// The submission of a call, and the value of its new state.
-fn of_call(
-    key: &str,
-    call: &impl Queued,
-    ending: Ending,
-    keep_receipts: Duration,
-) -> (Submission, Option<Value>) {
-    let Header { attempt, watch, .. } = call.header();
-    let outcome = match ending {
-        Ending::Done(outcome) if *watch && outcome.has_effect() => {
-            return without_effect(
-                Writes::default(),
-                Err(turn_error("the request of a watch must have no effect")),
-            );
-        }
-        Ending::Done(outcome) => outcome,
-        Ending::Repeated(answer) => return without_effect(Writes::default(), answer),
-        Ending::Failed { error, .. } | Ending::PutOff { error, .. } | Ending::SetAside(error) => {
-            return without_effect(Writes::default(), Err(turn_error(error)));
-        }
-    };
-    let is_kept =
-        *attempt == Attempt::Once && outcome.mail.as_ref().is_none_or(|mail| mail.erasure.is_none());
-    // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
-    let receipt = (outcome.has_effect() || may_have_receipt(call)).then(|| Receipt {
-        id: call.id().stored().clone(),
-        reply: receipt::encode(&outcome.reply, call.id(), call.variant()),
-        keep: if is_kept { keep_receipts } else { KEEP_RECEIPT },
-    });
-    with_effects(key, outcome, receipt)
-}
-
-/// The same for a row, which goes with its turn.
-fn of_row(key: &str, row: &Message, ending: Ending, settings: &Settings) -> (Submission, Option<Value>) {
-    let writes = match ending {
-        Ending::Done(mut outcome) => {
-            if row.is_set_alarm() {
-                outcome.alarm.get_or_insert(None);
-            } else {
-                let mail = outcome.mail.get_or_insert_default();
-                mail.handled = Some(row.id);
-                mail.hops = if row::continues_trace(row) { row.hops.saturating_add(1) } else { 1 };
-            }
-            return with_effects(key, outcome, None);
-        }
-        Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures),
-        Ending::PutOff { error, pause } => row::put_off(key, row, &error, pause),
-        Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
-        Ending::Repeated(_) => Writes::default(),
-    };
-    without_effect(writes, Ok(Bytes::new()))
-}
-
-fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
-    let Outcome { state, value, alarm, mail, events, entry, reply } = outcome;
-    let alarm = alarm.map(|delay| delay.map(|delay| Alarm { slot: slot_of(key), delay, failures: 0 }));
-    let held_bytes = reply.len() + events.iter().map(Bytes::len).sum::<usize>();
-    let writes =
-        Writes { state, alarm, receipt, mail: mail.map(Arc::from), entry: entry.map(Arc::from), held_bytes };
-    (Submission { writes, events, answer: Ok(reply) }, value)
-}
-
-fn without_effect(writes: Writes, answer: Result<Bytes, Reason>) -> (Submission, Option<Value>) {
-    let writes = Writes { held_bytes: answer.as_ref().map_or(0, Bytes::len), ..writes };
-    (Submission { writes, events: Vec::new(), answer }, None)
-}
-
-fn may_have_receipt(call: &impl Queued) -> bool {
-    call.header().attempt != Attempt::First
 }
 
 /// The order of the work.
@@ -334,9 +453,10 @@ impl<C: Queued> Key<C> {
             large_receipt: 0,
             calls: VecDeque::new(),
             page: None,
-            is_turn_of_page: false,
+            is_page_next: false,
+            stage: Stage::NoTurn,
             uncommitted: VecDeque::new(),
-            is_rejected: false,
+            standing: Standing::Sound,
         }
     }
 
@@ -344,110 +464,157 @@ impl<C: Queued> Key<C> {
         self.calls.push_back(call);
     }
 
-    /// Takes back a call that was parked before its turn could begin.
-    pub(super) fn put_back(&mut self, call: C) {
-        self.calls.push_front(call);
-    }
-
     /// Passes each queued call to `keep`, which returns it if it is to stay.
     pub(super) fn shed(&mut self, keep: impl FnMut(C) -> Option<C>) {
         self.calls = std::mem::take(&mut self.calls).into_iter().filter_map(keep).collect();
     }
 
-    pub(super) fn has_ready_call(&self) -> bool {
-        self.calls.iter().any(|call| !call.is_parked())
+    pub(super) fn has_ready_call(&self, is_parked: impl Fn(&C) -> bool) -> bool {
+        self.calls.iter().any(|call| !is_parked(call))
     }
 
+    /// Whether all submissions have ended.
     pub(super) fn is_settled(&self) -> bool {
         self.uncommitted.is_empty()
     }
 
-    /// `has_ticket` says whether a page may be read.
-    pub(super) fn next(&mut self, has_ticket: bool) -> Next<C> {
-        // Large receipts have had room only for their own call.
-        self.large_receipt = 0;
-        self.receipts.retain(|_, receipt| receipt.as_ref().is_none_or(|text| text.len() <= SMALL_RECEIPT));
-        if let Some(rest) = self.page.as_mut().and_then(Page::end) {
-            self.page = None;
+    /// Whether the key is settled, and no recovery is under way either. Only then may it be forgotten.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.is_settled() && !self.is_recovering()
+    }
+
+    /// Chooses what the driver does next. The turn before is over, also if its call was refused.
+    ///
+    /// `has_ticket` says whether a page may be read. A call that `is_parked` lets others pass.
+    pub(super) fn next(
+        &mut self,
+        has_ticket: bool,
+        repetitions: &Repetitions,
+        is_parked: impl Fn(&C) -> bool,
+    ) -> Next<C> {
+        self.stage = Stage::NoTurn;
+        self.forget_large_receipts();
+        if let Some(rest) = self.close_page() {
             return Next::ClosePage(rest);
         }
         let has_page = self.page.is_some() || has_ticket;
         if !has_page && self.calls.is_empty() {
             return Next::Stop;
         }
-        if self.is_rejected {
-            return if self.is_settled() { Next::Restart } else { Next::Settle };
+        if self.standing != Standing::Sound {
+            return self.next_after_rejection();
         }
         // No later turn may find an erased reply or message, or have its own erased.
-        if self
-            .uncommitted
-            .back()
-            .and_then(|last| last.mail.as_ref())
-            .is_some_and(|mail| mail.erasure.is_some())
-        {
+        if self.uncommitted.back().is_some_and(Uncommitted::erases) {
             return Next::Settle;
         }
-        let ready = self
-            .calls
-            .iter()
-            .position(|call| !call.is_parked())
-            .filter(|_| !(has_page && self.is_turn_of_page));
-        self.is_turn_of_page = ready.is_some();
-        if let Some(call) = ready.and_then(|at| self.calls.remove(at)) {
+        let is_page_first = has_page && self.is_page_next;
+        if !is_page_first && let Some(call) = self.take_ready_call(repetitions, is_parked) {
+            self.is_page_next = true;
+            self.stage = Stage::Chosen;
             return Next::Turn(Work::Call(call));
         }
-        match self.page.as_mut().and_then(Page::pop) {
-            Some(row) => Next::Turn(Work::Row(Box::new(row))),
-            None if has_ticket => Next::ReadPage,
-            None => Next::Pause,
+        self.is_page_next = false;
+        if let Some(row) = self.page.as_mut().and_then(Page::pop) {
+            self.stage = Stage::Chosen;
+            return Next::Turn(Work::Row(Box::new(row)));
         }
+        if has_ticket { Next::ReadPage } else { Next::Pause }
+    }
+
+    fn next_after_rejection(&self) -> Next<C> {
+        if !self.is_settled() {
+            Next::Settle
+        } else if self.is_recovering() {
+            // The recovery writes a row, and must not overwrite what a later turn does to it.
+            Next::AwaitRecovery
+        } else {
+            Next::Restart
+        }
+    }
+
+    /// A large receipt has had room only during the turn of its own call.
+    fn forget_large_receipts(&mut self) {
+        self.large_receipt = 0;
+        self.receipts.retain(|_, receipt| receipt.as_ref().is_none_or(|text| text.len() <= SMALL_RECEIPT));
+    }
+
+    /// Closes the page if none of its rows is to have a turn any more.
+    fn close_page(&mut self) -> Option<Rest> {
+        let page = self.page.as_mut()?;
+        // After a rejection, no row may pass the rejected one, not even in the next page. The search finds them again.
+        let rest = if self.standing == Standing::Sound { page.end()? } else { Rest::default() };
+        self.page = None;
+        Some(rest)
+    }
+
+    fn take_ready_call(&mut self, repetitions: &Repetitions, is_parked: impl Fn(&C) -> bool) -> Option<C> {
+        let index = self.calls.iter().position(|call| !is_parked(call))?;
+        let mut call = self.calls.remove(index)?;
+        let header = call.header_mut();
+        // The repetition of this call may have overtaken it, and left a receipt.
+        if header.attempt == Attempt::First && repetitions.contains(&header.id) {
+            header.attempt = Attempt::Repeated;
+        }
+        Some(call)
     }
 }
 
-/// What is known of the database. No turn runs between a question and its answer.
+/// What is known of the database.
 impl<C: Queued> Key<C> {
     pub(super) const fn knows_state(&self) -> bool {
         self.state.is_some()
     }
 
-    /// As far as it is known; otherwise what a read may bring.
+    /// The size of the state if that is known, and otherwise what a read may bring.
     pub(super) fn state_bytes(&self) -> usize {
-        self.state
-            .as_ref()
-            .map_or(self.state_allowance, |state| state.as_ref().map_or(0, |state| state.json.len()))
+        match &self.state {
+            Some(Some(state)) => state.json.len(),
+            Some(None) => 0,
+            None => self.state_allowance,
+        }
     }
 
-    /// An earlier page has found the state to be so large.
+    /// The state was found to be so large, so the next read may bring as much.
     pub(super) fn expect_state(&mut self, bytes: usize) {
         self.state_allowance = self.state_allowance.max(bytes);
     }
 
-    /// The room for all that it holds, and for what [`questions`](Self::questions) may bring.
+    /// The room for all that the key holds, and for what [`questions`](Self::questions) may bring.
     pub(super) fn room(&self) -> usize {
-        weight(self.state_bytes()) + self.large_receipt + self.page.as_ref().map_or(0, |page| page.bytes)
+        let page_bytes = self.page.as_ref().map_or(0, |page| page.bytes);
+        weight(self.state_bytes()) + self.large_receipt + page_bytes
     }
 
     /// Takes a committed state from the cache.
-    pub(super) fn load(&mut self, Idle { state, head }: Idle, value: Option<Value>) {
-        (self.state, self.value, self.head) = (Some(Some(state)), value, head);
+    pub(super) fn load(&mut self, idle: Idle, value: Option<Value>) {
+        self.set_committed_state(Some(idle.state), value);
+        self.head = idle.head;
     }
 
-    /// Forgets the state and the page, so that they need no room. The key must be settled. Returns the state if the database has it.
-    pub(super) fn unload(&mut self) -> (Option<Idle>, Option<Value>) {
+    /// Forgets the state and the page, so that they need no room. Returns the state if the database has it.
+    pub(super) fn unload(&mut self) -> Option<(Idle, Option<Value>)> {
+        assert!(self.is_settled(), "a state that is not committed would be cached");
+        assert_ne!(self.stage, Stage::Begun, "a handler has the state");
         self.expect_state(self.state_bytes());
-        self.page.iter_mut().for_each(Page::leave_for_next);
-        let head = self.head.take();
-        let state = self.state.take().flatten();
-        let value = self.value.take();
-        if self.is_rejected {
-            return (None, None);
+        if let Some(page) = &mut self.page {
+            page.leave_for_next();
         }
-        (state.map(|state| Idle { state, head }), value)
+        let head = self.head.take();
+        let value = self.value.take();
+        let state = self.state.take().flatten()?;
+        if self.standing != Standing::Sound {
+            return None;
+        }
+        Some((Idle { state, head }, value))
     }
 
     /// What has to be read before a turn, each with its allowance.
     pub(super) fn questions(&mut self, call: Option<&C>) -> Vec<(Table, usize)> {
-        let mut questions = call.map(|call| self.questions_for_receipts(call)).unwrap_or_default();
+        let mut questions = match call {
+            Some(call) => self.questions_for_receipts(call),
+            None => Vec::new(),
+        };
         if self.state.is_none() {
             questions.push((Table::State, self.state_allowance));
         }
@@ -459,27 +626,30 @@ impl<C: Queued> Key<C> {
 
     /// If the receipt of `call` has to be read, those of all queued calls are read with it.
     fn questions_for_receipts(&mut self, call: &C) -> Vec<(Table, usize)> {
-        let own = call.id().stored();
-        if !may_have_receipt(call) || self.receipts.contains_key(own) {
+        let own_id = call.id().stored();
+        if !may_have_receipt(call) || self.receipts.contains_key(own_id) {
             return Vec::new();
         }
-        let queued = self.calls.iter().filter(|call| may_have_receipt(*call)).chain([call]);
-        let mut unknown: HashMap<_, _> = queued.map(|call| (call.id().stored(), call.id())).collect();
-        self.receipts.retain(|id, _| unknown.remove(id).is_some());
-        for receipt in self.uncommitted.iter().filter_map(|turn| turn.receipt.as_ref()) {
+        let calls = self.calls.iter().filter(|queued| may_have_receipt(*queued)).chain([call]);
+        let mut unknown: HashMap<_, _> = calls.map(|call| (call.id().stored(), call.id())).collect();
+        // The receipts of calls that have left the queue are needed no more.
+        self.receipts.retain(|id, _| unknown.contains_key(id));
+        unknown.retain(|id, _| !self.receipts.contains_key(*id));
+        for receipt in self.uncommitted.iter().filter_map(|submitted| submitted.receipt.as_ref()) {
             if unknown.remove(&receipt.id).is_some() {
                 self.receipts.insert(receipt.id.clone(), Some(receipt.reply.clone()));
             }
         }
-        if self.receipts.contains_key(own) {
+        if self.receipts.contains_key(own_id) {
             return Vec::new();
         }
         // Any other receipt is in the table by now, or does not exist.
+        let own_allowance = self.large_receipt.max(SMALL_RECEIPT);
         let mut questions = Vec::new();
         for (stored, id) in unknown {
-            let allowance = if stored == own { self.large_receipt.max(SMALL_RECEIPT) } else { SMALL_RECEIPT };
+            let allowance = if stored == own_id { own_allowance } else { SMALL_RECEIPT };
             questions.push((Table::Receipt(stored.clone()), allowance));
-            // This one comes second, so that its answer can correct the first.
+            // The marked id comes second, so that its answer can correct the first.
             if let Some(marked) = id.marked() {
                 questions.push((Table::MarkedReceipt(marked), allowance));
             }
@@ -487,19 +657,23 @@ impl<C: Queued> Key<C> {
         questions
     }
 
+    /// Takes the answers to the latest [`questions`](Self::questions). No turn may have begun since those.
     pub(super) fn learn(&mut self, call: Option<&C>, answers: impl Iterator<Item = (Table, Option<Record>)>) {
+        assert_ne!(self.stage, Stage::Begun, "a handler has begun before the answers");
         for answer in answers {
             match answer {
                 (Table::State, Some(Record::TooLarge(bytes))) => self.expect_state(bytes),
-                (Table::State, Some(Record::State(state))) => {
-                    (self.state, self.value) = (Some(Some(state)), None);
-                }
-                (Table::State, _) => self.state = Some(None),
+                (Table::State, Some(Record::State(state))) => self.set_committed_state(Some(state), None),
+                (Table::State, _) => self.set_committed_state(None, None),
                 (Table::History, Some(Record::Head(head))) => self.head = Some(head.into()),
                 (Table::History, _) => self.head = Some(Box::default()),
                 (Table::Receipt(id), Some(Record::TooLarge(bytes))) => self.expect_receipt(call, &id, bytes),
-                (Table::Receipt(id), Some(Record::Reply(text))) => drop(self.receipts.insert(id, Some(text))),
-                (Table::Receipt(id), _) => drop(self.receipts.insert(id, None)),
+                (Table::Receipt(id), Some(Record::Reply(text))) => {
+                    self.receipts.insert(id, Some(text));
+                }
+                (Table::Receipt(id), _) => {
+                    self.receipts.insert(id, None);
+                }
                 (Table::MarkedReceipt(id), Some(Record::TooLarge(bytes))) => {
                     self.expect_receipt(call, without_mark(&id), bytes);
                 }
@@ -511,6 +685,12 @@ impl<C: Queued> Key<C> {
         }
     }
 
+    fn set_committed_state(&mut self, state: Option<State>, value: Option<Value>) {
+        assert!(!self.knows_state(), "a committed state would replace a later one");
+        self.state = Some(state);
+        self.value = value;
+    }
+
     /// A receipt was beyond its allowance. It is read again when its call has its turn, and has room for it.
     fn expect_receipt(&mut self, call: Option<&C>, id: &str, bytes: usize) {
         self.receipts.remove(id);
@@ -519,22 +699,26 @@ impl<C: Queued> Key<C> {
         }
     }
 
-    /// To be taken before a page is read, whose snapshot may be older than the commits of these turns.
+    /// The driver takes these before it reads a page, because the snapshot of that read may be older than their commits.
     pub(super) fn uncommitted(&self) -> Vec<Uncommitted> {
         self.uncommitted.iter().cloned().collect()
     }
 
-    /// Takes a page, without what the turns `before` its read have removed. Returns its tasks.
+    /// Takes a page, without what the submissions `before` its read have removed. Returns its tasks.
     pub(super) fn open(
         &mut self,
         rows: Rows,
         alarm: Option<Message>,
         before: &[Uncommitted],
     ) -> Vec<Message> {
+        assert!(self.page.is_none(), "the rows of an open page would come twice");
+        assert_eq!(self.stage, Stage::NoTurn, "the page may lack what this turn does");
         let (mut page, mut tasks) = Page::new(rows, alarm);
-        for turn in before {
-            page.forget(turn.sets_alarm, turn.mail.as_deref());
-            tasks.retain(|task| turn.mail.as_ref().is_none_or(|mail| !is_cancelled(task, mail)));
+        for submitted in before {
+            page.forget(submitted.sets_alarm, submitted.mail.as_deref());
+            if let Some(mail) = &submitted.mail {
+                tasks.retain(|task| !is_cancelled(task, mail));
+            }
         }
         self.page = Some(page);
         tasks

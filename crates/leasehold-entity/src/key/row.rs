@@ -1,4 +1,7 @@
-//! What becomes of a message, timer, task or alarm that has had no turn with an effect.
+//! What becomes of a message, timer, task or alarm that has had no turn with an effect. A part of the [machine](super::machine), which
+//! the runs of tasks use too.
+//!
+//! An alarm keeps its error in a receipt. The argument `new_id` names that receipt, and is not called for any other row.
 
 use super::{handler::Unreadable, receipt::ALARM_ERROR};
 use crate::{
@@ -8,6 +11,7 @@ use crate::{
         messages::{Due, Mail, Message, NewMessage, Update},
         slot_of,
     },
+    shard::{CrashCounts, MAX_CRASHES},
 };
 use leasehold::store::AttemptId;
 use std::{
@@ -15,22 +19,57 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+/// Failing work is tried at least this often, so that it goes on soon after its cause is mended.
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
+/// The error of an alarm is kept for much longer than its longest pause, so that a failing alarm always shows one.
 const KEEP_ALARM_ERROR: Duration = Duration::from_hours(1);
-/// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent.
-const INTERRUPTIONS: i64 = 4;
+/// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent. Fewer kills
+/// are common, and must delay nothing.
+const MAX_INTERRUPTIONS: i64 = 4;
 /// For so long after it was sent, a message waits for a program that can read it. No deploy takes longer, and it holds up its key.
 const AWAIT_PROGRAM_FOR: Duration = Duration::from_hours(1);
-/// The pause of such work is a quarter of its age, within these bounds. It delays the program that can read the work, too.
-const UNREADABLE_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
-/// A longer chain of messages continues in a linked trace.
+/// Work that cannot be read pauses at least as long as after a first failure, because each attempt costs a commit.
+const SHORTEST_UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
+/// The pause of such work also delays the program that can read it, so it stays below that of failing work.
+const LONGEST_UNREADABLE_PAUSE: Duration = Duration::from_mins(1);
+/// A longer chain of messages continues in a linked trace. Otherwise a chain without an end would make a trace without one.
 const HOPS_OF_A_TRACE: i64 = 32;
 
-/// Whether its turn is a child of the one that has sent it.
+/// Whether a suspect may run.
+pub(super) enum Verdict {
+    Run,
+    RunAfter(Precaution),
+    /// It keeps ending its process. The text is the error of its dead letter.
+    SetAside(String),
+}
+
+/// Puts a suspect off before its run, so that it does not run at once after one more crash.
+pub(super) struct Precaution {
+    pub(super) error: String,
+    pub(super) pause: Duration,
+}
+
+pub(super) fn verdict(counts: CrashCounts) -> Verdict {
+    let CrashCounts { crashes, interruptions } = counts;
+    if crashes >= MAX_CRASHES {
+        return Verdict::SetAside(format!(
+            "its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a lack of memory"
+        ));
+    }
+    // Work that has crashed itself is likely to be set aside soon, although other such work interrupts it.
+    let unexplained = interruptions - MAX_INTERRUPTIONS * crashes;
+    if unexplained < MAX_INTERRUPTIONS {
+        return Verdict::Run;
+    }
+    let error = format!("its process has ended during {interruptions} of its runs");
+    Verdict::RunAfter(Precaution { error, pause: retry_pause(unexplained) })
+}
+
+/// Whether the turn of a row is a child of the turn that has sent it.
 pub(super) fn continues_trace(row: &Message) -> bool {
-    row.failures == 0
-        && !matches!(row.trigger(), "timer" | "alarm")
-        && (row.hops == 0 || row.hops % HOPS_OF_A_TRACE != 0)
+    let has_waited = row.failures != 0 || matches!(row.trigger(), "timer" | "alarm");
+    let is_trace_full = row.hops != 0 && row.hops % HOPS_OF_A_TRACE == 0;
+    !has_waited && !is_trace_full
 }
 
 /// Only a message holds up others, so failures make nothing else a dead letter.
@@ -38,14 +77,29 @@ pub(super) fn is_last_try(row: &Message, max_failures: u32) -> bool {
     row.name.is_none() && row.failures.saturating_add(1) >= max_failures.into()
 }
 
-pub(super) fn failure(key: &str, row: &Message, error: &str, max_failures: u32) -> Writes {
-    let pause = (!is_last_try(row, max_failures)).then(|| retry_pause(row.failures));
-    move_row(key, row, row.failures.saturating_add(1), error, pause)
+/// Counts a failure. The row pauses, or becomes a dead letter.
+pub(super) fn failure(
+    key: &str,
+    row: &Message,
+    error: &str,
+    max_failures: u32,
+    new_id: impl FnOnce() -> AttemptId,
+) -> Writes {
+    if is_last_try(row, max_failures) {
+        return update_row(row, row.failures.saturating_add(1), error, None);
+    }
+    failure_with_pause(key, row, error, retry_pause(row.failures), new_id)
 }
 
-/// For a task that has chosen its pause.
-pub(super) fn failure_with_pause(key: &str, row: &Message, error: &str, pause: Duration) -> Writes {
-    move_row(key, row, row.failures.saturating_add(1), error, Some(pause))
+/// Counts a failure, and lets the row pause. A task may have chosen that pause.
+pub(super) fn failure_with_pause(
+    key: &str,
+    row: &Message,
+    error: &str,
+    pause: Duration,
+    new_id: impl FnOnce() -> AttemptId,
+) -> Writes {
+    pause_row(key, row, row.failures.saturating_add(1), error, pause, new_id)
 }
 
 /// Whether a row whose turn this program could not begin may be meant for another program, as during a deploy, and must not use up
@@ -57,75 +111,83 @@ pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: S
     row.name.is_none() && is_from_program && is_young
 }
 
+/// Work that cannot be read pauses for a quarter of its age. So the pause grows, although no failure is counted.
 pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
-    let (shortest, longest) = UNREADABLE_PAUSE;
-    age(row, now).map_or(longest, |age| (age / 4).clamp(shortest, longest))
+    match age(row, now) {
+        Some(age) => (age / 4).clamp(SHORTEST_UNREADABLE_PAUSE, LONGEST_UNREADABLE_PAUSE),
+        None => LONGEST_UNREADABLE_PAUSE,
+    }
 }
 
-/// The functions of release 0.1.5 do not tell it.
+/// The time since a row was sent. The functions of release 0.1.5 do not tell it.
 fn age(row: &Message, now: SystemTime) -> Option<Duration> {
     row.sent_at.map(|sent_at| now.duration_since(sent_at).unwrap_or_default())
 }
 
 /// Lets a row pause, and counts no further failure.
-pub(super) fn put_off(key: &str, row: &Message, error: &str, pause: Duration) -> Writes {
+pub(super) fn put_off(
+    key: &str,
+    row: &Message,
+    error: &str,
+    pause: Duration,
+    new_id: impl FnOnce() -> AttemptId,
+) -> Writes {
     // Without a failure, a message counts as due, and an alarm shows no trouble.
     let needs_failure = row.name.is_none() || row.is_set_alarm();
-    move_row(key, row, row.failures.max(needs_failure.into()), error, Some(pause))
+    let failures = row.failures.max(i64::from(needs_failure));
+    pause_row(key, row, failures, error, pause, new_id)
 }
 
 pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &str) -> Writes {
-    let mut writes = move_row(key, row, row.failures.saturating_add(1), error, None);
-    if row.is_set_alarm() {
-        // The table of alarms has no dead letters, so one among the messages stands for it. A new row has no error, but a body.
-        let (name, body) =
-            (Arc::<str>::from(""), serde_json::Value::from(format!("the alarm: {error}")).to_string().into());
-        let (cancelled, name, slot) = (vec![name.clone()], Some(name), slot_of(key));
-        let sent = vec![NewMessage {
-            kind,
-            key: key.into(),
-            slot,
-            name,
-            task: None,
-            version: 0,
-            body,
-            due: Due::Never,
-        }];
-        writes.mail = Some(Mail { cancelled, sent, ..Mail::default() }.into());
+    if !row.is_set_alarm() {
+        return update_row(row, row.failures.saturating_add(1), error, None);
     }
-    writes
+    // The table of alarms has no dead letters, so one among the messages stands for it. A new row has no error, but a body.
+    let name = Arc::<str>::from("");
+    let letter = NewMessage {
+        kind,
+        key: key.into(),
+        slot: slot_of(key),
+        name: Some(name.clone()),
+        task: None,
+        version: 0,
+        body: serde_json::Value::from(format!("the alarm: {error}")).to_string().into(),
+        due: Due::Never,
+    };
+    let mail = Mail { cancelled: vec![name], sent: vec![letter], ..Mail::default() };
+    Writes { alarm: Some(None), mail: Some(mail.into()), ..Writes::default() }
 }
 
-/// To be committed before the run, so that one more crash finds the row put off.
-pub(super) fn precaution(key: &str, row: &Message, crashes: i64, interruptions: i64) -> Option<Writes> {
-    // Work that has crashed itself is likely to be set aside soon, although other such work interrupts it.
-    let unexplained = interruptions - INTERRUPTIONS * crashes;
-    (unexplained >= INTERRUPTIONS).then(|| {
-        let error = format!("its process has ended during {interruptions} of its runs");
-        put_off(key, row, &error, retry_pause(unexplained))
-    })
-}
-
-/// Without a pause, the row becomes a dead letter, and an alarm goes.
-fn move_row(key: &str, row: &Message, failures: i64, error: &str, pause: Option<Duration>) -> Writes {
-    if row.is_set_alarm() {
-        // Release 0.1.5 could not write to a table of alarms with a further column. A receipt also expires, and is erased with its key.
-        let receipt = pause.map(|_| Receipt {
-            id: format!("{ALARM_ERROR}{}", AttemptId::random().to_hex()).into(),
-            reply: serde_json::Value::from(error).to_string().into(),
-            keep: KEEP_ALARM_ERROR,
-        });
-        return Writes {
-            alarm: Some(pause.map(|delay| Alarm { slot: slot_of(key), delay, failures })),
-            receipt,
-            ..Writes::default()
-        };
+fn pause_row(
+    key: &str,
+    row: &Message,
+    failures: i64,
+    error: &str,
+    pause: Duration,
+    new_id: impl FnOnce() -> AttemptId,
+) -> Writes {
+    if !row.is_set_alarm() {
+        return update_row(row, failures, error, Some(pause));
     }
-    let update = Some(Update::failure(row.id, failures, error, pause));
-    Writes { mail: Some(Mail { update, ..Mail::default() }.into()), ..Writes::default() }
+    // Release 0.1.5 could not write to a table of alarms with a further column. A receipt also expires, and is erased with its key.
+    let receipt = Receipt {
+        id: format!("{ALARM_ERROR}{}", new_id().to_hex()).into(),
+        reply: serde_json::Value::from(error).to_string().into(),
+        keep: KEEP_ALARM_ERROR,
+    };
+    let alarm = Alarm { slot: slot_of(key), delay: pause, failures };
+    Writes { alarm: Some(Some(alarm)), receipt: Some(receipt), ..Writes::default() }
 }
 
-/// 1 s, 2 s, 4 s, and so on.
+/// Changes a row of the table of messages. Without a pause, it becomes a dead letter.
+fn update_row(row: &Message, failures: i64, error: &str, pause: Option<Duration>) -> Writes {
+    let mail = Mail { update: Some(Update::failure(row.id, failures, error, pause)), ..Mail::default() };
+    Writes { mail: Some(mail.into()), ..Writes::default() }
+}
+
+/// The pause doubles with each failure: 1 s, 2 s, 4 s, and so on.
 fn retry_pause(failures: i64) -> Duration {
-    Duration::from_secs(1 << failures.clamp(0, 16)).min(LONGEST_RETRY_PAUSE)
+    // So many doublings are far beyond the longest pause, and cannot overflow.
+    let doublings = failures.clamp(0, 16);
+    Duration::from_secs(1 << doublings).min(LONGEST_RETRY_PAUSE)
 }

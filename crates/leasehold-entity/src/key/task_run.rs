@@ -5,7 +5,7 @@ use super::{
     Keys,
     after_commit::{REJECTED_PAUSE, log_put_off, log_set_aside, log_suspect},
     handler::{RunEvents, RunFacts, TaskCode, TaskError},
-    row,
+    row::{self, Verdict},
     steps::Steps,
 };
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable};
+use leasehold::store::AttemptId;
 use leasehold_service::extension::Hold;
 use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -86,17 +87,26 @@ impl TaskRun {
     async fn run(mut self, events: RunEvents, suspect: Option<Suspect>, hold: Hold) -> bool {
         let (keys, body) = (self.keys.clone(), std::mem::take(&mut self.row.body));
         let (Self { key, row, .. }, shard) = (&self, &*keys.shard);
-        if let Some(cause) = suspect.as_ref().and_then(Suspect::verdict) {
-            log_set_aside(shard, row, &cause);
-            let written = self.commit(|| row::dead_letter(shard.kind.settings.kind, key, row, &cause)).await;
-            suspect.filter(|_| written.is_ok()).into_iter().for_each(Suspect::clear);
-            return false;
-        }
-        if let Some(suspect) = &suspect {
-            log_suspect(shard, row, suspect);
-            if let Some(writes) = row::precaution(key, row, suspect.crashes(), suspect.interruptions())
-                && self.commit_once(writes).await.is_err()
-            {
+        match suspect.as_ref().map(|suspect| (suspect, row::verdict(suspect.counts()))) {
+            None => {}
+            Some((suspect, Verdict::Run)) => log_suspect(shard, row, suspect),
+            Some((suspect, Verdict::RunAfter(precaution))) => {
+                log_suspect(shard, row, suspect);
+                let writes = row::put_off(key, row, &precaution.error, precaution.pause, AttemptId::random);
+                if self.commit_once(writes).await.is_err() {
+                    return false;
+                }
+            }
+            Some((_, Verdict::SetAside(cause))) => {
+                log_set_aside(shard, row, &cause);
+                let written =
+                    self.commit(|| row::dead_letter(shard.kind.settings.kind, key, row, &cause)).await;
+                // A crash before the commit must find the verdict still there.
+                if written.is_ok()
+                    && let Some(suspect) = suspect
+                {
+                    suspect.clear();
+                }
                 return false;
             }
         }
@@ -157,7 +167,7 @@ impl TaskRun {
                 span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
                 log_put_off(&self.keys.shard, row, &error);
                 let pause = row::unreadable_pause(row, kind.backend.database.clock().time());
-                self.commit_pause(|| row::put_off(key, row, &error, pause)).await;
+                self.commit_pause(|| row::put_off(key, row, &error, pause, AttemptId::random)).await;
                 return false;
             }
         };
@@ -165,8 +175,8 @@ impl TaskRun {
         span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
         tracing::warn!(target: TARGET, %lease, task, error, failures, "a task has failed, and will run again");
         let failure = || match pause {
-            Some(pause) => row::failure_with_pause(key, row, &error, pause),
-            None => row::failure(key, row, &error, kind.settings.max_failures),
+            Some(pause) => row::failure_with_pause(key, row, &error, pause, AttemptId::random),
+            None => row::failure(key, row, &error, kind.settings.max_failures, AttemptId::random),
         };
         self.commit_pause(failure).await;
         false

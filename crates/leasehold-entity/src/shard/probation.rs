@@ -26,8 +26,8 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// With so many crashes within its steps, work is set aside.
-const CRASHES: i64 = 4;
+/// With so many crashes within its steps, work is set aside. Kills from outside hardly ever fall into so many steps of one run.
+pub(crate) const MAX_CRASHES: i64 = 4;
 /// How many suspects without a crash step together. All of them step alone after a crash.
 const TOGETHER: usize = 16;
 /// The pause after a lone step, as a multiple of its time.
@@ -35,7 +35,7 @@ const REST: u32 = 19;
 /// Otherwise one stall of the database would stop them for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(3);
 /// The time between two steps of one suspect, by its crashes. Each further crash is less likely to be chance.
-const GAPS: [Duration; CRASHES as usize] =
+const GAPS: [Duration; MAX_CRASHES as usize] =
     [Duration::ZERO, Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1)];
 /// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall into it each time.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
@@ -80,6 +80,15 @@ pub(crate) struct Suspect {
     before: Mark,
     has_begun: AtomicBool,
     is_cleared: bool,
+}
+
+/// What the mark of a suspect says of its earlier runs.
+#[derive(Clone, Copy)]
+pub(crate) struct CrashCounts {
+    /// How many crashes have come within its steps.
+    pub(crate) crashes: i64,
+    /// How many of its runs have ended with their process, whoever was the cause.
+    pub(crate) interruptions: i64,
 }
 
 impl Probation {
@@ -165,22 +174,8 @@ impl Suspects {
 }
 
 impl Suspect {
-    /// Why it must not run again.
-    pub(crate) fn verdict(&self) -> Option<String> {
-        let crashes = self.before.crashes;
-        (crashes >= CRASHES).then(|| {
-            format!("its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a lack of memory")
-        })
-    }
-
-    /// How many crashes within its steps it has had.
-    pub(crate) const fn crashes(&self) -> i64 {
-        self.before.crashes
-    }
-
-    /// How many of its runs have ended with their process, whoever was the cause.
-    pub(crate) const fn interruptions(&self) -> i64 {
-        self.before.interruptions
+    pub(crate) const fn counts(&self) -> CrashCounts {
+        CrashCounts { crashes: self.before.crashes, interruptions: self.before.interruptions }
     }
 
     /// Waits until a crash would be counted against it.
@@ -188,7 +183,7 @@ impl Suspect {
         let Mark { crashes, interruptions, .. } = self.before;
         let has_begun = self.has_begun.swap(true, Relaxed);
         if crashes > 0 {
-            let gap = GAPS[crashes.min(CRASHES - 1) as usize];
+            let gap = GAPS[crashes.min(MAX_CRASHES - 1) as usize];
             sleep(if has_begun { gap } else { retry_pauses().jitter(FIRST_STEP_WITHIN) }).await;
         }
         let mark =

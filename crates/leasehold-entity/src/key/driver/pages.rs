@@ -10,11 +10,20 @@ use crate::{
         messages::{Message, PAGE_ROWS, PageRead, Rows},
         slot_of,
     },
-    key::{after_commit::log_suspect, machine::Ending, page::Rest, row, task_run},
+    key::{
+        after_commit::{fate_of, log_suspect},
+        machine::Ending,
+        page::Rest,
+        row::{Precaution, Verdict},
+        task_run,
+    },
     shard::{Place, Suspect, Suspects, Ticket, Wanted},
 };
+use leasehold::store::AttemptId;
 use leasehold_service::Reason;
 use std::{pin::pin, sync::Arc, time::Duration};
+use tokio::sync::oneshot;
+use tracing::Span;
 
 /// A key has at most a page of messages and one of timers uncommitted. So later rows cannot have been running at a crash.
 const UNCOMMITTED_ROWS: u32 = 2 * PAGE_ROWS;
@@ -125,16 +134,34 @@ impl Driver {
 
     /// Returns the ending if a suspect must not run. One that has often been cut short is put off first, by a commit of its own.
     pub(super) async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
-        if let Some(cause) = suspect.verdict() {
-            return Ok(Some(Ending::SetAside(cause)));
-        }
-        log_suspect(self.shard(), row, suspect);
-        if let Some(writes) =
-            row::precaution(&self.lineage.key, row, suspect.crashes(), suspect.interruptions())
-        {
-            self.shard().owner.commit(&self.lineage, writes).await.map_err(|_| self.why_not())?;
+        match self.update(|active| active.key.judge(suspect.counts())) {
+            Verdict::SetAside(cause) => return Ok(Some(Ending::SetAside(cause))),
+            Verdict::Run => log_suspect(self.shard(), row, suspect),
+            Verdict::RunAfter(precaution) => {
+                log_suspect(self.shard(), row, suspect);
+                self.commit_precaution(row, &precaution).await?;
+            }
         }
         Ok(None)
+    }
+
+    async fn commit_precaution(&self, row: &Message, precaution: &Precaution) -> Result<(), Reason> {
+        let owner = &self.shard().owner;
+        // A precaution has no body, so the least room is enough.
+        let room = owner.room(self.lineage.sort, 0).await;
+        let writes = self.update(|active| active.key.submit_precaution(row, precaution, AttemptId::random));
+        let keys = self.keys.clone();
+        let key = self.lineage.key.clone();
+        let (sender, committed) = oneshot::channel();
+        // The committer tells the machine, because this future can be dropped before the end.
+        owner.submit(&self.lineage, writes, Some(room), Span::current(), move |result| {
+            keys.update(&key, |active| active.key.end(fate_of(&result)));
+            let _ = sender.send(result);
+        });
+        match committed.await {
+            Ok(Ok(())) => Ok(()),
+            _ => Err(self.why_not()),
+        }
     }
 
     /// Counts the turn of a row, and finds out whether it may have ended a process.

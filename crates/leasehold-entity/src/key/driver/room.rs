@@ -9,11 +9,7 @@ use crate::{
         room::{Party, Share},
     },
     database::{Record, Table},
-    key::{
-        Active,
-        machine::{Ending, Queued},
-        pacer::Lane,
-    },
+    key::{Active, machine::Ending, pacer::Lane},
     shard::{Step, Suspect},
 };
 use leasehold::store::{backoff::Backoff, driver::link::backoff};
@@ -40,7 +36,7 @@ pub(super) fn parked_pauses() -> Backoff {
 }
 
 pub(super) fn is_parked(work: &Work) -> bool {
-    work.call().is_some_and(Queued::is_parked)
+    work.call().is_some_and(|call| call.is_parked())
 }
 
 impl Driver {
@@ -56,7 +52,10 @@ impl Driver {
         let (mut known, bytes) = loop {
             let asked = self.update(|active| {
                 let key = self.take_room(active, sort, 0).then_some(&mut active.key)?;
-                Some((key.questions(call), call.and_then(|call| key.repetition(call)), key.state_bytes()))
+                let questions = key.questions(call);
+                let answer =
+                    if questions.is_empty() { call.and_then(|call| key.repetition(call)) } else { None };
+                Some((questions, answer, key.state_bytes()))
             });
             match asked {
                 Some((questions, answer, bytes)) if questions.is_empty() => {

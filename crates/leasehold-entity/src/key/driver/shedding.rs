@@ -55,7 +55,7 @@ impl Driver {
             self.update(|active| self.keys.unload(active));
         }
         let (next, woken) = self.shed(time);
-        if self.update(|active| active.ticket.is_none() && !active.key.has_ready_call()) {
+        if self.update(|active| active.ticket.is_none() && !active.has_ready_call()) {
             let _ = timeout_at(next, woken).await;
         }
     }
@@ -138,7 +138,7 @@ impl Driver {
 
     /// A caller that does not read its replies must not hold up the other callers of the key, or keep its room.
     fn is_in_the_way(&self, work: &Work) -> bool {
-        is_parked(work) && self.update(|active| active.key.has_ready_call() || active.is_share_wanted())
+        is_parked(work) && self.update(|active| active.has_ready_call() || active.is_share_wanted())
     }
 
     fn cause_of_delay(&self) -> Reason {

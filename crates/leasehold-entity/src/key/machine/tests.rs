@@ -1,331 +1,367 @@
-//! Drives the machine against a model of the database. Its turns are dropped and rejected at every point.
-//!
-//! The state is the list of the items whose turns have taken effect, and a reply is the length of that list.
+//! Drives the machine against a model of the database: by scripts, and at random. The model checks the invariants on each commit.
 
-use super::*;
-use crate::database::history::NewEntry;
-use rand::{RngExt, SeedableRng, rngs::StdRng};
+mod misuse;
+mod random;
+mod tables;
+mod world;
 
-const SEEDS: u64 = 200;
-const STEPS: usize = 300;
+use super::{Fate, SMALL_RECEIPT};
+use crate::{
+    database::{FaultKind, State},
+    key::{
+        CallId,
+        receipt::{self, ALARM_ERROR, KEEP_RECEIPT},
+        repetitions::Repetitions,
+    },
+    shard::{FIRST_ALLOWANCE, MAX_CRASHES},
+};
+use bytes::Bytes;
+use leasehold_service::extension::Attempt;
+use std::time::Duration;
+use tables::ALARM;
+use tokio::time::Instant;
+use world::{Act, Call, SETTINGS, World};
 
-struct Call {
-    header: Header,
-    id: CallId,
+/// A suspect with so many interruptions needs a precaution.
+const OFTEN: i64 = 4;
+
+/// A world in which calls with these ids of a user wait.
+fn with_calls(ids: &[&str]) -> World {
+    let mut world = World::new();
+    for id in ids {
+        world.call(Call::new(id, Attempt::Once));
+    }
+    world
 }
 
-impl Call {
-    fn new(id: CallId) -> Self {
-        Self { header: id.clone().into_header("key".into(), false), id }
+fn with_messages(count: usize) -> World {
+    let mut world = World::new();
+    for _ in 0..count {
+        world.tables.add_message();
     }
-
-    fn once(id: &str) -> Self {
-        Self::new(CallId::of_user(id))
-    }
+    world
 }
 
-impl Queued for Call {
-    fn header(&self) -> &Header {
-        &self.header
-    }
-
-    fn id(&self) -> &CallId {
-        &self.id
-    }
-
-    fn variant(&self) -> Option<&'static str> {
-        Some("Add")
-    }
-
-    fn is_parked(&self) -> bool {
-        false
-    }
+fn replies(world: &World) -> Vec<Bytes> {
+    world.answers.iter().map(|answer| answer.clone().unwrap()).collect()
 }
 
-fn settings() -> Settings {
-    Settings {
-        kind: "kind",
-        max_cached: 0,
-        max_cached_bytes: 0,
-        passivate_after: Duration::ZERO,
-        turn_timeout: Duration::ZERO,
-        keep_receipts: KEEP_RECEIPT,
-        keep_history: Some(KEEP_RECEIPT),
-        max_failures: 10,
-        max_running_tasks: 0,
-        task_types: 0,
-        replacing: None,
-        has_keys_in_spans: false,
-    }
-}
-
-fn items_of(state: Option<&State>) -> Vec<String> {
-    state.map(|state| serde_json::from_slice(&state.json).unwrap()).unwrap_or_default()
-}
-
-fn item_of(work: &Work<Call>) -> String {
-    match work {
-        Work::Call(call) => format!("call {}", call.id.shown()),
-        Work::Row(row) => format!("message {}", row.id),
-    }
-}
-
-#[derive(Default)]
-struct Tables {
-    state: Option<State>,
-    receipts: HashMap<Arc<str>, Bytes>,
-    mailbox: VecDeque<i64>,
-    entries: i64,
-}
-
-/// A machine, and what its driver and the committer would keep.
-struct World {
-    key: Key<Call>,
-    tables: Tables,
-    /// The item of each submitted turn that has not ended.
-    submitted: VecDeque<(String, Submission)>,
-    is_lineage_rejected: bool,
-    has_page: bool,
-    cache: Option<Idle>,
-}
-
-impl World {
-    fn new() -> Self {
-        Self {
-            key: Key::new("key".into(), true),
-            tables: Tables::default(),
-            submitted: VecDeque::new(),
-            is_lineage_rejected: false,
-            has_page: false,
-            cache: None,
-        }
-    }
-
-    fn items(&self) -> Vec<String> {
-        items_of(self.tables.state.as_ref())
-    }
-
-    /// Does what the machine decides, up to the choice of a turn.
-    fn next(&mut self) -> Option<Work<Call>> {
-        loop {
-            if self.is_lineage_rejected {
-                self.key.reject();
-            }
-            // The turns of a page keep its ticket until they have ended.
-            let has_open_row = self.submitted.iter().any(|(item, _)| item.starts_with("message"));
-            let has_ticket = !self.has_page && !has_open_row && !self.tables.mailbox.is_empty();
-            match self.key.next(has_ticket) {
-                Next::Turn(work) => return Some(work),
-                Next::ReadPage => self.read_page(),
-                Next::ClosePage(_) => self.has_page = false,
-                Next::Restart => {
-                    self.key.restart();
-                    self.is_lineage_rejected = false;
-                }
-                Next::Settle | Next::Pause | Next::Stop => return None,
-            }
-        }
-    }
-
-    fn read_page(&mut self) {
-        let rows = self.tables.mailbox.iter().map(|id| Message { id: *id, ..Message::default() }).collect();
-        self.key.open(Rows { rows, ..Rows::default() }, None, &self.key.uncommitted());
-        self.has_page = true;
-    }
-
-    fn read(&mut self, work: &Work<Call>) {
-        if let Some(idle) = self.cache.take() {
-            self.key.load(idle, None);
-        }
-        let answers = self.key.questions(work.call()).into_iter().map(|(table, _)| {
-            let record = match &table {
-                Table::State => self.tables.state.clone().map(Record::State),
-                Table::History => {
-                    Some(Record::Head(Head { sequence: self.tables.entries, expires_at_ms: 0 }))
-                }
-                Table::Receipt(id) => self.tables.receipts.get(id).cloned().map(Record::Reply),
-                _ => None,
-            };
-            (table, record)
-        });
-        self.key.learn(work.call(), answers);
-    }
-
-    fn handle(&mut self, work: &Work<Call>) -> Ending {
-        if let Some(answer) = work.call().and_then(|call| self.key.repetition(call)) {
-            return Ending::Repeated(answer);
-        }
-        let mut items = items_of(self.key.begin().0.as_ref());
-        items.push(item_of(work));
-        let entry = NewEntry {
-            head: Head::default(),
-            trigger: "",
-            variant: None,
-            sender: None,
-            trace_id: None,
-            recorded: None,
-            keep: KEEP_RECEIPT,
-        };
-        Ending::Done(Outcome {
-            state: Some(Some(State { version: 1, json: serde_json::to_vec(&items).unwrap().into() })),
-            entry: Some(Box::new(entry)),
-            reply: items.len().to_string().into(),
-            ..Outcome::default()
-        })
-    }
-
-    /// Takes a turn through so many of its three steps: the read, the handler and the submission.
-    fn turn(&mut self, work: Work<Call>, steps: u32) {
-        if steps >= 1 {
-            self.read(&work);
-        }
-        let ending = (steps >= 2).then(|| self.handle(&work));
-        match (ending, work) {
-            (Some(ending), work) if steps >= 3 => {
-                let submission = self.key.submit(&work, ending, Duration::ZERO, &settings());
-                self.submitted.push_back((item_of(&work), submission));
-            }
-            (_, Work::Call(call)) => self.key.put_back(call),
-            (_, Work::Row(row)) => self.key.skip(&row, false),
-        }
-    }
-
-    fn run_all(&mut self) {
-        while let Some(work) = self.next() {
-            self.turn(work, 3);
-        }
-    }
-
-    /// Ends the oldest submission, and checks it against the tables if it is committed.
-    fn end(&mut self, rejects: bool) {
-        let Some((item, Submission { writes, answer, .. })) = self.submitted.pop_front() else { return };
-        self.key.end();
-        self.is_lineage_rejected |= rejects;
-        if self.is_lineage_rejected {
-            return;
-        }
-        if let Some(state) = writes.state {
-            let mut items = self.items();
-            assert!(!items.contains(&item), "I15, I22: {item} takes effect twice");
-            items.push(item.clone());
-            assert_eq!(items_of(state.as_ref()), items, "I16");
-            self.tables.state = state;
-            self.tables.entries += 1;
-            assert_eq!(writes.entry.unwrap().head.sequence, self.tables.entries, "I28");
-        }
-        if let Some(receipt) = writes.receipt {
-            assert!(self.tables.receipts.insert(receipt.id, receipt.reply).is_none(), "I15");
-        }
-        if let Some(mail) = writes.mail {
-            assert_eq!(mail.handled, self.tables.mailbox.pop_front(), "I23");
-        }
-        let place = self.items().iter().position(|known| *known == item).expect("I14: it has had its effect");
-        assert_eq!(answer.unwrap(), (place + 1).to_string(), "I15");
-    }
-
-    fn unload(&mut self) {
-        if self.key.is_settled() && self.cache.is_none() {
-            if self.is_lineage_rejected {
-                self.key.reject();
-            }
-            self.cache = self.key.unload().0;
-        }
-    }
-
-    /// Commits all work that is left.
-    fn finish(&mut self) {
-        self.run_all();
-        while !self.submitted.is_empty() {
-            self.end(false);
-            self.run_all();
-        }
-    }
+fn state_of(items: &[&str]) -> Option<State> {
+    Some(State { version: 1, json: serde_json::to_vec(items).unwrap().into() })
 }
 
 #[test]
 fn turns_build_on_each_other_before_their_commits_and_a_repetition_gets_the_first_reply() {
-    let mut world = World::new();
-    for id in ["a", "b", "a"] {
-        world.key.queue(Call::once(id));
+    let mut world = with_calls(&["a", "b", "a"]);
+    for _ in 0..3 {
+        world.run(&Act::Add);
     }
-    world.run_all();
-    let replies: Vec<_> = world.submitted.iter().map(|(_, turn)| turn.answer.clone().unwrap()).collect();
-    assert_eq!(replies, ["1", "2", "1"]);
     world.finish();
-    assert_eq!(world.items(), ["call a", "call b"]);
+    assert_eq!(replies(&world), ["1", "2", "1"]);
+    assert_eq!(world.tables.items(), ["call a", "call b"]);
 }
 
 #[test]
 fn calls_and_messages_take_turns() {
+    let mut world = with_calls(&["a", "b", "c"]);
+    world.tables.add_message();
+    world.tables.add_message();
+    world.finish();
+    assert_eq!(world.tables.items(), ["call a", "call b", "message 1", "call c", "message 2"], "I21");
+}
+
+#[test]
+fn a_parked_call_lets_others_pass_and_a_call_that_is_put_back_stays_first() {
+    let mut world = with_calls(&["a", "b", "c"]);
+    world.parked.push("a".into());
+    let turn = world.next().unwrap();
+    world.drop_turn(turn, true);
+    world.finish();
+    assert_eq!(world.tables.items(), ["call b", "call c"]);
+    world.parked.clear();
+    world.finish();
+    assert_eq!(world.tables.items(), ["call b", "call c", "call a"]);
+}
+
+#[test]
+fn a_first_attempt_behind_its_repetition_gets_the_same_reply_also_if_the_key_was_idle() {
+    for (act, reply) in [(Act::Add, "1"), (Act::Read, "0")] {
+        let mut world = World::new();
+        world.call(Call::new("a", Attempt::Repeated));
+        world.run(&act);
+        world.finish();
+        world.call(Call::new("a", Attempt::First));
+        world.finish();
+        assert_eq!(replies(&world), [reply, reply], "I15");
+    }
+}
+
+#[test]
+fn a_repetition_is_remembered_for_as_long_as_its_receipt() {
+    let mut repetitions = Repetitions::default();
+    let arrived = Instant::now();
+    let other = Call::new("b", Attempt::First).header;
+    repetitions.on_arrival(&Call::new("a", Attempt::Repeated).header, arrived);
+    repetitions.on_arrival(&other, arrived + KEEP_RECEIPT);
+    assert!(repetitions.contains("a") && !repetitions.contains("b"));
+    repetitions.on_arrival(&other, arrived + 2 * KEEP_RECEIPT);
+    assert!(!repetitions.contains("a"));
+}
+
+#[test]
+fn only_the_receipt_of_a_users_id_is_kept_long_and_a_plain_read_leaves_none() {
+    let cases = [
+        (Attempt::First, Act::Read, None),
+        (Attempt::First, Act::Add, Some(KEEP_RECEIPT)),
+        (Attempt::Once, Act::Add, Some(SETTINGS.keep_receipts)),
+        (Attempt::Once, Act::Erase, Some(KEEP_RECEIPT)),
+    ];
+    for (attempt, act, keep) in cases {
+        let mut world = World::new();
+        world.call(Call::new("a", attempt));
+        world.run(&act);
+        assert_eq!(world.submitted[0].writes.receipt.as_ref().map(|receipt| receipt.keep), keep);
+    }
+}
+
+#[test]
+fn the_request_of_a_watch_has_no_effect() {
     let mut world = World::new();
-    world.tables.mailbox.extend([1, 2]);
-    for id in ["a", "b", "c"] {
-        world.key.queue(Call::once(id));
+    let mut watch = Call::new("a", Attempt::First);
+    watch.header.watch = true;
+    world.call(watch);
+    world.finish();
+    assert!(world.answers[0].is_err() && world.tables.state.is_none());
+}
+
+#[test]
+fn a_large_state_and_a_large_receipt_are_read_with_more_room() {
+    let mut world = with_calls(&["a", "b", "c"]);
+    let reply = Bytes::from("7".repeat(2 * SMALL_RECEIPT));
+    world.tables.state = state_of(&[&"x".repeat(2 * FIRST_ALLOWANCE)]);
+    world.tables.receipts.insert("b".into(), reply.clone());
+    world.run(&Act::Read);
+    let room = world.key.room();
+    world.run(&Act::Read);
+    assert_eq!(world.key.room(), room + reply.len());
+    world.run(&Act::Read);
+    assert_eq!(world.key.room(), room);
+    world.finish();
+    assert_eq!(replies(&world)[1], reply);
+}
+
+#[test]
+fn a_marked_receipt_answers_a_users_id_only_if_a_user_has_left_it() {
+    let id = CallId::of_user("0123456789abcdef-000000000001");
+    let proxys_id = CallId::Proxy(id.stored().clone());
+    for (writer, reply) in [(&id, "7"), (&proxys_id, "1")] {
+        let mut world = with_calls(&[id.stored()]);
+        world.tables.receipts.insert(id.marked().unwrap(), receipt::encode(&"7".into(), writer, Some("Add")));
+        world.finish();
+        assert_eq!(replies(&world), [reply]);
+    }
+}
+
+#[test]
+fn no_turn_begins_before_an_erasure_is_committed_and_none_finds_an_erased_reply() {
+    let mut world = with_calls(&["a", "b", "a"]);
+    world.run(&Act::Add);
+    world.run(&Act::Erase);
+    assert!(world.next().is_none());
+    world.finish();
+    assert!(world.answers[2].is_err());
+}
+
+#[test]
+fn no_turn_gets_an_erased_message() {
+    let mut world = with_messages(2);
+    world.run(&Act::Erase);
+    world.finish();
+    assert_eq!(world.tables.items(), ["message 1"]);
+}
+
+#[test]
+fn a_task_that_an_uncommitted_turn_cancels_does_not_start() {
+    let mut world = with_calls(&["a"]);
+    let cancelled = world.tables.add_task();
+    let other = world.tables.add_task();
+    world.run(&Act::Cancel(world.tables.rows[&cancelled].name.clone().unwrap()));
+    assert!(world.next().is_none());
+    assert_eq!(world.started_tasks, [other]);
+}
+
+#[test]
+fn a_state_that_cannot_be_read_is_read_again() {
+    let mut world = with_calls(&["a", "b"]);
+    world.tables.state = state_of(&["broken"]);
+    world.run(&Act::CannotReadState);
+    world.tables.state = state_of(&["repaired"]);
+    world.finish();
+    assert_eq!(world.tables.items(), ["repaired", "call b"]);
+}
+
+#[test]
+fn later_messages_wait_for_one_that_fails_and_come_at_once_when_it_is_dead() {
+    let mut world = with_messages(2);
+    for failures in 1..=SETTINGS.max_failures {
+        world.tables.end_pauses();
+        world.run(&Act::Fail);
+        assert!(world.next().is_none(), "I23");
+        assert_eq!(world.has_more_rows, failures == SETTINGS.max_failures);
+        world.commit();
     }
     world.finish();
-    assert_eq!(world.items(), ["call a", "call b", "message 1", "call c", "message 2"], "I21");
+    assert_eq!(world.tables.dead, ["message 1"]);
+    assert_eq!(world.tables.items(), ["message 2"]);
+}
+
+#[test]
+fn a_slow_turn_and_a_lack_of_room_leave_the_other_rows_to_the_next_page() {
+    let mut world = with_messages(2);
+    world.turn_time = Duration::from_secs(1);
+    world.run(&Act::Add);
+    assert!(world.next().is_none() && world.has_more_rows, "I21");
+
+    for comes_back in [true, false] {
+        let mut world = with_messages(1);
+        let turn = world.next().unwrap();
+        world.drop_turn(turn, comes_back);
+        world.next();
+        assert_eq!(world.has_more_rows, comes_back);
+    }
+}
+
+#[test]
+fn the_error_of_an_alarm_is_kept_under_the_id_that_is_passed_in() {
+    let mut world = World::new();
+    world.tables.set_alarm();
+    world.run(&Act::Fail);
+    world.commit();
+    assert_eq!(world.tables.rows[&ALARM].failures, 1);
+    assert_eq!(world.tables.receipts[&*format!("{ALARM_ERROR}{:032x}", 1)], r#""no""#);
 }
 
 #[test]
 fn after_a_rejection_the_queued_calls_wait_for_all_submitted_turns_and_begin_anew() {
-    let mut world = World::new();
-    world.key.queue(Call::once("a"));
-    world.key.queue(Call::once("b"));
-    world.run_all();
-    world.end(true);
-    world.key.queue(Call::once("b"));
+    let mut world = with_calls(&["a", "b"]);
+    world.run(&Act::Add);
+    world.run(&Act::Add);
+    world.reject(FaultKind::Rejected);
+    world.commit();
+    world.call(Call::new("b", Attempt::Once));
     assert!(world.next().is_none());
     world.finish();
-    assert_eq!(world.items(), ["call b"]);
-}
-
-#[test]
-fn no_message_passes_one_that_was_rejected() {
-    let mut world = World::new();
-    world.tables.mailbox.extend([1, 2]);
-    let first = world.next().unwrap();
-    world.turn(first, 3);
-    world.end(true);
-    world.finish();
-    assert_eq!(world.items(), ["message 1", "message 2"], "I23");
+    assert_eq!(world.tables.items(), ["call b"]);
 }
 
 #[test]
 fn a_rejected_state_is_not_cached() {
-    let mut world = World::new();
-    world.key.queue(Call::once("a"));
-    world.run_all();
-    world.end(true);
-    world.unload();
-    assert!(world.cache.is_none());
+    let mut world = with_calls(&["a"]);
+    world.run(&Act::Add);
+    world.key.end(Fate::Rejected);
+    assert!(world.key.unload().is_none());
 }
 
 #[test]
-fn a_turn_can_be_dropped_or_rejected_at_every_point() {
-    for seed in 0..SEEDS {
-        println!("seed {seed}");
-        let mut rng = StdRng::seed_from_u64(seed);
-        let mut world = World::new();
-        let mut messages = 1..;
-        // The committer goes on while a turn is chosen and not yet submitted.
-        let mut chosen = None;
-        for _ in 0..STEPS {
-            match rng.random_range(0..20) {
-                0 => world.key.queue(Call::new(CallId::generate())),
-                1 | 2 => world.key.queue(Call::once(&rng.random_range(0..12).to_string())),
-                3 => world.tables.mailbox.extend(messages.next()),
-                4 => world.unload(),
-                5..9 => world.end(rng.random_bool(0.15)),
-                _ => match chosen.take() {
-                    Some(work) => world.turn(work, rng.random_range(0..10)),
-                    None => chosen = world.next(),
-                },
-            }
-        }
-        if let Some(work) = chosen {
-            world.turn(work, 3);
-        }
+fn only_the_cause_of_a_rejection_counts_a_failure_and_only_for_what_it_has_written() {
+    for (fault, failures) in [(FaultKind::Rejected, 1), (FaultKind::Blocked, 0), (FaultKind::Full, 0)] {
+        let mut world = with_messages(3);
+        world.run(&Act::Add);
+        world.run(&Act::Add);
+        world.reject(fault);
+        world.commit();
+        world.commit();
+        world.step_recovery(Fate::Committed);
+        world.step_recovery(Fate::Committed);
+        let counted: Vec<_> = world.tables.rows.values().map(|row| row.failures).collect();
+        assert_eq!(counted, [failures, 0, 0]);
+        world.tables.end_pauses();
         world.finish();
-        assert!(world.tables.mailbox.is_empty() && !world.key.has_ready_call(), "I20");
+        assert_eq!(world.tables.items(), ["message 1", "message 2", "message 3"], "I23");
     }
+}
+
+#[test]
+fn a_call_that_replaces_a_rejected_alarm_waits_for_its_recovery() {
+    let mut world = World::new();
+    world.tables.set_alarm();
+    world.run(&Act::Add);
+    world.reject(FaultKind::Rejected);
+    world.commit();
+    world.call(Call::new("a", Attempt::First));
+    for _ in 0..2 {
+        assert!(world.next().is_none());
+        world.step_recovery(Fate::Committed);
+    }
+    world.run(&Act::SetAlarm);
+    world.finish();
+    assert_eq!(world.tables.items(), ["call a", "alarm 2"], "I17");
+}
+
+#[test]
+fn a_suspect_runs_at_once_unless_its_crashes_or_its_unexplained_interruptions_are_many() {
+    // The crashes, the interruptions, and how many writes come before the handler.
+    for (crashes, interruptions, precautions) in [
+        (0, OFTEN - 1, 0),
+        (0, OFTEN, 1),
+        (1, 2 * OFTEN - 1, 0),
+        (1, 2 * OFTEN, 1),
+        (MAX_CRASHES - 1, OFTEN, 0),
+    ] {
+        let mut world = with_messages(1);
+        world.mark(1, crashes, interruptions);
+        let turn = world.next().unwrap();
+        let waiting = world.advance(turn, &Act::Add);
+        assert_eq!(usize::from(waiting.is_some()), precautions);
+        assert_eq!(world.submitted[0].writes.state.is_some(), precautions == 0);
+    }
+}
+
+#[test]
+fn a_crash_after_a_precaution_finds_the_row_put_off() {
+    let mut world = with_messages(2);
+    world.mark(1, 0, OFTEN);
+    let turn = world.next().unwrap();
+    world.advance(turn, &Act::Add).unwrap();
+    world.commit();
+    world.crash();
+    assert!(world.next().is_none());
+    assert_eq!(world.tables.rows[&1].failures, 1);
+}
+
+#[test]
+fn a_precaution_holds_up_no_later_message() {
+    let mut world = with_messages(2);
+    world.mark(1, 0, OFTEN);
+    let turn = world.next().unwrap();
+    let waiting = world.advance(turn, &Act::Add).unwrap();
+    world.commit();
+    assert!(world.advance(waiting, &Act::Add).is_none());
+    world.run(&Act::Add);
+}
+
+#[test]
+fn a_rejected_precaution_is_no_failure_of_its_row() {
+    let mut world = with_messages(1);
+    world.mark(1, 0, OFTEN);
+    let turn = world.next().unwrap();
+    world.advance(turn, &Act::Add).unwrap();
+    world.reject(FaultKind::Rejected);
+    world.commit();
+    assert!(world.key.is_at_rest());
+    assert_eq!(world.tables.rows[&1].failures, 0);
+}
+
+#[test]
+fn a_verdict_outlasts_a_crash_and_a_rejection_until_the_dead_letter_is_committed() {
+    let mut world = World::new();
+    world.tables.set_alarm();
+    world.mark(ALARM, MAX_CRASHES, MAX_CRASHES);
+    world.run(&Act::Add);
+    world.crash();
+    world.run(&Act::Add);
+    world.reject(FaultKind::Blocked);
+    world.finish();
+    assert_eq!(world.tables.dead, ["alarm 1"], "I27");
+    assert!(world.tables.state.is_none() && world.tables.rows.is_empty() && world.marks.is_empty());
 }

@@ -1,0 +1,150 @@
+//! What a turn writes and answers, by how it has ended. These functions need nothing of the key but its name.
+
+use crate::{
+    commit::Writes,
+    database::{Alarm, Receipt, messages::Message, slot_of},
+    error::turn_error,
+    key::{
+        CallId,
+        handler::{Outcome, Unreadable, Value},
+        receipt::{self, KEEP_RECEIPT},
+        row,
+    },
+    shard::Settings,
+};
+use bytes::Bytes;
+use leasehold::store::AttemptId;
+use leasehold_service::{
+    Reason,
+    extension::{Attempt, Header},
+};
+use std::{sync::Arc, time::Duration};
+
+/// A call, as far as the machine needs to know it. Only the machine changes what these methods return.
+pub(in crate::key) trait Queued {
+    fn header(&self) -> &Header;
+    fn header_mut(&mut self) -> &mut Header;
+    fn id(&self) -> &CallId;
+    fn variant(&self) -> Option<&'static str>;
+}
+
+/// How a turn has ended.
+pub(in crate::key) enum Ending {
+    Done(Outcome),
+    Failed {
+        error: String,
+        unreadable: Option<Unreadable>,
+    },
+    /// The handler has not run, and the message waits for a program that can read it and its state.
+    PutOff {
+        error: String,
+        pause: Duration,
+    },
+    /// The handler has not run, because the call has a receipt with this answer.
+    Repeated(Result<Bytes, Reason>),
+    /// The handler has not run, because the row keeps ending its process. The text says so.
+    SetAside(String),
+}
+
+/// What is to be committed for a turn, and what follows that commit.
+pub(in crate::key) struct Submission {
+    pub(in crate::key) writes: Writes,
+    pub(in crate::key) events: Vec<Bytes>,
+    /// The answer to a call. An error may reveal uncommitted state, so it waits like a reply.
+    pub(in crate::key) answer: Result<Bytes, Reason>,
+    /// Whether the row's mark of probation stays until the machine says otherwise. If not, it is cleared at once.
+    pub(in crate::key) keeps_mark: bool,
+}
+
+pub(super) fn may_have_receipt(call: &impl Queued) -> bool {
+    call.header().attempt != Attempt::First
+}
+
+/// The submission of a call, and the value of its new state.
+pub(super) fn of_call(
+    key: &str,
+    call: &impl Queued,
+    ending: Ending,
+    keep_receipts: Duration,
+) -> (Submission, Option<Value>) {
+    let answer = match ending {
+        Ending::Done(outcome) if call.header().watch && outcome.has_effect() => {
+            Err(turn_error("the request of a watch must have no effect"))
+        }
+        Ending::Done(outcome) => {
+            let receipt = receipt_of(call, &outcome, keep_receipts);
+            return with_effects(key, outcome, receipt);
+        }
+        Ending::Repeated(answer) => answer,
+        Ending::Failed { error, .. } | Ending::PutOff { error, .. } | Ending::SetAside(error) => {
+            Err(turn_error(error))
+        }
+    };
+    without_effect(Writes::default(), answer)
+}
+
+fn receipt_of(call: &impl Queued, outcome: &Outcome, keep_receipts: Duration) -> Option<Receipt> {
+    // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
+    if !outcome.has_effect() && !may_have_receipt(call) {
+        return None;
+    }
+    // The receipt of an erasure names the key, so it must not stay for long.
+    let erases = outcome.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
+    let is_kept_long = call.header().attempt == Attempt::Once && !erases;
+    Some(Receipt {
+        id: call.id().stored().clone(),
+        reply: receipt::encode(&outcome.reply, call.id(), call.variant()),
+        keep: if is_kept_long { keep_receipts } else { KEEP_RECEIPT },
+    })
+}
+
+/// The submission of a row, and the value of its new state. A turn that succeeds removes its row.
+pub(super) fn of_row(
+    key: &str,
+    row: &Message,
+    ending: Ending,
+    settings: &Settings,
+    new_id: impl FnOnce() -> AttemptId,
+) -> (Submission, Option<Value>) {
+    let writes = match ending {
+        Ending::Done(mut outcome) => {
+            remove_row(row, &mut outcome);
+            return with_effects(key, outcome, None);
+        }
+        Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures, new_id),
+        Ending::PutOff { error, pause } => row::put_off(key, row, &error, pause, new_id),
+        Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
+        Ending::Repeated(_) => Writes::default(),
+    };
+    without_effect(writes, Ok(Bytes::new()))
+}
+
+fn remove_row(row: &Message, outcome: &mut Outcome) {
+    if row.is_set_alarm() {
+        // An alarm that the turn has set replaces this one.
+        outcome.alarm.get_or_insert(None);
+    } else {
+        let mail = outcome.mail.get_or_insert_default();
+        mail.handled = Some(row.id);
+        mail.hops = if row::continues_trace(row) { row.hops.saturating_add(1) } else { 1 };
+    }
+}
+
+fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
+    let Outcome { state, value, alarm, mail, events, entry, reply } = outcome;
+    let new_alarm = |delay| Alarm { slot: slot_of(key), delay, failures: 0 };
+    let writes = Writes {
+        state,
+        alarm: alarm.map(|delay| delay.map(new_alarm)),
+        receipt,
+        mail: mail.map(Arc::from),
+        entry: entry.map(Arc::from),
+        held_bytes: reply.len() + events.iter().map(Bytes::len).sum::<usize>(),
+    };
+    (Submission { writes, events, answer: Ok(reply), keeps_mark: false }, value)
+}
+
+fn without_effect(writes: Writes, answer: Result<Bytes, Reason>) -> (Submission, Option<Value>) {
+    let writes = Writes { held_bytes: answer.as_ref().map_or(0, Bytes::len), ..writes };
+    (Submission { writes, events: Vec::new(), answer, keeps_mark: false }, None)
+}
