@@ -5,7 +5,7 @@ mod random;
 mod tables;
 mod world;
 
-use super::{Fate, SMALL_RECEIPT};
+use super::{Fate, SMALL_RECEIPT, Sequel};
 use crate::{
     database::{FaultKind, State},
     key::{
@@ -13,7 +13,7 @@ use crate::{
         receipt::{self, ALARM_ERROR, KEEP_RECEIPT},
         repetitions::Repetitions,
     },
-    shard::{FIRST_ALLOWANCE, MAX_CRASHES},
+    shard::{FIRST_ALLOWANCE, MAX_CRASHES, weight},
 };
 use bytes::Bytes;
 use leasehold_service::extension::Attempt;
@@ -78,6 +78,7 @@ fn a_parked_call_lets_others_pass_and_a_call_that_is_put_back_stays_first() {
     world.drop_turn(turn, true);
     world.finish();
     assert_eq!(world.tables.items(), ["call b", "call c"]);
+    assert!(world.key.has_ready_call(|_| false) && !world.key.has_ready_call(|_| true));
     world.parked.clear();
     world.finish();
     assert_eq!(world.tables.items(), ["call b", "call c", "call a"]);
@@ -146,8 +147,43 @@ fn a_large_state_and_a_large_receipt_are_read_with_more_room() {
     assert_eq!(world.key.room(), room + reply.len());
     world.run(&Act::Read);
     assert_eq!(world.key.room(), room);
+    assert!(!world.key.receipts.contains_key("b"), "the large receipt stays without room");
     world.finish();
     assert_eq!(replies(&world)[1], reply);
+}
+
+#[test]
+fn a_busy_key_forgets_the_receipts_of_calls_that_have_left() {
+    let mut world = World::new();
+    for id in ["a", "b", "c"] {
+        world.call(Call::new(id, Attempt::Once));
+        world.run(&Act::Add);
+    }
+    assert_eq!(world.key.receipts.len(), 1);
+}
+
+#[test]
+fn a_key_that_gives_way_drops_its_page_and_remembers_the_size_of_its_state() {
+    let mut world = with_messages(2);
+    world.tables.state = state_of(&[&"x".repeat(2 * FIRST_ALLOWANCE)]);
+    world.run(&Act::Add);
+    world.commit();
+    let state_bytes = world.key.state_bytes();
+    world.unload();
+    assert_eq!(world.key.room(), weight(state_bytes));
+    world.next();
+    assert!(world.has_more_rows);
+}
+
+#[test]
+fn the_value_of_a_state_goes_to_one_handler_only() {
+    let mut world = with_calls(&["a", "b"]);
+    world.run(&Act::Add);
+    for has_value in [true, false] {
+        let turn = world.next().unwrap();
+        assert_eq!(world.key.begin().1.is_some(), has_value);
+        world.drop_turn(turn, true);
+    }
 }
 
 #[test]
@@ -213,6 +249,27 @@ fn later_messages_wait_for_one_that_fails_and_come_at_once_when_it_is_dead() {
     world.finish();
     assert_eq!(world.tables.dead, ["message 1"]);
     assert_eq!(world.tables.items(), ["message 2"]);
+}
+
+#[test]
+fn failures_make_no_timer_a_dead_letter() {
+    let mut world = World::new();
+    world.tables.add_timer();
+    for _ in 0..=SETTINGS.max_failures {
+        world.tables.end_pauses();
+        world.run(&Act::Fail);
+        world.commit();
+    }
+    assert!(world.tables.dead.is_empty(), "I24");
+}
+
+#[test]
+fn an_alarm_can_set_the_next_one() {
+    let mut world = World::new();
+    world.tables.set_alarm();
+    world.run(&Act::SetAlarm);
+    world.finish();
+    assert_eq!(world.tables.items(), ["alarm 1", "alarm 2"], "I17");
 }
 
 #[test]
@@ -350,6 +407,15 @@ fn a_rejected_precaution_is_no_failure_of_its_row() {
     world.commit();
     assert!(world.key.is_at_rest());
     assert_eq!(world.tables.rows[&1].failures, 0);
+}
+
+#[test]
+fn the_messages_behind_a_convict_come_at_once_and_its_mark_stays_if_the_commit_is_in_doubt() {
+    let mut world = with_messages(2);
+    world.mark(1, MAX_CRASHES, MAX_CRASHES);
+    world.run(&Act::Add);
+    assert!(world.next().is_none() && world.has_more_rows);
+    assert_eq!(world.key.end(Fate::Unknown), Sequel::Nothing, "I27");
 }
 
 #[test]

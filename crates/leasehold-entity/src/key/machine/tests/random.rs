@@ -8,7 +8,7 @@ use crate::{database::FaultKind, key::machine::Fate, shard::MAX_CRASHES};
 use leasehold_service::extension::Attempt;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
-/// Together, these keep the test below a second in a debug build.
+/// Together, these keep the test at about a second in a debug build.
 const SEEDS: u64 = 200;
 const STEPS: usize = 600;
 

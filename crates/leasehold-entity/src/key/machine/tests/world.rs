@@ -10,7 +10,7 @@ use crate::{
     },
     key::{
         CallId,
-        handler::{Outcome, Unreadable},
+        handler::{Outcome, Unreadable, Value},
         machine::{Ending, Fate, Idle, Key, Next, Queued, Sequel, Work},
         receipt::KEEP_RECEIPT,
         repetitions::Repetitions,
@@ -132,7 +132,7 @@ pub(super) struct World {
     /// The ids of the calls whose callers do not read their replies.
     pub(super) parked: Vec<Arc<str>>,
     pub(super) submitted: VecDeque<Change>,
-    pub(super) cache: Option<Idle>,
+    pub(super) cache: Option<(Idle, Option<Value>)>,
     /// What the callers have been told.
     pub(super) answers: Vec<Result<Bytes, Reason>>,
     /// The time that each handler takes.
@@ -274,8 +274,8 @@ impl World {
     pub(super) fn unload(&mut self) {
         if self.key.is_settled() {
             self.note_rejection();
-            if let Some((idle, _)) = self.key.unload() {
-                self.cache = Some(idle);
+            if let Some(committed) = self.key.unload() {
+                self.cache = Some(committed);
             }
         }
     }
@@ -318,9 +318,9 @@ impl World {
 
     fn ask(&mut self, work: &Work<Call>) -> Step {
         if !self.key.knows_state()
-            && let Some(idle) = self.cache.take()
+            && let Some((idle, value)) = self.cache.take()
         {
-            self.key.load(idle, None);
+            self.key.load(idle, value);
         }
         let mut answers = Vec::new();
         for (table, allowance) in self.key.questions(work.call()) {
@@ -339,8 +339,11 @@ impl World {
     }
 
     fn handle(&mut self, work: &Work<Call>, act: &Act) -> Ending {
-        let (state, _) = self.key.begin();
+        let (state, value) = self.key.begin();
         let mut items = items_of(state.as_ref());
+        if let Some(value) = value {
+            assert_eq!(value.downcast_ref(), Some(&items), "I16: the value is that of another state");
+        }
         let error = "no".to_owned();
         let mut outcome = Outcome::default();
         match act {
@@ -361,6 +364,7 @@ impl World {
         items.push(item_of(work));
         outcome.state = Some(Some(State { version: 1, json: serde_json::to_vec(&items).unwrap().into() }));
         outcome.reply = items.len().to_string().into();
+        outcome.value = Some(Box::new(items));
         outcome.entry = Some(Box::new(NewEntry {
             head: Head::default(),
             trigger: "",
