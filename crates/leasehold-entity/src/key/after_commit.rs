@@ -110,7 +110,6 @@ fn end_submission(keys: &Arc<Keys>, lineage: &Arc<Lineage>, fate: Fate) -> (Sequ
     })
 }
 
-#[expect(clippy::boxed_local, reason = "a call is large, and has been in its box since its arrival")]
 fn answer_call(
     shard: &Shard,
     lineage: &Lineage,
