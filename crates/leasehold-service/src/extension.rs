@@ -22,6 +22,14 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tokio::sync::watch;
 
+impl Hints {
+    /// The hints of a network.
+    #[must_use]
+    pub fn of(network: &Network) -> Self {
+        Self::new(network.client.clone())
+    }
+}
+
 /// A transport like [`Transport::insecure_plaintext`], over other sockets than those of the operating system.
 pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
     Transport::simulated(sockets)

@@ -3,7 +3,7 @@
 //! This checks the certificate, and dials. [`Witnesses`](leasehold::extension::Witnesses) decides whom to dial, and what follows.
 
 use crate::{
-    Reason, TARGET, Transport, lock,
+    REMIND_EVERY, Reason, TARGET, Transport, lock,
     proxy::{Client, probe_listener},
     server::Server,
 };
@@ -34,8 +34,6 @@ const EVERY: Duration = Duration::from_secs(3);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How soon after its expiry a certificate is checked.
 const AFTER_EXPIRY: Duration = Duration::from_millis(250);
-/// The interval between two warnings of a fault that lasts.
-pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 const UNFIT: &str = "this replica cannot be called; it leads only if no other can";
 /// The interval between two warnings of a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_secs(3600);

@@ -62,4 +62,4 @@ pub mod prelude {
     };
 }
 
-use support::{CANCELLED, TARGET, lock, record_error};
+use support::{CANCELLED, REMIND_EVERY, TARGET, lock, record_error};

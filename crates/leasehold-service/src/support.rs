@@ -1,6 +1,7 @@
 //! Small helpers of the server and the proxy.
 
 use crate::CallError;
+use std::time::Duration;
 
 pub(crate) use leasehold::store::sync::lock;
 
@@ -9,6 +10,9 @@ pub(crate) const TARGET: &str = "leasehold::service";
 
 /// The `error.type` of a call that its caller has dropped.
 pub(crate) const CANCELLED: &str = "cancelled";
+
+/// The interval between two warnings of a fault that lasts. Whoever reads only the end of the log must still find the fault.
+pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 
 pub(crate) fn record_error(span: &tracing::Span, error: &CallError) {
     span.record("error.type", error.reason().kind());

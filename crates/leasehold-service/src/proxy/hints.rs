@@ -2,7 +2,7 @@
 
 use super::{client::Client, leases::Leases};
 use crate::{
-    Network, TARGET, lock,
+    TARGET, lock,
     server::Wake,
     wire::{HINT_BYTES, Hint},
 };
@@ -40,10 +40,8 @@ struct Group {
 }
 
 impl Hints {
-    /// The hints of a network.
-    #[must_use]
-    pub fn of(network: &Network) -> Self {
-        Self { client: network.client.clone(), groups: Arc::default() }
+    pub(crate) fn new(client: Arc<Client>) -> Self {
+        Self { client, groups: Arc::default() }
     }
 
     /// Sends each key to the replica that leads its shard. This never waits.

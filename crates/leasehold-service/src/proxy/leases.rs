@@ -1,7 +1,7 @@
 //! One watch for all the leases behind a proxy.
 
 use super::client::Client;
-use crate::{Reason, TARGET, health::REMIND_EVERY, lock};
+use crate::{REMIND_EVERY, Reason, TARGET, lock};
 use leasehold::{
     Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
