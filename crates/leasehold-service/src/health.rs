@@ -29,7 +29,7 @@ use tokio::{
 };
 
 /// The interval between two checks of the certificate.
-const EVERY: Duration = Duration::from_secs(3);
+const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// The time to connect and to get an answer, which takes three round trips with TLS.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How soon after its expiry a certificate is checked.
@@ -63,7 +63,8 @@ pub(crate) fn monitor(
         url: url.clone(),
     });
     monitor.update_findings(|_| {});
-    let (process, judged) = (server.process, monitor.clone());
+    let process = server.process;
+    let judged = monitor.clone();
     let dial = move |at: Address| {
         let transport = transport.clone();
         async move { answers(&transport, &at.url, at.process, at.process == process).await }.boxed()
@@ -98,7 +99,8 @@ impl Monitor {
     async fn watch_certificate(&self) {
         let mut warned: Option<Instant> = None;
         while let Some(certificate) = self.transport.check_certificate().await {
-            let left = certificate.expires_in.filter(|_| certificate.refusal.is_none());
+            // A certificate that is refused already gets the warning of an unfit replica instead.
+            let left = if certificate.refusal.is_none() { certificate.expires_in } else { None };
             self.update_findings(|findings| {
                 findings.certificate = certificate.refusal;
                 findings.expires_soon = certificate.expires_in.is_some();
@@ -112,7 +114,7 @@ impl Monitor {
                 }
             }
             // Replicas often share a certificate, and none of them should then take the others for fit.
-            sleep(left.map_or(EVERY, |left| EVERY.min(left + AFTER_EXPIRY))).await;
+            sleep(left.map_or(CHECK_EVERY, |left| CHECK_EVERY.min(left + AFTER_EXPIRY))).await;
         }
     }
 
@@ -149,8 +151,13 @@ impl Monitor {
         let expires_in = self.transport.certificate_expires_in();
         #[cfg(not(feature = "tls"))]
         let expires_in = None;
-        let unfit =
-            certificate.as_ref().map(|_| "certificate").or_else(|| address.as_ref().map(|_| "address"));
+        let unfit = if certificate.is_some() {
+            Some("certificate")
+        } else if address.is_some() {
+            Some("address")
+        } else {
+            None
+        };
         let is_expiring = *expires_soon || expires_in == Some(Duration::ZERO);
         self.instruments.listener(&self.replica, &self.url, unfit, expires_in, is_expiring);
     }
@@ -177,7 +184,9 @@ impl PeerProbes {
             return shared.boxed();
         }
         let shared = reach(self.client.clone(), self.transport.clone(), replica.clone()).boxed().shared();
-        reaching.extend(shared.downgrade().map(|weak| (replica.clone(), weak)));
+        if let Some(weak) = shared.downgrade() {
+            reaching.insert(replica.clone(), weak);
+        }
         shared.boxed()
     }
 }

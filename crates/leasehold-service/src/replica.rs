@@ -27,7 +27,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 pub use environment::variable;
 
-/// Within the 30 s that Kubernetes gives a pod by default.
+/// The default time to stop. It is within the 30 s that Kubernetes gives a pod by default.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// How long open requests may delay the handoff. Those of the last replica would find no leader after it.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -140,7 +140,9 @@ impl Replica {
         F: Fn(Term, Publisher<ProtocolOf<A>>) -> (A, A::Arguments) + Send + Sync + 'static,
     {
         let election = self.network.serve_actor(election, make).await?;
-        self.network.proxy(election.name().as_str()).inspect(|_| self.keep(election))
+        let proxy = self.network.proxy(election.name().as_str())?;
+        self.keep(election);
+        Ok(proxy)
     }
 
     /// Like [`Network::serve_actor_shards`], but the replica keeps the group, and you get the proxies.
@@ -185,7 +187,8 @@ impl Replica {
     {
         let signals = lock(&self.owned).signals.take();
         let mut signals = signals.map_or_else(Signals::install, Ok)?;
-        let (within, (stop, stopping)) = (self.stop_within, oneshot::channel());
+        let within = self.stop_within;
+        let (stop, stopping) = oneshot::channel();
         let server = AssertUnwindSafe(async { server(Stopping(stopping.shared())).await.into_result() });
         let mut server = pin!(server.catch_unwind());
 
@@ -224,7 +227,11 @@ impl Replica {
             tracing::warn!(target: TARGET, %error, "telemetry is incomplete");
         }
         let served = served.transpose().unwrap_or_else(|panic| resume_unwind(panic));
-        failure.map_or_else(|| served.transpose().map(|_| stopped), |failure| Err(failure.to_string().into()))
+        if let Some(failure) = failure {
+            return Err(failure.to_string().into());
+        }
+        served.transpose()?;
+        Ok(stopped)
     }
 }
 

@@ -17,6 +17,7 @@ use std::{
 use tokio::time::{error::Elapsed, timeout};
 use tonic::Status;
 
+/// The bytes before each gRPC message: one for the compression, and four for the length.
 pub(crate) const PREFIX: usize = 5;
 
 /// Takes its message only when the connection is ready for it.
@@ -73,8 +74,16 @@ impl<F: FnOnce() -> Option<Bytes> + Unpin> Body for Unary<F> {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let frame = self.message.take().and_then(|take| take()).map(Frame::data);
-        Poll::Ready(frame.or_else(|| std::mem::take(&mut self.lacks_status).then(ok)).map(Ok))
+        if let Some(take) = self.message.take()
+            && let Some(message) = take()
+        {
+            return Poll::Ready(Some(Ok(Frame::data(message))));
+        }
+        if self.lacks_status {
+            self.lacks_status = false;
+            return Poll::Ready(Some(Ok(ok())));
+        }
+        Poll::Ready(None)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -84,7 +93,7 @@ impl<F: FnOnce() -> Option<Bytes> + Unpin> Body for Unary<F> {
 
 /// What a body had.
 pub(crate) struct ReadBody {
-    /// `None` unless it was one whole, uncompressed message within the limit.
+    /// The message, if the body was one whole, uncompressed message within the limit.
     pub(crate) message: Option<Bytes>,
     /// Whether the stream was reset, or the connection broke.
     pub(crate) broke_off: bool,
@@ -92,7 +101,8 @@ pub(crate) struct ReadBody {
 
 /// Reads to the end, or the stream would be reset. Fails if nothing arrives for `pause`.
 pub(crate) async fn read(mut body: Incoming, limit: usize, pause: Duration) -> Result<ReadBody, Elapsed> {
-    let (mut bytes, mut broke_off) = (Vec::new(), false);
+    let mut bytes = Vec::new();
+    let mut broke_off = false;
     while !broke_off
         && let Some(frame) = timeout(pause, poll_fn(|cx| Pin::new(&mut body).poll_frame(cx))).await?
     {
@@ -103,6 +113,10 @@ pub(crate) async fn read(mut body: Incoming, limit: usize, pause: Duration) -> R
         }
         bytes.extend_from_slice(&data);
     }
-    let is_whole = matches!(bytes[..], [0, a, b, c, d, ref json @ ..] if u32::from_be_bytes([a, b, c, d]) as usize == json.len());
-    Ok(ReadBody { message: is_whole.then(|| Bytes::from(bytes).slice(PREFIX..)), broke_off })
+    let is_whole = match bytes.split_first_chunk::<PREFIX>() {
+        Some(([0, length @ ..], json)) => u32::from_be_bytes(*length) as usize == json.len(),
+        _ => false,
+    };
+    let message = if is_whole { Some(Bytes::from(bytes).slice(PREFIX..)) } else { None };
+    Ok(ReadBody { message, broke_off })
 }

@@ -43,7 +43,8 @@ impl Environment {
             .ok_or("LEASEHOLD_STOP_WITHIN must be a duration from 1s to 24h, such as 20s")?;
         let replica = variable("LEASEHOLD_REPLICA")?.map(|id| ReplicaId::new(id.as_str())).transpose();
         let replica = replica.map_err(|error| format!("LEASEHOLD_REPLICA is invalid: {error}"))?;
-        let (store, advertise) = (variable("LEASEHOLD_STORE")?, variable("LEASEHOLD_ADVERTISE")?);
+        let store = variable("LEASEHOLD_STORE")?;
+        let advertise = variable("LEASEHOLD_ADVERTISE")?;
         let listen = variable("LEASEHOLD_LISTEN")?.unwrap_or_else(|| "127.0.0.1:0".to_owned());
 
         // If this is a host's name, the transport checks its addresses.

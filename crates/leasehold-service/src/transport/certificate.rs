@@ -15,22 +15,30 @@ const LONGEST_WARNING: Duration = Duration::from_hours(14 * 24);
 
 const KEYS: &str = "use keys of the type ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits; P-521 is not supported";
 
-/// For each certificate of a chain: the time that is left, unless it has expired, and whether it expires soon.
-pub(super) fn expiries(chain: &[CertificateDer<'_>]) -> impl Iterator<Item = (Option<Duration>, bool)> {
+/// When a certificate expires.
+pub(super) struct Expiry {
+    /// The time that is left, unless it has expired.
+    pub(super) left: Option<Duration>,
+    pub(super) is_soon: bool,
+}
+
+/// The expiry of each certificate of a chain.
+pub(super) fn expiries(chain: &[CertificateDer<'_>]) -> impl Iterator<Item = Expiry> {
     let now = Duration::from_secs(UnixTime::now().as_secs());
     chain.iter().filter_map(move |der| {
         let validity = Certificate::from_der(der).ok()?.tbs_certificate.validity;
-        let (from, until) = (validity.not_before.to_unix_duration(), validity.not_after.to_unix_duration());
+        let from = validity.not_before.to_unix_duration();
+        let until = validity.not_after.to_unix_duration();
         let soon = (until.saturating_sub(from) / 6).min(LONGEST_WARNING);
         let left = until.checked_sub(now);
-        Some((left, left.is_some_and(|left| left < soon)))
+        Some(Expiry { left, is_soon: left.is_some_and(|left| left < soon) })
     })
 }
 
 /// The error, with its remedy if it is a common one.
 pub(super) fn explain(error: &Error) -> String {
     let remedy = match error {
-        // Without the present time, which would make each check a new finding.
+        // The text leaves out the present time, which would make each check a new finding.
         Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
             return format!("the certificate expired at {}; renew it", date(*not_after));
         }

@@ -51,10 +51,12 @@ impl Transport {
         // Listeners may trust other authorities than this replica does.
         let is_certain = |error: &Error| *error != CertificateError::UnknownIssuer.into();
         if let Some(error) = loaded.as_caller().err().filter(is_certain) {
-            let (path, why) = (files.cert.display(), explain(&error));
+            let path = files.cert.display();
+            let why = explain(&error);
             tracing::warn!(target: TARGET, %path, why, "with its certificate, this replica cannot call others");
         }
-        let (last_good, last_error) = (Mutex::new(Arc::new(loaded)), Mutex::default());
+        let last_good = Mutex::new(Arc::new(loaded));
+        let last_error = Mutex::default();
         Ok(Self(Kind::Tls(Arc::new(Tls { files, name, last_good, last_error }))))
     }
 
@@ -62,7 +64,7 @@ impl Transport {
     pub(crate) fn certificate_expires_in(&self) -> Option<Duration> {
         let Kind::Tls(tls) = &self.0 else { return None };
         let loaded = lock(&tls.last_good).clone();
-        let mut left = expiries(&loaded.chain).map(|(left, _)| left);
+        let mut left = expiries(&loaded.chain).map(|expiry| expiry.left);
         // A chain may end with an expired certificate that no verifier needs.
         let own = left.next()?.unwrap_or_default();
         Some(left.flatten().fold(own, Duration::min))
@@ -118,7 +120,9 @@ impl Tls {
     }
 
     fn refusal(&self, loaded: &Credentials) -> Option<NetworkError> {
-        let (why, ca) = (explain(&loaded.as_listener(&self.name).err()?), self.files.ca.display());
+        let error = loaded.as_listener(&self.name).err()?;
+        let why = explain(&error);
+        let ca = self.files.ca.display();
         Some(unusable(&self.files.cert)(format!("callers that trust {ca} would refuse it: {why}")))
     }
 
@@ -127,7 +131,10 @@ impl Tls {
         CertificateStatus {
             refusal: self.refusal(&loaded).map(|error| error.to_string()),
             can_call: loaded.as_caller().is_ok(),
-            expires_in: expiries(&loaded.chain).filter_map(|(left, is_soon)| left.filter(|_| is_soon)).min(),
+            expires_in: expiries(&loaded.chain)
+                .filter(|expiry| expiry.is_soon)
+                .filter_map(|expiry| expiry.left)
+                .min(),
         }
     }
 
@@ -182,12 +189,13 @@ impl Tls {
                 *lock(&self.last_good) = Arc::new(loaded);
                 *lock(&self.last_error) = None;
             }
-            Ok(Err(error))
-                if lock(&self.last_error).replace(error.to_string()) != Some(error.to_string()) =>
-            {
-                tracing::warn!(target: TARGET, %error, "keeping the previous certificates");
+            Ok(Err(error)) => {
+                let previous = lock(&self.last_error).replace(error.to_string());
+                if previous != Some(error.to_string()) {
+                    tracing::warn!(target: TARGET, %error, "keeping the previous certificates");
+                }
             }
-            Ok(Err(_)) | Err(_) => {}
+            Err(_) => {}
         }
         lock(&self.last_good).clone()
     }
@@ -231,12 +239,13 @@ impl Files {
         // A resumed session would skip the check of certificates.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
-        let (acceptor, connector) = (Arc::new(server).into(), Arc::new(client).into());
+        let acceptor = Arc::new(server).into();
+        let connector = Arc::new(client).into();
         Ok(Credentials { acceptor, connector, chain, of_listeners, of_callers })
     }
 }
 
-/// At least one.
+/// Reads the certificates of a file, which must have at least one.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, NetworkError> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
     all.ok().filter(|all| !all.is_empty()).ok_or_else(|| unusable(path)("it has no certificate in PEM"))

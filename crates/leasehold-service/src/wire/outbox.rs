@@ -23,7 +23,7 @@ use std::{
 use tokio::time::Instant;
 
 /// About what an item needs beside its request or reply.
-const OVERHEAD: usize = 128;
+const ITEM_OVERHEAD: usize = 128;
 
 /// What the streams to one process share.
 pub(crate) struct Outbox {
@@ -66,24 +66,28 @@ pub(crate) struct Trip {
     pub(crate) takes: Duration,
 }
 
-/// A lane and a call. Both are numbered in order, so the lowest key is the oldest.
-type Key = (u64, u64);
+/// Lanes and calls are both numbered in order, so the lowest id is the oldest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TransferId {
+    lane: u64,
+    call: u64,
+}
 
 #[derive(Default)]
 struct State {
-    /// `None` if the other process sends no receipts, as releases up to 0.1.5. Only HTTP/2 then bounds what is in flight.
+    /// There is no window if the other process sends no receipts, as releases up to 0.1.5. Only HTTP/2 then bounds what is in flight.
     window: Option<Window>,
     lanes: BTreeMap<u64, LaneState>,
     last_lane: u64,
-    line: BTreeMap<Key, Transfer>,
+    line: BTreeMap<TransferId, Transfer>,
     /// The bytes that the line has left to send.
     backlog: usize,
     /// The line by the bytes that each has left, while it is crowded.
-    by_size: Option<BTreeSet<(usize, Key)>>,
+    by_size: Option<BTreeSet<(usize, TransferId)>>,
     /// How many more bytes the smallest have had than the oldest.
     lead_of_smallest: isize,
-    late: BTreeMap<Key, Transfer>,
-    paused: BTreeMap<Key, Transfer>,
+    late: BTreeMap<TransferId, Transfer>,
+    paused: BTreeMap<TransferId, Transfer>,
     /// The lanes that have events to send, in the order of their turns.
     subscriptions: VecDeque<u64>,
     /// How many more bytes the events have had than the calls, while both were waiting.
@@ -99,6 +103,15 @@ struct LaneState {
     has_events: bool,
 }
 
+impl LaneState {
+    fn wake(&mut self) {
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
+    }
+}
+
+/// A request or a reply that waits to be sent.
 struct Transfer {
     /// The bytes that are left to send.
     rest: Range<usize>,
@@ -127,31 +140,47 @@ impl Outbox {
 }
 
 impl Lane {
-    /// Returns whether it was waiting, with no part sent.
+    /// Takes a call's transfer out. Returns whether it was waiting, with no part sent.
     pub(crate) fn remove(&self, call: u64) -> bool {
-        self.change(|state| state.take((self.id, call)).is_some_and(|transfer| transfer.rest.start == 0))
+        self.change(|state| {
+            let removed = state.take(TransferId { lane: self.id, call });
+            removed.is_some_and(|transfer| transfer.rest.start == 0)
+        })
     }
 
     pub(crate) fn resume(&self, call: u64) {
-        let key = (self.id, call);
-        self.change(|state| state.paused.remove(&key).map(|transfer| state.put(key, transfer)));
+        let id = TransferId { lane: self.id, call };
+        self.change(|state| {
+            if let Some(transfer) = state.paused.remove(&id) {
+                state.put(id, transfer);
+            }
+        });
     }
 
     pub(crate) fn on_mark(&self, number: u64) {
         if let Some(lane) = lock(&self.outbox.state).lanes.get_mut(&self.id) {
             lane.receipt = Some((number, Instant::now()));
-            lane.writer.take().into_iter().for_each(Waker::wake);
+            lane.wake();
         }
     }
 
     pub(crate) fn on_receipt(&self, number: u64, mut body: &[u8]) {
-        let (arrived, now) = (Duration::from_micros(body.try_get_u64().unwrap_or(0)), Instant::now());
-        self.change(|state| state.window.as_mut().map(|it| it.on_receipt(self.id, number, arrived, now)));
+        let arrived = Duration::from_micros(body.try_get_u64().unwrap_or(0));
+        let now = Instant::now();
+        self.change(|state| {
+            if let Some(window) = &mut state.window {
+                window.on_receipt(self.id, number, arrived, now);
+            }
+        });
     }
 
     /// Frees the room that waits for this lane's receipts.
     pub(crate) fn forget_marks(&self) {
-        self.change(|state| state.window.as_mut().map(|window| window.forget(self.id)));
+        self.change(|state| {
+            if let Some(window) = &mut state.window {
+                window.forget(self.id);
+            }
+        });
     }
 
     /// Drops what is left, so that it holds up no other lane.
@@ -159,11 +188,12 @@ impl Lane {
         self.change(|state| {
             state.remove_subscription(self.id);
             state.lanes.remove(&self.id);
-            let own = |all: &BTreeMap<Key, _>| {
-                Vec::from_iter(all.range((self.id, 0)..=(self.id, u64::MAX)).map(|(key, _)| *key))
-            };
-            for key in [&state.line, &state.late, &state.paused].map(own).concat() {
-                state.take(key);
+            let first = TransferId { lane: self.id, call: 0 };
+            let last = TransferId { lane: self.id, call: u64::MAX };
+            let own =
+                |all: &BTreeMap<TransferId, _>| Vec::from_iter(all.range(first..=last).map(|(id, _)| *id));
+            for id in [&state.line, &state.late, &state.paused].map(own).concat() {
+                state.take(id);
             }
         });
         self.forget_marks();
@@ -171,19 +201,18 @@ impl Lane {
 
     /// Begins a message. The task is woken when more may be sent.
     pub(crate) fn writer(&self, cx: &Context<'_>) -> Writer<'_> {
-        let (mut state, mut message, now) = (lock(&self.outbox.state), Message::default(), Instant::now());
+        let mut state = lock(&self.outbox.state);
+        let mut message = Message::default();
+        let now = Instant::now();
         if let Some(lane) = state.lanes.get_mut(&self.id) {
             lane.writer.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
             if let Some((number, arrived)) = lane.receipt.take() {
-                message.push(
-                    tag::RECEIPT,
-                    number,
-                    &((arrived - self.outbox.epoch).as_micros() as u64).to_be_bytes(),
-                );
+                let micros = (arrived - self.outbox.epoch).as_micros() as u64;
+                message.push(tag::RECEIPT, number, &micros.to_be_bytes());
             }
         }
-        let is_free =
-            state.is_empty() && state.window.as_ref().is_none_or(|it| it.has_room(1) && !it.is_due(now));
+        let is_free = state.is_empty()
+            && state.window.as_ref().is_none_or(|window| window.has_room(1) && !window.is_due(now));
         let free_until = if is_free { state.message_bytes() } else { 0 };
         Writer { state, lane: self.id, message, now, free_until }
     }
@@ -213,10 +242,10 @@ impl Writer<'_> {
             return true;
         }
         self.free_until = 0;
-        let key = (self.lane, call);
+        let id = TransferId { lane: self.lane, call };
         // A faulty caller may use a number twice.
-        self.state.take(key);
-        self.state.put(key, Transfer { rest: 0..bytes, added: self.now, deadline, is_late: false });
+        self.state.take(id);
+        self.state.put(id, Transfer { rest: 0..bytes, added: self.now, deadline, is_late: false });
         false
     }
 
@@ -232,7 +261,7 @@ impl Writer<'_> {
         })
     }
 
-    /// For the lane of a subscription. Splits off and adds what may be sent of the rest of a batch.
+    /// Ends the message of a subscription's lane. Splits off and adds what may be sent of the rest of a batch.
     pub(crate) fn finish_events(mut self, batch: &mut Bytes) -> Message {
         if !batch.is_empty() {
             self.state.add_subscription(self.lane);
@@ -260,10 +289,17 @@ impl Writer<'_> {
                 write(state, *lane, message);
             }
         }
-        if let Some(number) = mark.or_else(|| state.window.as_mut()?.on_message(*lane, message.len(), *now)) {
+        if mark.is_none()
+            && let Some(window) = &mut state.window
+        {
+            mark = window.on_message(*lane, message.len(), *now);
+        }
+        if let Some(number) = mark {
             message.push(tag::MARK, number, &[]);
         }
-        if let Some(next) = state.next_lane().filter(|next| next != lane) {
+        if let Some(next) = state.next_lane()
+            && next != *lane
+        {
             state.wake(next);
         }
         self.message
@@ -290,105 +326,132 @@ impl State {
         self.line.is_empty() && self.late.is_empty()
     }
 
-    fn put(&mut self, key: Key, transfer: Transfer) {
+    fn put(&mut self, id: TransferId, transfer: Transfer) {
         if transfer.is_late {
-            self.late.insert(key, transfer);
+            self.late.insert(id, transfer);
             return;
         }
         let bytes = transfer.rest.len();
-        self.backlog += bytes + OVERHEAD;
-        self.line.insert(key, transfer);
+        self.backlog += bytes + ITEM_OVERHEAD;
+        self.line.insert(id, transfer);
         if let Some(by_size) = &mut self.by_size {
-            by_size.insert((bytes, key));
+            by_size.insert((bytes, id));
         } else if self.backlog > self.window_size() {
-            self.by_size =
-                Some(self.line.iter().map(|(key, transfer)| (transfer.rest.len(), *key)).collect());
+            self.by_size = Some(self.line.iter().map(|(id, transfer)| (transfer.rest.len(), *id)).collect());
         }
     }
 
-    fn take(&mut self, key: Key) -> Option<Transfer> {
-        let Some(transfer) = self.line.remove(&key) else {
-            return self.late.remove(&key).or_else(|| self.paused.remove(&key));
+    fn take(&mut self, id: TransferId) -> Option<Transfer> {
+        let Some(transfer) = self.line.remove(&id) else {
+            return self.late.remove(&id).or_else(|| self.paused.remove(&id));
         };
-        self.backlog -= transfer.rest.len() + OVERHEAD;
-        self.by_size.take_if(|by_size| by_size.remove(&(transfer.rest.len(), key)) && by_size.is_empty());
+        self.backlog -= transfer.rest.len() + ITEM_OVERHEAD;
+        if let Some(by_size) = &mut self.by_size {
+            let was_listed = by_size.remove(&(transfer.rest.len(), id));
+            if was_listed && by_size.is_empty() {
+                self.by_size = None;
+            }
+        }
         Some(transfer)
     }
 
-    fn next(&self) -> Option<Key> {
-        let smallest = self.by_size.as_ref().filter(|_| self.lead_of_smallest <= 0).and_then(BTreeSet::first);
-        // Of the late ones, the newest has the most time. It gives way to newer ones, but not to the rest of an older, larger one.
-        let late = self.late.last_key_value();
-        let passes = |(key, late): &(&Key, &Transfer)| {
-            smallest.is_some_and(|(bytes, _)| late.rest.len() < *bytes)
-                && self.line.keys().next_back() < Some(*key)
+    /// The transfer whose turn it is.
+    fn next(&self) -> Option<TransferId> {
+        let smallest = match &self.by_size {
+            Some(by_size) if self.lead_of_smallest <= 0 => by_size.first(),
+            _ => None,
         };
-        let in_line = smallest.map(|(_, key)| key).or_else(|| self.line.keys().next());
-        late.filter(passes).map(|(key, _)| key).or(in_line).or_else(|| late.map(|(key, _)| key)).copied()
+        // Of the late ones, the newest has the most time. It gives way to newer ones, but not to the rest of an older, larger one.
+        let newest_late = self.late.last_key_value();
+        if let Some((smallest_bytes, smallest_id)) = smallest {
+            if let Some((late_id, late)) = newest_late
+                && late.rest.len() < *smallest_bytes
+                && self.line.keys().next_back() < Some(late_id)
+            {
+                return Some(*late_id);
+            }
+            return Some(*smallest_id);
+        }
+        let oldest = self.line.first_key_value();
+        oldest.or(newest_late).map(|(id, _)| *id)
     }
 
     /// The lane that may send now.
     fn next_lane(&self) -> Option<u64> {
-        let of_calls = self.next().map(|(lane, _)| lane);
+        let of_calls = self.next().map(|id| id.lane);
         let of_events = self.subscriptions.front().copied();
-        let next = if self.lead_of_events < 0 { of_events.or(of_calls) } else { of_calls.or(of_events) };
+        let lane = if self.lead_of_events < 0 { of_events.or(of_calls) } else { of_calls.or(of_events) }?;
         let streams = self.subscriptions.len().max(1);
-        next.filter(|_| self.window.as_ref().is_none_or(|window| window.has_room(streams)))
+        let has_room = self.window.as_ref().is_none_or(|window| window.has_room(streams));
+        if has_room { Some(lane) } else { None }
     }
 
     fn add_subscription(&mut self, lane: u64) {
         if let Some(state) = self.lanes.get_mut(&lane)
-            && !std::mem::replace(&mut state.has_events, true)
+            && !state.has_events
         {
+            state.has_events = true;
             self.subscriptions.push_back(lane);
         }
     }
 
     fn remove_subscription(&mut self, lane: u64) {
         if let Some(state) = self.lanes.get_mut(&lane)
-            && std::mem::take(&mut state.has_events)
-            && let Some(place) = self.subscriptions.iter().position(|waiting| *waiting == lane)
+            && state.has_events
         {
-            self.subscriptions.remove(place);
+            state.has_events = false;
+            if let Some(index) = self.subscriptions.iter().position(|waiting| *waiting == lane) {
+                self.subscriptions.remove(index);
+            }
         }
     }
 
     fn wake(&mut self, lane: u64) {
-        self.lanes.get_mut(&lane).and_then(|lane| lane.writer.take()).into_iter().for_each(Waker::wake);
+        if let Some(state) = self.lanes.get_mut(&lane) {
+            state.wake();
+        }
     }
 
     /// Writes parts while it is this lane's turn.
     fn fill<C: Contents>(&mut self, lane: u64, message: &mut Message, contents: &mut C, trip: Trip) {
-        let (limit, now) = (self.message_bytes(), trip.begins);
-        while message.len() < limit
-            && let is_crowded = self.by_size.is_some()
-            && let Some(key @ (_, call)) = self.next().filter(|key| key.0 == lane)
-            && let Some(mut transfer) = self.take(key)
-        {
-            // One that has begun is finished, or its bytes would be wasted.
-            if transfer.rest.start == 0 && (transfer.is_late || is_crowded && self.is_late(&transfer, now)) {
-                if self.is_hopeless(&transfer, now) && contents.refuse(call) {
-                    continue;
+        let limit = self.message_bytes();
+        let now = trip.begins;
+        while message.len() < limit {
+            // This is read first, because taking the last transfer ends the crowding.
+            let is_crowded = self.by_size.is_some();
+            let Some(id) = self.next() else { break };
+            if id.lane != lane {
+                break;
+            }
+            let Some(mut transfer) = self.take(id) else { break };
+            // A transfer that has begun is finished, or its bytes would be wasted.
+            let has_begun = transfer.rest.start > 0;
+            if !has_begun && (transfer.is_late || (is_crowded && self.is_late(&transfer, now))) {
+                if self.is_hopeless(&transfer, now) {
+                    let is_refused = contents.refuse(id.call);
+                    if is_refused {
+                        continue;
+                    }
                 }
                 if !transfer.is_late {
-                    self.put(key, Transfer { is_late: true, ..transfer });
+                    self.put(id, Transfer { is_late: true, ..transfer });
                     continue;
                 }
             }
             let part = transfer.rest.start..transfer.rest.end.min(transfer.rest.start + PART_BYTES);
             if is_crowded {
-                let bytes = (part.len() + OVERHEAD).cast_signed();
+                let bytes = (part.len() + ITEM_OVERHEAD).cast_signed();
                 self.lead_of_smallest += if self.lead_of_smallest <= 0 { bytes } else { -bytes };
             }
             transfer.rest.start = part.end;
-            contents.write_part(message, call, part, trip);
+            contents.write_part(message, id.call, part, trip);
             if transfer.rest.is_empty() {
                 continue;
             }
             if C::PAUSE_AT == Some(transfer.rest.start) {
-                self.paused.insert(key, transfer);
+                self.paused.insert(id, transfer);
             } else {
-                self.put(key, transfer);
+                self.put(id, transfer);
             }
         }
     }

@@ -25,7 +25,7 @@ use std::{
 };
 use tonic::Streaming;
 
-/// The largest part of a request or a reply.
+/// The largest part of a request or a reply. A leader of release 0.1.5 takes no larger request in a stream.
 pub(crate) const PART_BYTES: usize = 16 << 10;
 /// A message ends with the item that reaches this size, or earlier.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
@@ -73,7 +73,8 @@ impl Message {
     }
 
     pub(crate) fn push_request(&mut self, call: u64, head: &Head, request: &[u8]) {
-        let (parent, state) = (head.trace.traceparent(), head.trace.tracestate());
+        let parent = head.trace.traceparent();
+        let state = head.trace.tracestate();
         let fields: [&[u8]; 4] = [
             &head.to,
             parent.unwrap_or_default().as_bytes(),
@@ -108,7 +109,7 @@ impl Message {
         self.0.len() >= MESSAGE_BYTES
     }
 
-    /// `None` without an item.
+    /// Returns the bytes of the message, or `None` if it has no item.
     pub(crate) fn finish(mut self) -> Option<Vec<u8>> {
         let length = self.0.len().checked_sub(PREFIX)? as u32;
         self.0[1..PREFIX].copy_from_slice(&length.to_be_bytes());
@@ -123,7 +124,7 @@ pub(crate) struct Head {
     pub(crate) is_cast: bool,
     pub(crate) wait: Duration,
     pub(crate) trace: TraceContext,
-    /// As JSON, or empty.
+    /// The caller's [`Metadata`] as JSON, or empty.
     pub(crate) metadata: Bytes,
 }
 
@@ -140,7 +141,10 @@ impl Request {
         let cut = || Reason::Malformed("the call is cut off".into());
         let wait = Duration::from_millis(body.try_get_u32().map_err(|_| cut())?.into());
         let mut next = || field(&mut body).ok_or_else(cut);
-        let (to, parent, state, metadata) = (next()?, next()?, next()?, next()?);
+        let to = next()?;
+        let parent = next()?;
+        let state = next()?;
+        let metadata = next()?;
         let text = |bytes| str::from_utf8(bytes).unwrap_or_default();
         let trace = match text(&parent) {
             "" => TraceContext::NONE,
@@ -153,13 +157,16 @@ impl Request {
 
 /// Takes the tag, the call and the body of the next item.
 pub(crate) fn item(message: &mut Bytes) -> Option<(u8, u64, Bytes)> {
-    Some((message.try_get_u8().ok()?, message.try_get_u64().ok()?, field(message)?))
+    let tag = message.try_get_u8().ok()?;
+    let call = message.try_get_u64().ok()?;
+    let body = field(message)?;
+    Some((tag, call, body))
 }
 
 /// Takes bytes after their length.
 fn field(bytes: &mut Bytes) -> Option<Bytes> {
     let length = bytes.try_get_u32().ok()? as usize;
-    (length <= bytes.len()).then(|| bytes.split_to(length))
+    if length <= bytes.len() { Some(bytes.split_to(length)) } else { None }
 }
 
 /// The messages of either direction.

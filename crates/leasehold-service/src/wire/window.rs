@@ -13,30 +13,37 @@ use tokio::time::Instant;
 
 /// The window before anything is known. Two parts keep the slowest link busy.
 const LEAST: usize = 2 * super::stream::PART_BYTES;
-/// HTTP/2 lets no more through one stream.
+/// The largest window for one stream. HTTP/2 lets no more through it.
 pub(super) const MOST: usize = STREAM_WINDOW as usize;
 /// How long bytes may wait on the way. With much less, a busy process would pass for a full link.
 const QUEUE: Duration = Duration::from_millis(200);
 /// How often the idle link is measured, at most.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-/// A paused clock can show a round trip of zero.
+/// The shortest round trip that a rate is computed from. A paused clock can show one of zero.
 const SHORTEST_TRIP: Duration = Duration::from_micros(10);
 
 #[derive(Default)]
 pub(super) struct Window {
-    /// Without the wait behind this sender's own bytes.
+    /// The latest round trip, without the wait behind this sender's own bytes.
     round_trip: Duration,
-    /// What it was before the latest receipt.
+    /// The round trip before the latest receipt.
     earlier_round_trip: Duration,
     bytes_per_second: f64,
-    /// When a mark that met no queue was sent, and when it arrived by the receiver's clock.
-    baseline: Option<(Instant, Duration)>,
+    baseline: Option<Baseline>,
     measured_at: Option<Instant>,
-    /// Those without a receipt, the oldest first.
+    /// The marks without a receipt, the oldest first.
     marks: VecDeque<Mark>,
     last_mark: u64,
     /// The bytes since the last mark.
     unmarked: usize,
+}
+
+/// The latest mark that met no queue.
+#[derive(Clone, Copy)]
+struct Baseline {
+    sent: Instant,
+    /// When it arrived, by the receiver's clock.
+    arrived: Duration,
 }
 
 struct Mark {
@@ -45,7 +52,7 @@ struct Mark {
     sent: Instant,
     /// The bytes since the mark before it.
     covers: usize,
-    /// Those of its own message. The others may have arrived long ago, and so say nothing about the rate.
+    /// The bytes of its own message. The others may have arrived long ago, and so say nothing about the rate.
     own: usize,
     /// What the link has to carry before the receipt. Zero for a mark that measures the idle link.
     load: usize,
@@ -56,12 +63,12 @@ impl Window {
         Self { round_trip, earlier_round_trip: round_trip, ..Self::default() }
     }
 
-    /// One receipt that has met a stall does not raise it.
+    /// The shorter of the last two round trips, so that one receipt which has met a stall does not raise it.
     pub(super) fn usual_round_trip(&self) -> Duration {
         self.round_trip.min(self.earlier_round_trip)
     }
 
-    /// As far as one stream can use it.
+    /// The size of the window, as far as one stream can use it.
     pub(super) fn size(&self) -> usize {
         self.size_for(1)
     }
@@ -93,24 +100,27 @@ impl Window {
 
     /// A mark to send ahead of the next message, if one is due.
     pub(super) fn measure(&mut self, lane: u64, now: Instant) -> Option<u64> {
-        self.is_due(now).then(|| {
-            self.measured_at = Some(now);
-            self.mark(lane, 0, 0, now)
-        })
+        if !self.is_due(now) {
+            return None;
+        }
+        self.measured_at = Some(now);
+        Some(self.mark(lane, 0, 0, now))
     }
 
     /// Counts a message. Returns the mark that it is to end with. Few have one, so small calls hardly pay for receipts.
     pub(super) fn on_message(&mut self, lane: u64, bytes: usize, now: Instant) -> Option<u64> {
         self.unmarked += bytes;
-        (bytes > 0 && self.unmarked >= self.size() / 4).then(|| {
-            let load = self.marks.iter().fold(bytes, |sum, mark| sum + mark.own);
-            self.mark(lane, bytes, load, now)
-        })
+        if bytes == 0 || self.unmarked < self.size() / 4 {
+            return None;
+        }
+        let load = self.marks.iter().fold(bytes, |sum, mark| sum + mark.own);
+        Some(self.mark(lane, bytes, load, now))
     }
 
     fn mark(&mut self, lane: u64, own: usize, load: usize, sent: Instant) -> u64 {
         self.last_mark += 1;
-        let (number, covers) = (self.last_mark, std::mem::take(&mut self.unmarked));
+        let number = self.last_mark;
+        let covers = std::mem::take(&mut self.unmarked);
         self.marks.push_back(Mark { lane, number, sent, covers, own, load });
         number
     }
@@ -120,11 +130,15 @@ impl Window {
         while let Some(at) = self.marks.iter().position(|mark| mark.lane == lane && mark.number <= number)
             && let Some(Mark { sent, load, .. }) = self.marks.remove(at)
         {
-            let without_queue =
-                self.baseline.filter(|_| load > 0).map(|(then, arrived)| arrived + (sent - then));
-            let queued = without_queue.map_or(Duration::ZERO, |expected| arrived.saturating_sub(expected));
+            let queued = match self.baseline {
+                Some(baseline) if load > 0 => {
+                    let arrival_without_queue = baseline.arrived + (sent - baseline.sent);
+                    arrived.saturating_sub(arrival_without_queue)
+                }
+                _ => Duration::ZERO,
+            };
             if queued.is_zero() {
-                self.baseline = Some((sent, arrived));
+                self.baseline = Some(Baseline { sent, arrived });
             }
             self.earlier_round_trip = self.round_trip;
             self.round_trip = (now - sent).saturating_sub(queued);
