@@ -13,17 +13,17 @@ use std::{
     },
 };
 
-/// What a share can hold even if the budget is spent.
+/// What a share can hold even if the budget is spent, so that stuck shares cannot shut out the others.
 const GUARANTEED: usize = 64 << 10;
-/// Even an empty request has a task and a stream.
+/// What a request counts as at least, because even an empty one has a task and a stream.
 const LEAST_REQUEST: usize = 4 << 10;
 
 /// A whole budget, or a share of one.
 pub(crate) struct Budget {
     parent: Option<Arc<Self>>,
-    /// Of the whole budget.
+    /// The limit of the whole budget.
     limit: usize,
-    /// Includes what its shares hold.
+    /// The bytes that are charged to this budget and to its shares.
     used: AtomicUsize,
 }
 
@@ -50,11 +50,17 @@ impl Budget {
 
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let own = self.used.load(Relaxed);
-        let (sum, whole) = self.path().fold((0, 0), |(sum, _), budget| {
+        let mut along_path = 0;
+        let mut of_whole = 0;
+        for budget in self.path() {
             let used = budget.used.load(Relaxed);
-            (sum + used, used)
-        });
-        own + bytes <= GUARANTEED || bytes + if own == 0 { whole } else { sum } <= self.limit
+            along_path += used;
+            // The path ends with the whole budget.
+            of_whole = used;
+        }
+        // A share's bytes count once on each level, so it leaves as much as it holds. An empty share may take all that is left.
+        let counted = if own == 0 { of_whole } else { along_path };
+        own + bytes <= GUARANTEED || bytes + counted <= self.limit
     }
 
     /// Charges bytes that exist already, even beyond the limit.
@@ -65,7 +71,7 @@ impl Budget {
         Charge { budget: self.clone(), bytes }
     }
 
-    /// From this share up to the whole budget.
+    /// The budgets from this share up to the whole budget.
     fn path(&self) -> impl Iterator<Item = &Self> {
         successors(Some(self), |budget| budget.parent.as_deref())
     }
@@ -85,9 +91,14 @@ impl Drop for Charge {
 /// keys, so that little has to come out of the budget too. Keys that have more leave half of it free, and those that have any
 /// call a quarter.
 pub(crate) struct KeyShares {
-    calls: usize,
-    /// The calls of all keys, and what each holds.
-    held: Mutex<(usize, HashMap<Arc<str>, Held>)>,
+    max_calls: usize,
+    held: Mutex<HeldByKeys>,
+}
+
+#[derive(Default)]
+struct HeldByKeys {
+    all_calls: usize,
+    by_key: HashMap<Arc<str>, Held>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -97,37 +108,40 @@ struct Held {
 }
 
 /// A call that counts for its key until this is dropped.
-pub(crate) struct Place {
+pub(crate) struct KeyPermit {
     shares: Arc<KeyShares>,
     key: Arc<str>,
     bytes: usize,
 }
 
 impl KeyShares {
-    pub(crate) fn new(calls: usize) -> Arc<Self> {
-        Arc::new(Self { calls, held: Mutex::default() })
+    pub(crate) fn new(max_calls: usize) -> Arc<Self> {
+        Arc::new(Self { max_calls, held: Mutex::default() })
     }
 
     /// Takes a call that has its `charge` on the shard's budget, if its key may have one more.
-    pub(crate) fn enter(self: &Arc<Self>, key: &Arc<str>, charge: &Charge) -> Result<Place, Reason> {
-        let (all, by_key) = &mut *lock(&self.held);
-        let (own, budget) = (by_key.entry(key.clone()).or_default(), &charge.budget);
-        let Held { calls, bytes } = Held { calls: own.calls + 1, bytes: own.bytes + charge.bytes };
-        let has_place =
-            calls <= (GUARANTEED / LEAST_REQUEST).min(self.calls / 2) || calls + *all <= self.calls;
-        let leaves = if bytes <= GUARANTEED { budget.limit / 4 } else { budget.limit / 2 + own.bytes };
-        if own.calls > 0 && !(has_place && budget.has_room(leaves)) {
+    pub(crate) fn enter(self: &Arc<Self>, key: &Arc<str>, charge: &Charge) -> Result<KeyPermit, Reason> {
+        let HeldByKeys { all_calls, by_key } = &mut *lock(&self.held);
+        let own = by_key.entry(key.clone()).or_default();
+        let budget = &charge.budget;
+        let calls = own.calls + 1;
+        let bytes = own.bytes + charge.bytes;
+        let guaranteed_calls = (GUARANTEED / LEAST_REQUEST).min(self.max_calls / 2);
+        let may_call = calls <= guaranteed_calls || calls + *all_calls <= self.max_calls;
+        let must_leave = if bytes <= GUARANTEED { budget.limit / 4 } else { budget.limit / 2 + own.bytes };
+        if own.calls > 0 && !(may_call && budget.has_room(must_leave)) {
             return Err(Reason::Overloaded);
         }
-        (*own, *all) = (Held { calls, bytes }, *all + 1);
-        Ok(Place { shares: self.clone(), key: key.clone(), bytes: charge.bytes })
+        *own = Held { calls, bytes };
+        *all_calls += 1;
+        Ok(KeyPermit { shares: self.clone(), key: key.clone(), bytes: charge.bytes })
     }
 }
 
-impl Drop for Place {
+impl Drop for KeyPermit {
     fn drop(&mut self) {
-        let (all, by_key) = &mut *lock(&self.shares.held);
-        *all -= 1;
+        let HeldByKeys { all_calls, by_key } = &mut *lock(&self.shares.held);
+        *all_calls -= 1;
         match by_key.get_mut(&self.key) {
             Some(own) if own.calls > 1 => *own = Held { calls: own.calls - 1, bytes: own.bytes - self.bytes },
             _ => drop(by_key.remove(&self.key)),

@@ -1,8 +1,8 @@
 //! Calls and events that have a key, as entities use them.
 //!
 //! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON string, and then the
-//! JSON of the event. A *mark* is an event whose key ends with a NUL, which no entity's does. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of different releases exchange
-//! all of them, so only add to them.
+//! JSON of the event. A *mark* is an event whose key ends with a NUL, which no entity's does. The reply to a watch is followed by a
+//! line feed and a [`Position`]. Replicas of different releases exchange all of them, so only add to them.
 
 use crate::{
     CallError, Event, Protocol, Reason,
@@ -68,7 +68,7 @@ impl Header {
     }
 }
 
-/// Without the key, which may be a secret.
+/// This leaves out the key, which may be a secret.
 impl fmt::Debug for Header {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Header")
@@ -122,10 +122,10 @@ impl Position {
     }
 
     pub(crate) fn split<T: DeserializeOwned>(answer: &[u8]) -> Result<(T, Self), Reason> {
-        let divide = answer.iter().rposition(|byte| *byte == b'\n');
-        let found = divide.and_then(|divide| Some((divide, wire::decode(&answer[divide..]).ok()?)));
         let why = "the owner has answered a watch like a call; watches need a release after 0.1.4 there";
-        let (divide, position) = found.ok_or_else(|| Reason::Malformed(why.into()))?;
+        let lacks_position = || Reason::Malformed(why.into());
+        let divide = answer.iter().rposition(|byte| *byte == b'\n').ok_or_else(lacks_position)?;
+        let position = wire::decode(&answer[divide..]).map_err(|_| lacks_position())?;
         Ok((wire::decode(&answer[..divide])?, position))
     }
 }
@@ -136,23 +136,23 @@ pub struct KeyedCall {
     port: Port,
     deadline: Instant,
     wait: Option<KeyedWait>,
-    /// For a reply that waits for its commit.
+    /// The charge of a reply that waits for its commit.
     reply: Option<Charge>,
 }
 
 impl KeyedCall {
     pub(crate) fn new(body: &[u8], mut port: Port) -> Result<(Header, Self), Reason> {
         let why = "the leader serves entities; call them through `Entities`";
-        let found = body.iter().rposition(|byte| *byte == b'\n').zip(port.call.deadline);
-        let (divide, deadline) = found.ok_or_else(|| Reason::Malformed(why.into()))?;
+        let not_keyed = || Reason::Malformed(why.into());
+        let divide = body.iter().rposition(|byte| *byte == b'\n').ok_or_else(not_keyed)?;
+        let deadline = port.call.deadline.ok_or_else(not_keyed)?;
         let header: Header = wire::decode(&body[divide + 1..])?;
         header.check()?;
         let mut permits = lock(&port.call.permits);
-        permits.key = permits
-            .request
-            .as_ref()
-            .map(|charge| port.call.term.keys.enter(&header.key, charge))
-            .transpose()?;
+        permits.key = match &permits.request {
+            Some(charge) => Some(port.call.term.keys.enter(&header.key, charge)?),
+            None => None,
+        };
         drop(permits);
         port.is_pristine = true;
         Ok((header, Self { request: body[..divide].to_vec(), port, deadline, wait: None, reply: None }))
@@ -165,8 +165,8 @@ impl KeyedCall {
     /// A call without a caller, a header or a lease, to run a handler in a test. It has the default limits.
     pub fn detached(request: &impl Serialize) -> Result<Self, Reason> {
         let request = wire::encode(request, Limits::DEFAULT.message_bytes)?.into();
-        let (name, replica) =
-            (LeaseName::new("test").expect("a valid name"), ReplicaId::new("test").expect("a valid id"));
+        let name = LeaseName::new("test").expect("a valid name");
+        let replica = ReplicaId::new("test").expect("a valid id");
         let claim = Claim { name, replica, attempt: AttemptId::random(), fence: Fence::FIRST };
         let grant = GrantWriter::new(claim, Moment::from_nanos(u64::MAX), Arc::new(TokioClock::new()));
         let deadline = Instant::now() + DEFAULT_TIMEOUT;
@@ -177,10 +177,11 @@ impl KeyedCall {
             metadata: None,
             replies: None,
             is_withdrawn: false.into(),
-            answered: Arc::default(),
+            answered_at: Arc::default(),
             permits: std::sync::Mutex::default(),
         };
-        Ok(Self { request, port: Port::new(Arc::new(call)).0, deadline, wait: None, reply: None })
+        let (port, _) = Port::new(Arc::new(call));
+        Ok(Self { request, port, deadline, wait: None, reply: None })
     }
 
     /// The name of the request's variant, if its JSON begins with one.
@@ -205,12 +206,22 @@ impl KeyedCall {
     pub fn request<T: DeserializeOwned>(&self) -> Result<(T, Option<HeldReply>), Reason> {
         let (port, answered) = Port::new(self.port.call.clone());
         let (request, unused) = reply::decode_request(&self.request, Some(port))?;
-        Ok((request, unused.is_none().then_some(HeldReply(answered))))
+        let has_reply = unused.is_none();
+        let held = if has_reply {
+            Some(HeldReply(answered))
+        } else {
+            // The receiver goes before the unused port, which would otherwise count as a call that was cut off.
+            drop(answered);
+            None
+        };
+        Ok((request, held))
     }
 
     /// Counts the call as waiting for its key.
     pub fn queue(&mut self) {
-        self.wait.iter_mut().for_each(KeyedWait::queue);
+        if let Some(wait) = &mut self.wait {
+            wait.queue();
+        }
     }
 
     /// Counts the call as admitted.
@@ -258,32 +269,38 @@ impl fmt::Debug for KeyedCall {
     }
 }
 
+/// Where the calls of a term are counted.
+pub(crate) struct Metrics {
+    pub(crate) instruments: Instruments,
+    /// The name of the lease, or of its group.
+    pub(crate) label: LeaseName,
+}
+
 /// A keyed call whose turn has not begun. It is counted as admitted or refused when this is dropped.
 pub(crate) struct KeyedWait {
-    /// The instruments of its term, and the label.
-    metrics: Arc<(Instruments, LeaseName)>,
+    metrics: Arc<Metrics>,
     arrived: Instant,
     is_queued: bool,
     refusal: Option<&'static str>,
 }
 
 impl KeyedWait {
-    pub(crate) const fn new(metrics: Arc<(Instruments, LeaseName)>, arrived: Instant) -> Self {
+    pub(crate) const fn new(metrics: Arc<Metrics>, arrived: Instant) -> Self {
         Self { metrics, arrived, is_queued: false, refusal: Some(Reason::NotReady.kind()) }
     }
 
     /// Counts the call as waiting.
     fn queue(&mut self) {
-        if !std::mem::replace(&mut self.is_queued, true) {
-            let (instruments, label) = &*self.metrics;
-            instruments.calls_waiting(label, 1);
+        if !self.is_queued {
+            self.is_queued = true;
+            self.metrics.instruments.calls_waiting(&self.metrics.label, 1);
         }
     }
 }
 
 impl Drop for KeyedWait {
     fn drop(&mut self) {
-        let (instruments, label) = &*self.metrics;
+        let Metrics { instruments, label } = &*self.metrics;
         if self.is_queued {
             instruments.calls_waiting(label, -1);
         }

@@ -4,7 +4,7 @@ use crate::{
     NetworkError, Protocol, Proxy, Publisher, ServiceMessage, Sharded, Transport, health,
     limits::Limits,
     proxy::Client,
-    server::{Adapter, Offer, Server, ServiceWorker, listener},
+    server::{Adapter, Offer, ServedGroup, Server, ServiceWorker, listener},
 };
 use futures_util::future::BoxFuture;
 use leasehold::{
@@ -31,7 +31,7 @@ const ADDRESS_TTL: Duration = Duration::from_secs(30);
 pub struct Network {
     pub(crate) client: Arc<Client>,
     local_addr: Option<SocketAddr>,
-    /// Set if it listens.
+    /// The health of the listener, if there is one.
     health: Option<Health>,
     pub(crate) limits: Limits,
 }
@@ -250,7 +250,8 @@ impl Network {
             (health, _) = health.and(unfit);
         }
         // `lead_actor` refuses an invalid name.
-        let group = LeaseName::new(shards.group()).ok().map(|name| (name, shards.count()));
+        let group =
+            LeaseName::new(shards.group()).ok().map(|name| ServedGroup { name, shards: shards.count() });
         let offer = server.offer::<P>(adapter, self.limits.validate()?, group);
         Ok((shards.health(health), server, offer))
     }
@@ -349,7 +350,8 @@ impl NetworkBuilder {
         let client = Client::new(&node, transport.clone(), limits, Some(server.clone()));
         let (health, monitor) = health::monitor(&node, client.clone(), transport.clone(), &server, url);
         let listening = socket.map(|socket| tokio::spawn(listener::run(socket, transport, server.clone())));
-        let (mut shutdown, stopped) = (extension::shutdown_hook(&node), node.stopped());
+        let mut shutdown = extension::shutdown_hook(&node);
+        let stopped = node.stopped();
         tokio::spawn(async move {
             let announce_again = async {
                 loop {

@@ -62,6 +62,8 @@ pub(crate) enum Form<'a> {
     Keyed(&'a Header),
 }
 
+/// The longest timeout of a call. A timeout is added to the present time, which `Duration::MAX` would overflow, and is sent as
+/// 32 bits of milliseconds.
 const LONGEST_TIMEOUT: Duration = Duration::from_hours(30 * 24);
 /// How often an idempotent call is repeated. Without a limit, a request that crashes the actor would crash every leader.
 const REPEATS: u32 = 3;
@@ -159,7 +161,9 @@ impl<P: Protocol> Proxy<P> {
         form: Form<'_>,
         read: fn(&[u8]) -> Result<T, Reason>,
     ) -> Result<T, CallError> {
-        let (target, began) = (&*self.hub.target, Instant::now());
+        let target = &*self.hub.target;
+        let began = Instant::now();
+        // The braces move the request, so that it is freed before the call waits.
         let request = wire::encode(&{ request }, target.limits.message_bytes);
         let method = target.protocol.method(request.as_deref().unwrap_or_default());
         let span = tracing::info_span!(
@@ -177,17 +181,22 @@ impl<P: Protocol> Proxy<P> {
         let sent = async {
             let request = request.map_err(NotDelivered)?;
             let charge = target.budget.reserve(request.len()).map_err(NotDelivered)?;
-            let _place = match form {
+            // A keyed call counts for its key, and any other for the proxy.
+            let _key_permit;
+            let _pending_permit;
+            match form {
                 Form::Keyed(header) => {
-                    (Some(target.keys.enter(&header.key, &charge).map_err(NotDelivered)?), None)
+                    _key_permit = target.keys.enter(&header.key, &charge).map_err(NotDelivered)?;
                 }
                 Form::Call | Form::Cast => {
-                    (None, Some(target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?))
+                    _pending_permit =
+                        target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?;
                 }
-            };
-            read(&self.deliver(request, form, envelope, began + self.timeout, &span).await?).map_err(Unknown)
+            }
+            let reply = self.deliver(request, form, envelope, began + self.timeout, &span).await?;
+            read(&reply).map_err(Unknown)
         };
-        // Boxed, so that the handlers of callers stay small.
+        // The future is boxed, so that the handlers of callers stay small.
         let result = Box::pin(sent.instrument(span.clone())).await;
         report.result = Some(result.as_ref().map(drop).map_err(CallError::clone));
         result
@@ -201,11 +210,13 @@ impl<P: Protocol> Proxy<P> {
         deadline: Instant,
         span: &Span,
     ) -> Result<Bytes, CallError> {
-        let mut unknown = 0;
+        let mut unknown_outcomes = 0;
         let repeats = if self.is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
         let reason = loop {
             let payload = Payload::new(match form {
-                Form::Keyed(header) => header.append_to(&request, unknown > 0).map_err(NotDelivered)?,
+                Form::Keyed(header) => {
+                    header.append_to(&request, unknown_outcomes > 0).map_err(NotDelivered)?
+                }
                 Form::Call | Form::Cast => request.clone(),
             });
             let route = match timeout_at(deadline, self.hub.target.route_for_call()).await {
@@ -214,7 +225,9 @@ impl<P: Protocol> Proxy<P> {
                 _ => break self.hub.target.obstacle(),
             };
             envelope.set_timeout(deadline - Instant::now());
-            if let Some(address) = route.link.address().filter(|_| !span.is_disabled()) {
+            if let Some(address) = route.link.address()
+                && !span.is_disabled()
+            {
                 span.record("server.address", address.host().map(|host| host.trim_matches(['[', ']'])));
                 span.record("server.port", address.port_u16().map(i64::from));
             }
@@ -227,16 +240,18 @@ impl<P: Protocol> Proxy<P> {
                 () = self.hub.target.wait_for_next_term(route.fence()) => payload.abandon(Reason::LeaderLost),
                 () = sleep_until(deadline) => payload.abandon(Reason::Timeout),
             };
-            unknown += u32::from(matches!(error, Unknown(_)));
+            if error.is_unknown() {
+                unknown_outcomes += 1;
+            }
             let reason = error.reason();
             if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
                 self.hub.target.on_route_failed(&route, reason.clone());
             }
-            if !reason.is_transient() || unknown > repeats {
+            if !reason.is_transient() || unknown_outcomes > repeats {
                 break reason.clone();
             }
         };
-        Err(if unknown > 0 { Unknown(reason) } else { CallError::without_effect(reason) })
+        Err(if unknown_outcomes > 0 { Unknown(reason) } else { CallError::without_effect(reason) })
     }
 }
 

@@ -6,7 +6,7 @@
 use crate::{
     CallError::{self, NotDelivered, Unknown},
     Peer, Reason,
-    budget::{Budget, Charge, KeyShares, Place},
+    budget::{Budget, Charge, KeyPermit, KeyShares},
     limits::Limits,
     lock,
     wire::{self, Metadata},
@@ -115,10 +115,20 @@ impl<T> Reply<T> {
         // The turn of an entity is no poll, whatever its handler says.
         if permits.key.is_none() {
             permits.leave_line();
-            let bytes = permits.request.take().filter(|_| !port.is_closed()).map(|charge| charge.bytes);
-            match bytes.map(|bytes| port.call.term.polls.reserve(bytes)).transpose() {
-                Ok(charge) => permits.request = charge,
-                Err(reason) => drop(port.answer.take().map(|answer| answer.send(Err(NotDelivered(reason))))),
+            // The charge moves from the term's requests to its polls. A call whose caller has gone needs none.
+            let bytes = match permits.request.take() {
+                Some(charge) if !port.is_closed() => Some(charge.bytes),
+                _ => None,
+            };
+            if let Some(bytes) = bytes {
+                match port.call.term.polls.reserve(bytes) {
+                    Ok(charge) => permits.request = Some(charge),
+                    Err(reason) => {
+                        if let Some(answer) = port.answer.take() {
+                            let _ = answer.send(Err(NotDelivered(reason)));
+                        }
+                    }
+                }
             }
         }
         drop(permits);
@@ -168,39 +178,41 @@ impl TermState {
 /// One call at the leader. It lives until its message has left the mailbox, and its [`Reply`] is gone.
 pub(crate) struct Call {
     pub(crate) term: Arc<TermState>,
-    /// `None` for a cast.
+    /// When the caller stops waiting. A cast has no deadline.
     pub(crate) deadline: Option<Instant>,
     pub(crate) peer: Option<Peer>,
     pub(crate) metadata: Option<Arc<Metadata>>,
-    /// For the unwritten replies of this lease on the caller's connection.
+    /// The budget for the unwritten replies of this lease on the caller's connection.
     pub(crate) replies: Option<Arc<Budget>>,
     /// Whether it was refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
-    /// The line reads it when the handler has returned.
-    pub(crate) answered: Arc<OnceLock<Instant>>,
+    /// When the call was answered. The line reads this when the handler has returned.
+    pub(crate) answered_at: Arc<OnceLock<Instant>>,
     pub(crate) permits: Mutex<Permits>,
 }
 
 /// What a call holds.
 #[derive(Default)]
 pub(crate) struct Permits {
-    /// A stop waits for it.
+    /// A stop waits for the call while it holds this.
     pub(crate) awaited: Option<OwnedSemaphorePermit>,
     pub(crate) room: Option<OwnedSemaphorePermit>,
     /// What a keyed call has instead of `room`.
-    pub(crate) key: Option<Place>,
+    pub(crate) key: Option<KeyPermit>,
     pub(crate) request: Option<Charge>,
 }
 
 impl Permits {
     /// The call is no longer admitted.
     pub(crate) fn leave_line(&mut self) {
-        (self.awaited, self.room) = (None, None);
+        self.awaited = None;
+        self.room = None;
     }
 
     /// Frees all that other calls may need.
     pub(crate) fn free(&mut self) {
-        (self.request, self.room) = (None, None);
+        self.request = None;
+        self.room = None;
     }
 }
 
@@ -220,7 +232,9 @@ pub(crate) struct Port {
 impl Port {
     pub(crate) fn new(call: Arc<Call>) -> (Self, oneshot::Receiver<Result<Answer, CallError>>) {
         let (answer, answered) = oneshot::channel();
-        (Self { answer: call.deadline.map(|_| answer), call, is_pristine: false }, answered)
+        // Nobody waits for the answer to a cast.
+        let answer = if call.deadline.is_some() { Some(answer) } else { None };
+        (Self { answer, call, is_pristine: false }, answered)
     }
 
     pub(crate) fn is_cast(&self) -> bool {
@@ -233,13 +247,20 @@ impl Port {
 
     /// `encode` is given the largest size of a message.
     pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
-        let _ = self.call.answered.set(Instant::now());
-        let Some(answer) = self.answer.take().filter(|answer| !answer.is_closed()) else { return };
+        let _ = self.call.answered_at.set(Instant::now());
+        let Some(answer) = self.answer.take() else { return };
+        if answer.is_closed() {
+            return;
+        }
         let Call { term, replies, .. } = &*self.call;
-        let trusted = term.grant.check().map_err(|_| Reason::LeaderLost);
-        let json = trusted.and_then(|_| encode(term.max_bytes)).map_err(Unknown);
-        let charged = |json: Bytes| Answer { charge: replies.as_ref().map(|of| of.charge(json.len())), json };
-        let _ = answer.send(json.map(charged));
+        let json = if term.grant.check().is_ok() { encode(term.max_bytes) } else { Err(Reason::LeaderLost) };
+        let _ = answer.send(match json {
+            Ok(json) => {
+                let charge = replies.as_ref().map(|replies| replies.charge(json.len()));
+                Ok(Answer { json, charge })
+            }
+            Err(reason) => Err(Unknown(reason)),
+        });
     }
 
     pub(crate) fn refuse(mut self, reason: Reason) {
@@ -254,12 +275,12 @@ impl Drop for Port {
         let Some(answer) = self.answer.take() else { return };
         let term = &self.call.term;
         let is_lost = term.grant.check().is_err();
-        let error = match is_lost {
-            _ if self.is_pristine && (is_lost || term.is_closed.load(Relaxed)) => {
-                NotDelivered(Reason::NotReady)
-            }
-            true => Unknown(Reason::LeaderLost),
-            false => Unknown(Reason::NoReply),
+        let error = if self.is_pristine && (is_lost || term.is_closed.load(Relaxed)) {
+            NotDelivered(Reason::NotReady)
+        } else if is_lost {
+            Unknown(Reason::LeaderLost)
+        } else {
+            Unknown(Reason::NoReply)
         };
         let is_told = answer.send(Err(error)).is_ok();
         if is_told && term.is_overdue.load(Relaxed) && lock(&self.call.permits).awaited.is_some() {
@@ -287,7 +308,9 @@ pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
     }
     let _even_after_a_panic = Reset;
     OFFERED.set(Some(port));
-    Ok((wire::decode(json)?, OFFERED.take().flatten()))
+    let request = wire::decode(json)?;
+    let unused = OFFERED.take().flatten();
+    Ok((request, unused))
 }
 
 /// Whether the [`Reply`] in a request is that of a withdrawn call.

@@ -15,7 +15,7 @@ use tokio::{
     time::sleep,
 };
 
-/// What an item counts for, besides its own bytes.
+/// What an item counts for, besides its own bytes, so that the limit also bounds the number of tiny items.
 pub(crate) const OVERHEAD: usize = 64;
 /// The position of a reader that is not waited for.
 const IGNORED: u64 = u64::MAX;
@@ -25,6 +25,20 @@ pub(crate) struct Ring<T> {
     max_bytes: usize,
     cursors: Mutex<Vec<Arc<AtomicU64>>>,
     moved: Arc<Notify>,
+}
+
+/// Items that are to be added.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Amount {
+    pub(crate) count: usize,
+    /// The bytes of all of them, without their [`OVERHEAD`].
+    pub(crate) bytes: usize,
+}
+
+impl Amount {
+    pub(crate) const fn one(bytes: usize) -> Self {
+        Self { count: 1, bytes }
+    }
 }
 
 /// Tells a writer that is willing to wait which item a reader needs next.
@@ -47,6 +61,7 @@ impl Drop for Cursor {
 }
 
 struct State<T> {
+    /// The items, each with the bytes that it counts for.
     items: VecDeque<(T, usize)>,
     first: u64,
     bytes: usize,
@@ -66,7 +81,8 @@ impl<T> Ring<T> {
     }
 
     pub(crate) fn cursor(&self, next: u64) -> Cursor {
-        let (next, mut cursors) = (Arc::new(AtomicU64::new(next)), lock(&self.cursors));
+        let next = Arc::new(AtomicU64::new(next));
+        let mut cursors = lock(&self.cursors);
         if cursors.len() == cursors.capacity() {
             cursors.retain(|next| Arc::strong_count(next) > 1);
         }
@@ -74,45 +90,44 @@ impl<T> Ring<T> {
         Cursor { next, moved: self.moved.clone() }
     }
 
-    /// The cursors that would lose an item if `count` items of `bytes` in all were added.
-    fn behind<'a>(&self, cursors: &'a [Arc<AtomicU64>], count: usize, bytes: usize) -> Vec<&'a AtomicU64> {
+    /// The cursors that would lose an item if the `new` items were added.
+    fn behind<'a>(&self, cursors: &'a [Arc<AtomicU64>], new: Amount) -> Vec<&'a AtomicU64> {
         let state = self.state.borrow();
-        let mut excess = (state.bytes + bytes + count * OVERHEAD).saturating_sub(self.max_bytes);
-        let mut kept = state.first;
+        let mut excess = (state.bytes + new.bytes + new.count * OVERHEAD).saturating_sub(self.max_bytes);
+        let mut first_kept = state.first;
         for (_, size) in &state.items {
             if excess == 0 {
                 break;
             }
-            (excess, kept) = (excess.saturating_sub(*size), kept + 1);
+            excess = excess.saturating_sub(*size);
+            first_kept += 1;
         }
-        // The new items push each other out.
-        kept += u64::from(excess > 0 && count > 1);
-        if kept == state.first || state.is_closed {
+        if excess > 0 && new.count > 1 {
+            // The new items push each other out.
+            first_kept += 1;
+        }
+        if first_kept == state.first || state.is_closed {
             return Vec::new();
         }
-        cursors.iter().map(|next| &**next).filter(|next| next.load(Relaxed) < kept).collect()
+        cursors.iter().map(|next| &**next).filter(|next| next.load(Relaxed) < first_kept).collect()
     }
 
-    /// Whether `count` items of `bytes` in all can be added without a loss for any cursor.
-    pub(crate) fn has_room(&self, count: usize, bytes: usize) -> bool {
-        self.behind(&lock(&self.cursors), count, bytes).is_empty()
+    /// Whether the `new` items can be added without a loss for any cursor.
+    pub(crate) fn has_room(&self, new: Amount) -> bool {
+        self.behind(&lock(&self.cursors), new).is_empty()
     }
 
     /// Runs `push` when there [is room](Self::has_room), or after `limit`. The cursors that are still behind then are ignored
     /// until they move.
-    pub(crate) async fn with_room<R>(
-        &self,
-        (count, bytes): (usize, usize),
-        limit: Duration,
-        push: impl FnOnce() -> R,
-    ) -> R {
-        let (mut late, mut is_late) = (pin!(sleep(limit)), limit.is_zero());
+    pub(crate) async fn with_room<R>(&self, new: Amount, limit: Duration, push: impl FnOnce() -> R) -> R {
+        let mut late = pin!(sleep(limit));
+        let mut is_late = limit.is_zero();
         loop {
             let moved = self.moved.notified();
             {
-                // Held during `push`, so that two writers cannot take the same room.
+                // The lock is held during `push`, so that two writers cannot take the same room.
                 let cursors = lock(&self.cursors);
-                let behind = self.behind(&cursors, count, bytes);
+                let behind = self.behind(&cursors, new);
                 if behind.is_empty() || is_late {
                     for next in behind {
                         next.store(IGNORED, Relaxed);
@@ -174,11 +189,16 @@ impl<T> Ring<T> {
         let _ = self.state.subscribe().wait_for(|state| state.end() > from || state.is_closed).await;
         let state = self.state.borrow();
         let first = from.clamp(state.first, state.end());
-        let (start, mut taken) = ((first - state.first) as usize, 0);
-        let fitting = state.items.range(start..).take_while(|(_, size)| {
+        let start = (first - state.first) as usize;
+        let mut end = start;
+        let mut taken = 0;
+        for (_, size) in state.items.range(start..) {
+            if taken >= bytes {
+                break;
+            }
             taken += size;
-            taken - size < bytes
-        });
-        take(first, state.items.range(start..start + fitting.count()))
+            end += 1;
+        }
+        take(first, state.items.range(start..end))
     }
 }

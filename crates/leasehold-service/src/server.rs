@@ -20,6 +20,7 @@ use crate::{
     limits::Limits,
     lock,
     method::Descriptor,
+    ring::Cursor,
     wire::{BATCH_BYTES, Batch, Envelope, Hint, Recipient, TermInfo, outbox::Outbox},
 };
 use admission::Admission;
@@ -43,11 +44,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How long a probe waits for admission to open.
+/// How long a probe waits for admission to open. The caller then probes again, and does not take this process for silent.
 const PROBE_WAIT: Duration = Duration::from_secs(1);
 /// How long the events of an ended term are kept, for subscribers that are behind.
 const LINGER: Duration = Duration::from_secs(10);
-/// How many terms of one lease are kept.
+/// How many terms of one lease are kept. Each has a buffer of events, and a lease may change hands often within [`LINGER`].
 const KEPT_TERMS: usize = 16;
 
 /// What [`Transport::in_process`] has instead of ports. The keys are random, so tests do not meet each other.
@@ -67,11 +68,11 @@ pub(crate) struct Server {
     max_connections: usize,
     instruments: Instruments,
     requests: Arc<Budget>,
-    /// For replies that are not yet written to their connection.
+    /// The budget for replies that are not yet written to their connection.
     replies: Arc<Budget>,
-    /// For the replies and events to each caller that sends receipts, while it has a stream.
+    /// The outbox of the replies and events to each caller that sends receipts, while that caller has a stream.
     outboxes: Mutex<HashMap<AttemptId, Weak<Outbox>>>,
-    /// The latest first.
+    /// The kept terms of each lease, the latest first.
     terms: Mutex<HashMap<LeaseName, VecDeque<Arc<Admission>>>>,
     /// Who takes the hints for a group.
     wakes: Mutex<Vec<(LeaseName, Weak<Wake>)>>,
@@ -87,9 +88,23 @@ pub(crate) struct Offer {
     /// The name in metrics, if it is not that of the lease.
     group: Option<LeaseName>,
     shards: Option<u32>,
-    /// Each term has a share of it.
+    /// The budget for requests. Each term has a share of it.
     requests: Arc<Budget>,
     instruments: Instruments,
+}
+
+/// A group of shards or partitions that is served.
+pub(crate) struct ServedGroup {
+    pub(crate) name: LeaseName,
+    /// The number of its shards, if that is fixed.
+    pub(crate) shards: Option<u32>,
+}
+
+/// How far a subscriber has read the events of a term.
+struct EventReader {
+    cursor: Cursor,
+    admission: Arc<Admission>,
+    next: u64,
 }
 
 /// The other end of a connection.
@@ -113,12 +128,13 @@ impl Caller {
     }
 
     fn replies(&self, lease: &LeaseName) -> Option<Arc<Budget>> {
-        let (all, mut by_lease) = (self.replies.as_ref()?, lock(&self.by_lease));
+        let all = self.replies.as_ref()?;
+        let mut by_lease = lock(&self.by_lease);
         if let Some(share) = by_lease.get(lease) {
             return Some(share.clone());
         }
         if by_lease.len() == by_lease.capacity() {
-            // Partitions come and go.
+            // Partitions come and go, so unused shares are dropped before the map grows.
             by_lease.retain(|_, share| Arc::strong_count(share) > 1);
         }
         Some(by_lease.entry(lease.clone()).or_insert_with(|| all.share()).clone())
@@ -155,17 +171,24 @@ impl Server {
         lock(&IN_PROCESS).get(&process)?.upgrade()
     }
 
-    /// `group` has the name and the count of a group, which shares the budget as one service.
+    /// The shards of a `group` share the budget as one service.
     pub(crate) fn offer<P: Protocol>(
         &self,
         adapter: Adapter,
         limits: Limits,
-        group: Option<(LeaseName, Option<u32>)>,
+        group: Option<ServedGroup>,
     ) -> Arc<Offer> {
         let requests = if group.is_some() { self.requests.share() } else { self.requests.clone() };
-        let (group, shards) = group.unzip();
-        let (protocol, instruments) = (Descriptor::of::<P>(), self.instruments.clone());
-        Arc::new(Offer { protocol, adapter, limits, group, shards: shards.flatten(), requests, instruments })
+        let shards = group.as_ref().and_then(|group| group.shards);
+        Arc::new(Offer {
+            protocol: Descriptor::of::<P>(),
+            adapter,
+            limits,
+            group: group.map(|group| group.name),
+            shards,
+            requests,
+            instruments: self.instruments.clone(),
+        })
     }
 
     /// Serves a term whose actor is about to be made.
@@ -178,7 +201,9 @@ impl Server {
         let kept = terms.entry(term.name().clone()).or_default();
         kept.push_front(admission.clone());
         kept.truncate(KEPT_TERMS);
-        let (server, term, weak) = (self.clone(), term.clone(), Arc::downgrade(&admission));
+        let server = self.clone();
+        let term = term.clone();
+        let weak = Arc::downgrade(&admission);
         tokio::spawn(async move {
             term.ended().await;
             let name = term.name().clone();
@@ -221,7 +246,7 @@ impl Server {
             biased;
             request = request => request,
             () = self.wait_for_close() => Err(Reason::NotReady),
-            // Early enough for the caller to learn that it has not run.
+            // The refusal leaves early enough for the caller to learn that its call has not run.
             () = sleep(envelope.timeout() * 9 / 10) => Err(Reason::Overloaded),
         };
         envelope.spend(began);
@@ -232,13 +257,14 @@ impl Server {
     fn outbox(&self, id: Option<AttemptId>) -> Arc<Outbox> {
         let Some(id) = id else { return Outbox::new(self.started) };
         let mut outboxes = lock(&self.outboxes);
-        outboxes.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let outbox = Outbox::new(self.started);
-            outbox.bound(Duration::ZERO);
-            outboxes.retain(|_, other| other.strong_count() > 0);
-            outboxes.insert(id, Arc::downgrade(&outbox));
-            outbox
-        })
+        if let Some(known) = outboxes.get(&id).and_then(Weak::upgrade) {
+            return known;
+        }
+        let outbox = Outbox::new(self.started);
+        outbox.bound(Duration::ZERO);
+        outboxes.retain(|_, other| other.strong_count() > 0);
+        outboxes.insert(id, Arc::downgrade(&outbox));
+        outbox
     }
 
     fn check_process(&self, to: &Recipient) -> Result<(), Reason> {
@@ -253,8 +279,12 @@ impl Server {
 
     pub(crate) fn hint(&self, to: &Recipient, hint: &Hint) -> Result<(), Reason> {
         self.check_process(to)?;
-        let of_group = |(group, wake): &(_, Weak<Wake>)| (to.lease == *group).then(|| wake.upgrade())?;
-        let wakes: Vec<_> = lock(&self.wakes).iter().filter_map(of_group).collect();
+        // The functions are collected first, so that they run without the lock.
+        let wakes: Vec<_> = lock(&self.wakes)
+            .iter()
+            .filter(|(group, _)| *group == to.lease)
+            .filter_map(|(_, wake)| wake.upgrade())
+            .collect();
         for wake in wakes {
             wake(hint.keys.iter().cloned().collect(), hint.more);
         }
@@ -282,7 +312,8 @@ impl Server {
                         return admission.info(began.elapsed());
                     }
                     Ok(_) | Err(Reason::NotReady) if until_open && !self.is_closing() => opened.await,
-                    other => return other.and(Err(Reason::NotReady)),
+                    Ok(_) => return Err(Reason::NotReady),
+                    Err(reason) => return Err(reason),
                 }
             }
         };
@@ -292,14 +323,21 @@ impl Server {
     /// Yields encoded [`Batch`]es.
     pub(crate) fn subscribe(&self, to: &Recipient, from: u64) -> Result<BoxStream<'static, Bytes>, Reason> {
         let admission = self.find(to)?;
-        let batches = unfold(Some((admission.events.cursor(from), admission, from)), |reader| async {
-            let (cursor, admission, from) = reader?;
-            let read = admission.events.read(from, BATCH_BYTES, |first, events| {
-                (first, events.len() as u64, Batch::encode(first, events.map(|(event, _)| event)))
+        let reader = EventReader { cursor: admission.events.cursor(from), admission, next: from };
+        let batches = unfold(Some(reader), |reader| async {
+            let EventReader { cursor, admission, next } = reader?;
+            let read = admission.events.read(next, BATCH_BYTES, |first, events| {
+                let numbers = first..first + events.len() as u64;
+                let batch = Batch::encode(first, events.map(|(event, _)| event));
+                (batch, numbers)
             });
-            let (first, count, batch) = read.await;
-            cursor.set(first + count);
-            Some((batch, (count > 0).then_some((cursor, admission, first + count))))
+            let (batch, numbers) = read.await;
+            cursor.set(numbers.end);
+            if numbers.is_empty() {
+                // An empty batch is the last of its term.
+                return Some((batch, None));
+            }
+            Some((batch, Some(EventReader { cursor, admission, next: numbers.end })))
         });
         Ok(batches.boxed())
     }

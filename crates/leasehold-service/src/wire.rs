@@ -46,7 +46,7 @@ pub(crate) const HEARTBEAT: &str = "/leasehold.v1.Service/Heartbeat";
 
 /// The lease of a probe that only asks whether a process answers.
 pub(crate) const KNOCK: &str = "leasehold/knock";
-/// The same from that process itself.
+/// The lease of such a probe from that process itself.
 pub(crate) const OWN_KNOCK: &str = "leasehold/own-knock";
 
 /// Metadata: the [`Recipient`].
@@ -72,9 +72,9 @@ pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
 /// A batch ends with the event that reaches this size.
 pub(crate) const BATCH_BYTES: usize = 64 << 10;
 pub(crate) const LARGEST_BATCH: usize = LARGEST_MESSAGE + 2 * BATCH_BYTES;
-/// The keys of a hint, as JSON.
+/// The most bytes that the keys of a hint may have, as JSON.
 pub(crate) const HINT_BYTES: usize = 16 << 10;
-/// The streams of one connection.
+/// How many streams one connection may have.
 pub(crate) const STREAMS: u32 = 8192;
 /// The bytes of one stream that may be under way, in each direction.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
@@ -199,15 +199,15 @@ pub(crate) struct Hint {
 #[derive(Clone, Default)]
 pub(crate) struct Batch {
     pub(crate) first: u64,
-    /// Each after its length, in 4 bytes.
+    /// The events, each after its length in 4 bytes.
     pub(crate) events: Bytes,
 }
 
 impl Batch {
-    /// What precedes each event.
+    /// The bytes of the length that precedes each event.
     pub(crate) const LENGTH: usize = 4;
 
-    /// As a gRPC message: after its prefix, the first sequence number, and then the events. Numbers are big-endian.
+    /// Writes a gRPC message: after its prefix, the first sequence number, and then the events. Numbers are big-endian.
     pub(crate) fn encode<'a>(first: u64, events: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes {
         let size = events.clone().fold(8, |size, event| size + Self::LENGTH + event.len());
         let mut bytes = unary::prefix(size);
@@ -230,15 +230,23 @@ impl Batch {
         events.split_off(..length as usize)
     }
 
+    /// The bytes of the events without their lengths, if the batch has `count` of them.
+    pub(crate) fn json_bytes(&self, count: usize) -> usize {
+        self.events.len() - count * Self::LENGTH
+    }
+
     /// Splits off events until they have `bytes`. Returns them with their number.
     pub(crate) fn split(&mut self, bytes: usize) -> Option<(Self, usize)> {
-        let (mut rest, mut count, mut end) = (&self.events[..], 0, 0);
+        let mut rest = &self.events[..];
+        let mut count = 0;
+        let mut end = 0;
         while end < bytes && Self::next_event(&mut rest).is_some() {
-            (count, end) = (count + 1, self.events.len() - rest.len());
+            count += 1;
+            end = self.events.len() - rest.len();
         }
         let part = Self { first: self.first, events: self.events.split_to(end) };
         self.first += count as u64;
-        (count > 0).then_some((part, count))
+        if count > 0 { Some((part, count)) } else { None }
     }
 }
 
@@ -254,7 +262,7 @@ pub(crate) fn encode_failure(error: &CallError) -> Vec<u8> {
 }
 
 pub(crate) fn to_status(error: &CallError) -> Status {
-    // Not `Unavailable`, which a service mesh may retry.
+    // The code is never `Unavailable`, which a service mesh may retry.
     let code = if error.is_unknown() { Code::Unknown } else { Code::FailedPrecondition };
     Status::with_details(code, error.to_string(), encode_failure(error).into())
 }

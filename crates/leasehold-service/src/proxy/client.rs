@@ -31,8 +31,10 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// The time to connect and probe, and that after it has run out, because the link may only be slow.
-const PATIENCE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(12));
+/// The time to connect and probe.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The time to connect and probe once [`PATIENCE`] has run out, because the link may only be slow. A dial and a hint always have it.
+const LONG_PATIENCE: Duration = Duration::from_secs(12);
 
 /// What the proxies of a network share.
 pub(crate) struct Client {
@@ -42,12 +44,12 @@ pub(crate) struct Client {
     pub(super) instruments: Instruments,
     pub(super) runtime: Handle,
     transport: Transport,
-    peers: Mutex<HashMap<ReplicaId, Arc<AsyncMutex<Peer>>>>,
+    replicas: Mutex<HashMap<ReplicaId, Arc<AsyncMutex<Processes>>>>,
 }
 
 /// The processes of one replica, the newest first. The address of one that crashed stays until it expires.
 #[derive(Default)]
-struct Peer {
+struct Processes {
     endpoints: Vec<Arc<Endpoint>>,
     read_at: Option<Instant>,
 }
@@ -55,9 +57,9 @@ struct Peer {
 struct Endpoint {
     process: AttemptId,
     url: String,
-    /// It is locked while a connection is being made.
+    /// The connection is locked while it is being made.
     connection: Arc<AsyncMutex<Option<Connection>>>,
-    /// The task that makes it.
+    /// The task that makes the connection.
     dialling: Mutex<Option<AbortOnDrop>>,
     was_silent: AtomicBool,
 }
@@ -67,7 +69,7 @@ pub(super) struct Route {
     pub(super) link: Link,
     pub(super) info: TermInfo,
     pub(super) replica: ReplicaId,
-    _peer: Arc<AsyncMutex<Peer>>,
+    _processes: Arc<AsyncMutex<Processes>>,
 }
 
 impl Route {
@@ -106,41 +108,44 @@ impl Client {
             instruments: Instruments::of(node),
             runtime: Handle::current(),
             transport,
-            peers: Mutex::default(),
+            replicas: Mutex::default(),
         })
     }
 
     pub(super) async fn find(&self, search: Search<'_>) -> Result<Arc<Route>, Reason> {
         let replica = &search.leader.replica;
-        let peer = self.peer(replica);
+        let processes = self.processes(replica);
         let mut probes = FuturesUnordered::new();
-        for (age, endpoint) in self.endpoints(&peer, replica, search.is_retry).await?.into_iter().enumerate()
-        {
+        let endpoints = self.endpoints(&processes, replica, search.is_retry).await?;
+        for (age, endpoint) in endpoints.into_iter().enumerate() {
             probes.push(async move {
-                let patience = if endpoint.was_silent.load(Relaxed) { PATIENCE.1 } else { PATIENCE.0 };
+                let patience = if endpoint.was_silent.load(Relaxed) { LONG_PATIENCE } else { PATIENCE };
                 let probed = timeout(patience, self.probe(&endpoint, search)).await;
                 endpoint.was_silent.store(probed.is_err(), Relaxed);
                 (age, probed.unwrap_or_else(|_| Err(endpoint.silence())))
             });
         }
         let mut obstacle = Reason::NoAddress(replica.clone());
-        while let Some(probed) = probes.next().await {
+        while let Some((age, probed)) = probes.next().await {
             match probed {
-                (_, Ok((link, info))) => {
-                    return Ok(Arc::new(Route { link, info, replica: replica.clone(), _peer: peer }));
+                Ok((link, info)) => {
+                    return Ok(Arc::new(Route {
+                        link,
+                        info,
+                        replica: replica.clone(),
+                        _processes: processes,
+                    }));
                 }
                 // Only the process that has the term gives these answers.
-                (
-                    _,
-                    Err(
-                        reason @ (Reason::Version { .. }
-                        | Reason::Protocol { .. }
-                        | Reason::Layout(_)
-                        | Reason::Database(_)),
-                    ),
+                Err(
+                    reason @ (Reason::Version { .. }
+                    | Reason::Protocol { .. }
+                    | Reason::Layout(_)
+                    | Reason::Database(_)),
                 ) => return Err(reason),
-                (0, Err(reason)) => obstacle = reason,
-                (_, Err(_)) => {}
+                // Only the obstacle of the newest process is reported.
+                Err(reason) if age == 0 => obstacle = reason,
+                Err(_) => {}
             }
         }
         Err(obstacle)
@@ -155,13 +160,13 @@ impl Client {
         is_retry: bool,
     ) -> Result<(), Reason> {
         let sent = async {
-            let endpoints = self.endpoints(&self.peer(replica), replica, is_retry).await?;
+            let endpoints = self.endpoints(&self.processes(replica), replica, is_retry).await?;
             let endpoint = endpoints.first().ok_or_else(|| Reason::NoAddress(replica.clone()))?;
             let to = Recipient::without_term(endpoint.process, group.clone());
             let answer = Link::new(self.connect(endpoint).await?, to)?.hint(hint).await;
             endpoint.check_process(answer).await
         };
-        timeout(PATIENCE.1, Box::pin(sent)).await.unwrap_or(Err(Reason::Timeout))
+        timeout(LONG_PATIENCE, Box::pin(sent)).await.unwrap_or(Err(Reason::Timeout))
     }
 
     /// The process and the URL of each address that a replica has announced.
@@ -171,66 +176,60 @@ impl Client {
         Ok(read.into_iter().map(|Address { process, url }| (process, url)).collect())
     }
 
-    fn peer(&self, replica: &ReplicaId) -> Arc<AsyncMutex<Peer>> {
-        let mut peers = lock(&self.peers);
-        if !peers.contains_key(replica) {
+    fn processes(&self, replica: &ReplicaId) -> Arc<AsyncMutex<Processes>> {
+        let mut replicas = lock(&self.replicas);
+        if !replicas.contains_key(replica) {
             // Replica ids often change with each deploy.
-            peers.retain(|_, peer| {
-                Arc::strong_count(peer) > 1 || peer.try_lock().is_ok_and(|peer| peer.is_connected())
+            replicas.retain(|_, processes| {
+                Arc::strong_count(processes) > 1
+                    || processes.try_lock().is_ok_and(|processes| processes.is_connected())
             });
         }
-        peers.entry(replica.clone()).or_default().clone()
+        replicas.entry(replica.clone()).or_default().clone()
     }
 
     async fn endpoints(
         &self,
-        peer: &AsyncMutex<Peer>,
+        processes: &AsyncMutex<Processes>,
         replica: &ReplicaId,
         is_retry: bool,
     ) -> Result<Vec<Arc<Endpoint>>, Reason> {
         let asked_at = Instant::now();
-        let mut peer = peer.lock().await;
+        let mut processes = processes.lock().await;
         // One read serves all the shards that have waited for it.
-        if peer.read_at <= Some(asked_at) && (is_retry || !peer.is_connected()) {
+        if processes.read_at <= Some(asked_at) && (is_retry || !processes.is_connected()) {
             match Address::read(&self.store, replica).await {
                 Ok(entries) if !entries.is_empty() => {
                     let endpoints = entries.into_iter().map(|Address { process, url }| {
-                        let known = peer.endpoints.iter().find(|known| known.process == process).cloned();
-                        known.unwrap_or_else(|| {
-                            Arc::new(Endpoint {
-                                process,
-                                url,
-                                connection: Arc::default(),
-                                dialling: Mutex::default(),
-                                was_silent: false.into(),
-                            })
-                        })
+                        let known =
+                            processes.endpoints.iter().find(|known| known.process == process).cloned();
+                        known.unwrap_or_else(|| Endpoint::new(process, url))
                     });
-                    peer.endpoints = endpoints.collect();
+                    processes.endpoints = endpoints.collect();
                 }
-                Ok(_) if !peer.is_connected() => peer.endpoints.clear(),
-                Err(error) if peer.endpoints.is_empty() => return Err(Reason::Store(error.to_string())),
+                Ok(_) if !processes.is_connected() => processes.endpoints.clear(),
+                Err(error) if processes.endpoints.is_empty() => return Err(Reason::Store(error.to_string())),
                 // Known addresses outlast an outage of the store, and the loss of its data.
                 Ok(_) | Err(_) => {}
             }
-            peer.read_at = Some(Instant::now());
+            processes.read_at = Some(Instant::now());
         }
-        Ok(peer.endpoints.clone())
+        Ok(processes.endpoints.clone())
     }
 
     async fn probe(&self, endpoint: &Endpoint, search: Search<'_>) -> Result<(Link, TermInfo), Reason> {
         let Search { lease, leader, protocol, until_open, .. } = search;
-        let (version, protocol) = (protocol.version, protocol.name.map(Into::into));
         let to = Recipient {
             process: endpoint.process,
             lease: lease.clone(),
             fence: leader.fence,
-            version,
-            protocol,
+            version: protocol.version,
+            protocol: protocol.name.map(Into::into),
         };
         let mut link = Link::new(self.connect(endpoint).await?, to)?;
         let info = endpoint.check_process(link.probe(until_open).await).await?;
-        (link.takes_streams, link.takes_parts) = (info.takes_streams, info.takes_parts);
+        link.takes_streams = info.takes_streams;
+        link.takes_parts = info.takes_parts;
         link.paces_events = info.paces_events;
         Ok((link, info))
     }
@@ -268,7 +267,7 @@ impl Client {
         let url = endpoint.url.clone();
         let (sender, result) = oneshot::channel();
         let task = async move {
-            if let Ok(dialled) = timeout(PATIENCE.1, Box::pin(Connection::dial(&transport, &url))).await {
+            if let Ok(dialled) = timeout(LONG_PATIENCE, Box::pin(Connection::dial(&transport, &url))).await {
                 *known = dialled.as_ref().ok().cloned();
                 let _ = sender.send(dialled);
             }
@@ -280,6 +279,16 @@ impl Client {
 }
 
 impl Endpoint {
+    fn new(process: AttemptId, url: String) -> Arc<Self> {
+        Arc::new(Self {
+            process,
+            url,
+            connection: Arc::default(),
+            dialling: Mutex::default(),
+            was_silent: false.into(),
+        })
+    }
+
     fn silence(&self) -> Reason {
         Reason::Unreachable(format!("{} does not answer", self.url))
     }
@@ -293,7 +302,7 @@ impl Endpoint {
     }
 }
 
-impl Peer {
+impl Processes {
     fn is_connected(&self) -> bool {
         let mut connections =
             self.endpoints.iter().filter_map(|endpoint| endpoint.connection.try_lock().ok());

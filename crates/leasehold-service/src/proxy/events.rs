@@ -36,9 +36,11 @@ struct State {
     batches: VecDeque<Bytes>,
     /// The parts of the next batch so far.
     parts: Vec<u8>,
-    /// The bytes that have arrived, that the subscriber has taken, and that the leader knows to be taken.
+    /// The bytes of batches that have arrived.
     arrived: u64,
+    /// How many of those bytes the subscriber has taken.
     taken: u64,
+    /// How many of those bytes the leader knows to be taken.
     told: u64,
     /// Whether no further batch will arrive.
     has_ended: bool,
@@ -63,9 +65,12 @@ impl Receiver {
         let reading = AbortOnDrop::from(runtime.spawn(async move {
             let _slot = slot;
             let mut messages = stream::messages(body);
-            while let Ok(Some(message)) = messages.message().await
-                && reader.0.on_message(message)
-            {}
+            while let Ok(Some(message)) = messages.message().await {
+                let is_within_limit = reader.0.on_message(message);
+                if !is_within_limit {
+                    break;
+                }
+            }
         }));
         let batches = poll_fn(move |cx| {
             let _reading = &reading;

@@ -35,8 +35,15 @@ pub struct Listening {
 struct Group {
     layout: Layout,
     leases: Arc<Leases>,
-    /// The next hint for each replica, and its bytes. Each entry has a task. `None` is for shards without a known leader.
-    next: Mutex<HashMap<Option<ReplicaId>, (Hint, usize)>>,
+    /// The next hint for each replica. Each entry has a task. `None` is for shards without a known leader.
+    next: Mutex<HashMap<Option<ReplicaId>, NextHint>>,
+}
+
+#[derive(Default)]
+struct NextHint {
+    hint: Hint,
+    /// The size of its keys as JSON, at most.
+    bytes: usize,
 }
 
 impl Hints {
@@ -84,11 +91,12 @@ impl Group {
 
     fn add(self: &Arc<Self>, replica: Option<ReplicaId>, key: Arc<str>, more: bool) {
         let mut next = lock(&self.next);
-        let (hint, bytes) = next.entry(replica).or_insert_with_key(|replica| {
+        let NextHint { hint, bytes } = next.entry(replica).or_insert_with_key(|replica| {
             self.leases.client.runtime.spawn(self.clone().deliver(replica.clone()));
-            Default::default()
+            NextHint::default()
         });
         let escaped = key.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count();
+        // An escape such as `\u001f` is up to five bytes longer than its character. Each key also has two quotes and a comma.
         let size = key.len() + 5 * escaped + r#""","#.len();
         hint.more |= more;
         if *bytes + size > HINT_BYTES {
@@ -102,7 +110,7 @@ impl Group {
     fn take(&self, replica: Option<ReplicaId>) -> Option<Hint> {
         let mut next = lock(&self.next);
         let Entry::Occupied(mut entry) = next.entry(replica) else { return None };
-        let (hint, _) = std::mem::take(entry.get_mut());
+        let NextHint { hint, .. } = std::mem::take(entry.get_mut());
         if hint.keys.is_empty() && !hint.more {
             entry.remove();
             return None;
@@ -111,7 +119,8 @@ impl Group {
     }
 
     async fn deliver(self: Arc<Self>, replica: Option<ReplicaId>) {
-        let (group, mut has_failed) = (self.layout.name(), false);
+        let group = self.layout.name();
+        let mut has_failed = false;
         while let Some(hint) = self.take(replica.clone()) {
             let Some(replica) = &replica else {
                 let routed = hint.keys.into_iter().map(|key| self.add_when_led(key, hint.more));

@@ -24,7 +24,7 @@ pub(super) struct Leases {
     /// The name in metrics.
     pub(super) label: LeaseName,
     views: Arc<Views>,
-    /// Of a group, and whether it was found to be the stored one.
+    /// The layout of a group, and whether it was found to be the stored one.
     layout: Option<(Layout, OnceCell<()>)>,
     warned_at: Mutex<Option<Instant>>,
     _watch: AbortOnDrop,
@@ -46,10 +46,18 @@ impl View {
         let leader =
             record.claim().map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
         let is_lost = !matches!(record.predecessor.end_reason(), EndReason::Released | EndReason::HandedOff);
-        let lost = record.predecessor.fence().filter(|_| is_lost).or(self.lost);
+        let mut lost = if is_lost { record.predecessor.fence().or(self.lost) } else { self.lost };
         // A store that has lost its counter issues tokens again.
-        let lost = lost.filter(|lost| leader.as_ref().is_none_or(|leader| leader.fence > *lost));
-        std::mem::replace(self, Self { leader, lost }) != *self
+        if let Some(fence) = lost
+            && let Some(leader) = &leader
+            && leader.fence <= fence
+        {
+            lost = None;
+        }
+        let updated = Self { leader, lost };
+        let is_news = updated != *self;
+        *self = updated;
+        is_news
     }
 }
 
@@ -137,7 +145,7 @@ impl Leases {
         let record =
             self.client.store.inspect(name).await.map_err(|error| Reason::Store(error.to_string()))?;
         // What the watch has reported meanwhile may be newer.
-        self.views[name].send_if_modified(|view| *view == before && view.update(&record));
+        self.views[name].send_if_modified(|view| if *view == before { view.update(&record) } else { false });
         Ok(())
     }
 }

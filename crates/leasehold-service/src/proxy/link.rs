@@ -8,8 +8,8 @@
 use super::{
     events::Receiver,
     payload::Payload,
-    pool::{Pool, Slot},
-    stream::{Call, Stream},
+    pool::{CurrentStream, Pool, Slot},
+    stream::{Stream, StreamCall},
 };
 use crate::{
     CallError::{self, NotDelivered},
@@ -33,10 +33,7 @@ use leasehold::{
     LeaseName,
     store::{AttemptId, error::chain},
 };
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::{
     Extensions, Request, Status, Streaming,
@@ -78,10 +75,9 @@ pub(crate) async fn probe_listener(
     is_own: bool,
 ) -> Result<(), Reason> {
     let lease = LeaseName::new(if is_own { wire::OWN_KNOCK } else { wire::KNOCK }).expect("a valid name");
-    match Link::new(Connection::dial(transport, url).await?, Recipient::without_term(process, lease))?
-        .probe(false)
-        .await
-    {
+    let connection = Connection::dial(transport, url).await?;
+    let link = Link::new(connection, Recipient::without_term(process, lease))?;
+    match link.probe(false).await {
         Ok(_) | Err(Reason::NotReady) => Ok(()),
         Err(reason) => Err(reason),
     }
@@ -91,7 +87,7 @@ pub(super) struct Link {
     connection: Connection,
     pub(super) to: Recipient,
     encoded_to: Bytes,
-    /// These three are set after the probe.
+    // The probe sets these three from its `TermInfo`.
     pub(super) takes_streams: bool,
     pub(super) takes_parts: bool,
     pub(super) paces_events: bool,
@@ -103,7 +99,7 @@ impl Link {
         Ok(Self { connection, encoded_to, to, takes_streams: false, takes_parts: false, paces_events: false })
     }
 
-    /// `None` within this process.
+    /// The address of the leader, unless it is in this process.
     pub(super) fn address(&self) -> Option<&Uri> {
         match &self.connection {
             Connection::Local(..) => None,
@@ -116,7 +112,8 @@ impl Link {
             Connection::Local(server, _) => server.probe(&self.to, until_open).await,
             Connection::Remote(pool) => {
                 let request = self.request(body(Payload::new(until_open.to_string().into())));
-                let (slot, began) = (pool.slot(false).await?, Instant::now());
+                let slot = pool.slot(false).await?;
+                let began = Instant::now();
                 let info = exchange(&pool.origin, &slot, wire::PROBE, request).await;
                 let info: TermInfo = wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)?;
                 if info.takes_parts {
@@ -141,7 +138,7 @@ impl Link {
     }
 
     pub(super) async fn call(&self, envelope: &Envelope, payload: &Payload) -> Result<Bytes, CallError> {
-        // Also within this process, so that the limit does not depend on where the leader is.
+        // The metadata is encoded within this process too, so that its limit does not depend on where the leader is.
         let own = envelope.metadata.as_ref().map(|own| own.encode()).transpose().map_err(NotDelivered)?;
         let pool = match &self.connection {
             Connection::Local(server, caller) => {
@@ -152,12 +149,17 @@ impl Link {
             }
             Connection::Remote(pool) => pool,
         };
-        if !(self.takes_parts || self.takes_streams && payload.size <= stream::PART_BYTES) {
+        let fits_stream = self.takes_parts || (self.takes_streams && payload.size <= stream::PART_BYTES);
+        if !fits_stream {
             return Box::pin(self.call_alone(pool, envelope, own, payload)).await;
         }
-        let (&Envelope { is_cast, wait, .. }, trace) = (envelope, envelope.trace.clone());
-        let head =
-            Head { to: self.encoded_to.clone(), is_cast, wait, trace, metadata: own.unwrap_or_default() };
+        let head = Head {
+            to: self.encoded_to.clone(),
+            is_cast: envelope.is_cast,
+            wait: envelope.wait,
+            trace: envelope.trace.clone(),
+            metadata: own.unwrap_or_default(),
+        };
         let joined = join(lock(&pool.calls).as_ref(), head, payload);
         let call = match joined {
             Ok(call) => call,
@@ -167,13 +169,13 @@ impl Link {
     }
 
     /// Begins a stream with this call, unless another call has begun one meanwhile.
-    async fn open_stream(&self, pool: &Pool, head: Head, payload: &Payload) -> Result<Call, Reason> {
+    async fn open_stream(&self, pool: &Pool, head: Head, payload: &Payload) -> Result<StreamCall, Reason> {
         let slot = Arc::new(pool.slot(false).await?);
         let mut current = lock(&pool.calls);
         join(current.as_ref(), head, payload).or_else(|head| {
             let calls = Arc::new(Stream::new(pool.outbox.lane()));
             let call = calls.call(head, payload).map_err(|_| Reason::NotReady)?;
-            *current = Some((calls.clone(), Arc::downgrade(&slot)));
+            *current = Some(CurrentStream { stream: calls.clone(), slot: Arc::downgrade(&slot) });
             let writer = calls.clone();
             let mut request = self.request(stream::body(move |cx| writer.poll_write(cx)));
             request.metadata_mut().insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
@@ -182,7 +184,7 @@ impl Link {
         })
     }
 
-    /// For a leader of release 0.1.4, or a request that one of 0.1.5 does not take in a stream.
+    /// Makes a unary call: to a leader of release 0.1.4, or with a request that one of 0.1.5 does not take in a stream.
     async fn call_alone(
         &self,
         pool: &Pool,
@@ -190,7 +192,8 @@ impl Link {
         own: Option<Bytes>,
         payload: &Payload,
     ) -> Result<Bytes, CallError> {
-        let (began, mut envelope) = (Instant::now(), envelope.clone());
+        let began = Instant::now();
+        let mut envelope = envelope.clone();
         let slot = pool.slot(false).await.map_err(NotDelivered)?;
         if self.takes_streams {
             pool.listen_to_heartbeat(&slot);
@@ -239,8 +242,8 @@ impl Link {
                 Ok(receiver.read(body, slot, &pool.runtime))
             }
             Connection::Remote(pool) => {
-                let (slot, request) =
-                    (pool.slot(true).await?, self.request(body(Payload::new(from.to_string().into()))));
+                let slot = pool.slot(true).await?;
+                let request = self.request(body(Payload::new(from.to_string().into())));
                 let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
                     .await
                     .map_err(|status| reason(&pool.origin, &status))?;
@@ -259,11 +262,10 @@ impl Link {
 }
 
 /// Adds a call to the current stream, or gives its head back.
-fn join(current: Option<&(Arc<Stream>, Weak<Slot>)>, head: Head, payload: &Payload) -> Result<Call, Head> {
-    match current.filter(|(_, slot)| slot.upgrade().is_some_and(|slot| slot.is_open())) {
-        Some((calls, _)) => calls.call(head, payload),
-        None => Err(head),
-    }
+fn join(current: Option<&CurrentStream>, head: Head, payload: &Payload) -> Result<StreamCall, Head> {
+    let Some(CurrentStream { stream, slot }) = current else { return Err(head) };
+    let is_open = slot.upgrade().is_some_and(|slot| slot.is_open());
+    if is_open { stream.call(head, payload) } else { Err(head) }
 }
 
 /// Drives a stream of calls. Those that are left end when it is dropped.

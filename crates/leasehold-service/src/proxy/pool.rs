@@ -37,10 +37,10 @@ use tokio::{
 };
 use tonic::body::Body;
 
-/// The largest that HTTP/2 allows, so that streams which are not read cannot hold up the others.
+/// This window is the largest that HTTP/2 allows, so that streams which are not read cannot hold up the others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
-/// h2 charges an unread frame up to 256 bytes, and closes the connection if that exceeds half of its window. So many streams
-/// stay below that, even if their windows are full of the smallest batches, of 18 bytes.
+/// How many subscriptions one connection carries. h2 charges an unread frame up to 256 bytes, and closes the connection if that
+/// exceeds half of its window. So many streams stay below that, even if their windows are full of the smallest batches, of 18 bytes.
 const SUBSCRIPTIONS: usize = 256;
 /// The time to open a further connection.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
@@ -49,26 +49,31 @@ pub(super) struct Pool {
     pub(super) origin: Uri,
     transport: Transport,
     url: String,
-    /// The pool counts as broken when this is.
+    /// The first connection. The pool counts as broken when this one is.
     first: Arc<Channel>,
     further: Mutex<Vec<Arc<Channel>>>,
     opening: tokio::sync::Mutex<()>,
     pub(super) outbox: Arc<Outbox>,
-    /// As JSON.
+    /// The random id of the outbox, as JSON.
     pub(super) outbox_id: Bytes,
     /// The bytes of hints that may be in flight. They are requests of their own, so the outbox does not see them.
     pub(super) hint_room: Semaphore,
-    /// The stream that takes new calls, and its place.
-    pub(super) calls: Mutex<Option<(Arc<Stream>, Weak<Slot>)>>,
-    /// That of the connections. A caller's own may end before them.
+    pub(super) calls: Mutex<Option<CurrentStream>>,
+    /// The runtime of the connections. A caller's own may end before them.
     pub(super) runtime: Handle,
+}
+
+/// The stream that takes new calls.
+pub(super) struct CurrentStream {
+    pub(super) stream: Arc<Stream>,
+    pub(super) slot: Weak<Slot>,
 }
 
 type Driver = http2::Connection<TokioIo<Watched>, Body, TokioExecutor>;
 
 struct Channel {
     sender: SendRequest<Body>,
-    /// Until the connection has ended. Only the driver knows the peer's limit of streams.
+    /// The driver, until the connection has ended. Only the driver knows the peer's limit of streams.
     driver: Arc<Mutex<Option<Driver>>>,
     most_streams: AtomicUsize,
     streams: AtomicUsize,
@@ -128,20 +133,23 @@ impl Pool {
             return Ok(slot);
         }
         let channel = Channel::dial(&self.transport, &self.url).await?;
-        drop(channel.knock(&self.url, wire::PROBE).await?);
+        drop(channel.send_empty(&self.url, wire::PROBE).await?);
         let slot =
             channel.slot(is_subscription).ok_or_else(|| unreachable(&self.url, "it allows no streams"))?;
         lock(&self.further).push(channel);
         Ok(slot)
     }
 
-    /// Without it, a leader of release 0.1.5 is silent while a large request arrives, and a ping would wait behind that request.
+    /// Without a heartbeat, a leader of release 0.1.5 is silent while a large request arrives, and a ping would wait behind that.
     pub(super) fn listen_to_heartbeat(&self, Slot { channel, .. }: &Slot) {
-        let is_first = !channel.has_heartbeat.swap(true, Relaxed);
-        let Some(slot) = is_first.then(|| channel.slot(false)).flatten() else { return };
+        let had_heartbeat = channel.has_heartbeat.swap(true, Relaxed);
+        if had_heartbeat {
+            return;
+        }
+        let Some(slot) = channel.slot(false) else { return };
         let url = self.url.clone();
         self.runtime.spawn(async move {
-            let Ok(mut beats) = slot.channel.knock(&url, wire::HEARTBEAT).await else { return };
+            let Ok(mut beats) = slot.channel.send_empty(&url, wire::HEARTBEAT).await else { return };
             while Arc::strong_count(&slot.channel) > 1
                 && let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut beats).poll_frame(cx)).await
             {}
@@ -151,14 +159,16 @@ impl Pool {
 
 impl Drop for Pool {
     fn drop(&mut self) {
-        lock(&self.calls).iter().for_each(|(stream, _)| stream.retire());
+        if let Some(current) = &*lock(&self.calls) {
+            current.stream.retire();
+        }
     }
 }
 
 impl Channel {
     async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
         let mut stream = Watched::new(transport.dial(url).await?);
-        let knocks = stream.knocks();
+        let keep_alives = stream.keep_alives();
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
@@ -168,7 +178,7 @@ impl Channel {
             .initial_stream_window_size(STREAM_WINDOW)
             // A batch of events then needs one frame, and one read.
             .max_frame_size(wire::BATCH_BYTES as u32)
-            // Until the peer has said it. That of Envoy, and enough for the first probes of a large group.
+            // This holds until the peer has said its limit. It is that of Envoy, and enough for a large group's first probes.
             .initial_max_send_streams(1024)
             // Late answers to cancelled calls are normal.
             .max_local_error_reset_streams(None)
@@ -180,31 +190,42 @@ impl Channel {
         let driven = driver.clone();
         tokio::spawn(poll_fn(move |cx| {
             let mut driver = lock(&driven);
-            driver.take_if(|driver| Pin::new(driver).poll(cx).is_ready());
-            if driver.is_some() { Poll::Pending } else { Poll::Ready(()) }
+            if let Some(running) = &mut *driver
+                && Pin::new(running).poll(cx).is_pending()
+            {
+                return Poll::Pending;
+            }
+            *driver = None;
+            Poll::Ready(())
         }));
-        let (streams, subscriptions, has_heartbeat) = Default::default();
-        let channel = Arc::new(Self { sender, driver, most_streams, streams, subscriptions, has_heartbeat });
-        tokio::spawn(Self::keep_alive(Arc::downgrade(&channel), url.into(), knocks));
+        let channel = Arc::new(Self {
+            sender,
+            driver,
+            most_streams,
+            streams: AtomicUsize::new(0),
+            subscriptions: AtomicUsize::new(0),
+            has_heartbeat: AtomicBool::new(false),
+        });
+        tokio::spawn(Self::keep_alive(Arc::downgrade(&channel), url.into(), keep_alives));
         Ok(channel)
     }
 
     /// Lets the leader hear from this end while a slow link brings its replies or events.
-    async fn keep_alive(channel: Weak<Self>, url: String, mut knocks: mpsc::Receiver<()>) {
-        while knocks.recv().await.is_some() {
+    async fn keep_alive(channel: Weak<Self>, url: String, mut keep_alives: mpsc::Receiver<()>) {
+        while keep_alives.recv().await.is_some() {
             let Some(slot) = channel.upgrade().and_then(|channel| channel.slot(false)) else { continue };
             let url = url.clone();
-            // The answer waits behind those, and must not delay the next knock.
-            tokio::spawn(async move { drop(slot.channel.knock(&url, wire::PROBE).await) });
+            // The answer waits behind those replies and events, and must not delay the next request.
+            tokio::spawn(async move { drop(slot.channel.send_empty(&url, wire::PROBE).await) });
         }
     }
 
     /// Sends an empty request. Any answer shows that the listener has kept a new connection: if a call found out, its outcome
     /// would be unknown.
-    async fn knock(&self, url: &str, method: &str) -> Result<Incoming, Reason> {
-        let knock = Request::post(format!("{url}{method}")).header(CONTENT_TYPE, "application/grpc");
-        let knock = knock.body(Body::empty()).map_err(|error| unreachable(url, error))?;
-        let answer = self.sender.clone().send_request(knock).await;
+    async fn send_empty(&self, url: &str, method: &str) -> Result<Incoming, Reason> {
+        let request = Request::post(format!("{url}{method}")).header(CONTENT_TYPE, "application/grpc");
+        let request = request.body(Body::empty()).map_err(|error| unreachable(url, error))?;
+        let answer = self.sender.clone().send_request(request).await;
         Ok(answer.map_err(|error| unreachable(url, error))?.into_body())
     }
 
@@ -214,14 +235,17 @@ impl Channel {
         {
             self.most_streams.store(driver.current_max_send_streams(), Relaxed);
         }
-        let is_full = self.streams.load(Relaxed)
-            >= self.most_streams.load(Relaxed).min(wire::STREAMS as usize)
-            || is_subscription && self.subscriptions.load(Relaxed) >= SUBSCRIPTIONS;
-        (!is_full).then(|| {
-            self.streams.fetch_add(1, Relaxed);
-            self.subscriptions.fetch_add(is_subscription.into(), Relaxed);
-            Slot { channel: self.clone(), is_subscription }
-        })
+        let streams = self.streams.load(Relaxed);
+        let most_streams = self.most_streams.load(Relaxed).min(wire::STREAMS as usize);
+        if streams >= most_streams {
+            return None;
+        }
+        if is_subscription && self.subscriptions.load(Relaxed) >= SUBSCRIPTIONS {
+            return None;
+        }
+        self.streams.fetch_add(1, Relaxed);
+        self.subscriptions.fetch_add(is_subscription.into(), Relaxed);
+        Some(Slot { channel: self.clone(), is_subscription })
     }
 }
 

@@ -8,7 +8,7 @@
 use super::{client::Route, target::Target};
 use crate::{
     Gap, Reason, TARGET, lock,
-    ring::{Cursor, OVERHEAD, Ring},
+    ring::{Amount, Cursor, OVERHEAD, Ring},
     wire::Batch,
 };
 use futures_util::StreamExt;
@@ -29,6 +29,7 @@ use tokio::{
 
 /// After this long without a leader, subscribers get a gap. There may never be another one: entities can have moved to a new group.
 const LONGEST_VACANCY: Duration = Duration::from_secs(30);
+/// The pause before the relay looks again for a leader that has refused it, or that the store has not confirmed.
 const RETRY: Duration = Duration::from_millis(250);
 /// How long a new subscriber waits for the stream of events to open. It misses nothing that the leader's buffer holds.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
@@ -42,9 +43,17 @@ pub(super) type Item = Result<(Fence, Batch), Gap>;
 pub(super) struct Relay {
     pub(super) target: Arc<Target>,
     pub(super) items: Arc<Ring<Item>>,
-    /// Set when the stream has first opened, or failed to.
+    /// This is set when the stream has first opened, or failed to.
     connected: Arc<SetOnce<()>>,
     _reading: AbortOnDrop,
+}
+
+/// Where a new subscriber begins.
+pub(super) struct Start {
+    pub(super) relay: Arc<Relay>,
+    /// The position of its first item in the relay's buffer.
+    pub(super) next: u64,
+    pub(super) cursor: Cursor,
 }
 
 /// What the clones of a proxy share. The relay runs only while there are subscribers.
@@ -58,8 +67,8 @@ impl Hub {
         Arc::new(Self { target, relay: Mutex::default() })
     }
 
-    /// Reaches the leader. Returns the relay, and the position from which a new subscriber reads.
-    pub(super) async fn join(&self) -> Result<(Arc<Relay>, u64, Cursor), Reason> {
+    /// Reaches the leader. Returns where a new subscriber begins.
+    pub(super) async fn join(&self) -> Result<Start, Reason> {
         let target = &self.target;
         let (route, next) = loop {
             let route = target.route(|_| true).await?;
@@ -76,18 +85,20 @@ impl Hub {
         let cursor = relay.items.cursor(from);
         // Only then does a publisher know that it has this subscriber to wait for.
         let _ = timeout(CONNECT_WITHIN, relay.connected.wait()).await;
-        Ok((relay, from, cursor))
+        Ok(Start { relay, next: from, cursor })
     }
 
     fn relay(&self, route: &Route, next: u64) -> (Arc<Relay>, u64) {
-        let (target, mut shared) = (&self.target, lock(&self.relay));
+        let target = &self.target;
+        let mut shared = lock(&self.relay);
         if let Some(relay) = shared.upgrade() {
             let end = relay.items.end();
             return (relay, end);
         }
         let client = &target.leases.client;
         let items = Arc::new(Ring::new(target.limits.event_bytes));
-        let (at, connected) = (Position::of(route, next), Arc::new(SetOnce::new()));
+        let at = TermProgress::of(route, next);
+        let connected = Arc::new(SetOnce::new());
         let reader =
             Reader { target: target.clone(), items: items.clone(), connected: connected.clone(), at };
         let relay = Arc::new(Relay {
@@ -105,11 +116,11 @@ struct Reader {
     target: Arc<Target>,
     items: Arc<Ring<Item>>,
     connected: Arc<SetOnce<()>>,
-    at: Position,
+    at: TermProgress,
 }
 
 /// How far a term was read.
-struct Position {
+struct TermProgress {
     process: AttemptId,
     replica: ReplicaId,
     fence: Fence,
@@ -118,7 +129,7 @@ struct Position {
     is_complete: bool,
 }
 
-impl Position {
+impl TermProgress {
     fn of(route: &Route, next: u64) -> Self {
         let (process, fence) = route.term();
         Self { process, replica: route.replica.clone(), fence, next, is_complete: false }
@@ -161,7 +172,8 @@ impl Reader {
 
     /// Waits for the latest term, while it may have unread events.
     async fn next_route(&self) -> Arc<Route> {
-        let (Self { target, at, .. }, mut refusal) = (self, None);
+        let Self { target, at, .. } = self;
+        let mut last_refusal = None;
         loop {
             match target.route(|route| !(at.is_complete && at.is_in(route))).await {
                 Ok(route) if route.fence() > at.fence || at.is_in(&route) => return route,
@@ -176,7 +188,8 @@ impl Reader {
                     }
                 }
                 Err(reason) => {
-                    if refusal.replace(reason.clone()).as_ref() != Some(&reason) {
+                    let previous = last_refusal.replace(reason.clone());
+                    if previous.as_ref() != Some(&reason) {
                         tracing::warn!(target: TARGET, lease = %target.name, %reason, "the leader refuses a subscription");
                         self.gap(Gap::Unreadable);
                     }
@@ -186,7 +199,7 @@ impl Reader {
         }
     }
 
-    /// `route`, and the unread terms before it that can still be reached. A watch may skip short terms.
+    /// Returns `route`, and the unread terms before it that can still be reached. A watch may skip short terms.
     async fn unread_terms(&self, mut route: Arc<Route>) -> Vec<Arc<Route>> {
         let lost = self.target.view.borrow().lost;
         let mut terms = vec![route.clone()];
@@ -209,9 +222,10 @@ impl Reader {
             if !(follows && self.at.is_complete) {
                 self.gap(Gap::LeaderLost);
             }
-            self.at = Position::of(route, 0);
+            self.at = TermProgress::of(route, 0);
         }
-        let (batches, mut wait) = (route.link.subscribe(self.at.next).await, Duration::ZERO);
+        let batches = route.link.subscribe(self.at.next).await;
+        let mut wait = Duration::ZERO;
         let _ = self.connected.set(());
         let mut batches = match batches {
             Ok(batches) => batches,
@@ -223,16 +237,20 @@ impl Reader {
             }
             self.at.is_complete = batch.events.is_empty();
             self.at.next = batch.first;
-            let (ring, mut parts) = (&self.items, Vec::from_iter(from_fn(|| batch.split(ITEM_BYTES))));
-            let size = parts.iter().fold((0, 0), |(events, bytes), (part, count)| {
-                (events + count, bytes + part.events.len() - count * Batch::LENGTH)
-            });
-            let has_room = ring.has_room(size.0, size.1);
+            let ring = &self.items;
+            let mut parts = Vec::from_iter(from_fn(|| batch.split(ITEM_BYTES)));
+            let mut events = Amount::default();
+            for (part, count) in &parts {
+                events.count += count;
+                events.bytes += part.json_bytes(*count);
+            }
+            let has_room = ring.has_room(events);
             if !has_room
                 && wait.is_zero()
                 && let Ok(info) = route.link.probe(false).await
             {
-                // Only half, so that a stuck subscriber does not make the leader give up on the others in this process.
+                // The relay waits only half as long as the leader, so that a stuck subscriber does not make the leader give up on the
+                // others in this process.
                 wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
             }
             if !has_room {
@@ -240,15 +258,16 @@ impl Reader {
                 parts = parts.into_iter().flat_map(|(mut part, _)| from_fn(move || part.split(1))).collect();
             }
             let items = parts.into_iter().map(|(part, count)| {
-                let size = part.events.len() - count * Batch::LENGTH + (count - 1) * OVERHEAD;
+                // Each event counts with an overhead, and the ring adds one of those for the item.
+                let size = part.json_bytes(count) + (count - 1) * OVERHEAD;
                 (Ok((fence, part)), size)
             });
             if has_room || wait.is_zero() {
-                ring.with_room(size, Duration::ZERO, || ring.push(items)).await;
-                self.at.next += size.0 as u64;
+                ring.with_room(events, Duration::ZERO, || ring.push(items)).await;
+                self.at.next += events.count as u64;
             } else {
-                for item in items {
-                    ring.with_room((1, item.1), wait, || ring.push([item])).await;
+                for (item, size) in items {
+                    ring.with_room(Amount::one(size), wait, || ring.push([(item, size)])).await;
                     self.at.next += 1;
                 }
             }

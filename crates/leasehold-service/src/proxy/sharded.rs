@@ -31,7 +31,8 @@ struct Group {
 impl<P: Protocol> Sharded<P> {
     pub(crate) fn new(client: &Arc<Client>, layout: Layout, limits: Limits) -> Self {
         let settings = Settings { protocol: Descriptor::of::<P>(), limits, budget: client.budget.share() };
-        let (leases, hubs) = (Leases::group(client, &layout), vec![OnceLock::new(); layout.count() as usize]);
+        let leases = Leases::group(client, &layout);
+        let hubs = vec![OnceLock::new(); layout.count() as usize];
         Self { group: Arc::new(Group { layout, leases, settings, hubs }), protocol: PhantomData }
     }
 
@@ -49,11 +50,9 @@ impl<P: Protocol> Sharded<P> {
 
     fn shard(&self, shard: u32) -> Proxy<P> {
         let Group { layout, leases, settings, hubs } = &*self.group;
-        Proxy::to(
-            hubs[shard as usize]
-                .get_or_init(|| Hub::new(Target::new(leases, layout.lease(shard), settings)))
-                .clone(),
-        )
+        let hub =
+            hubs[shard as usize].get_or_init(|| Hub::new(Target::new(leases, layout.lease(shard), settings)));
+        Proxy::to(hub.clone())
     }
 }
 

@@ -56,14 +56,14 @@ enum Progress {
 }
 
 /// A call in a stream. Dropping it cancels the call.
-pub(super) struct Call {
+pub(super) struct StreamCall {
     stream: Arc<Stream>,
-    /// Until it is answered.
+    /// The number of the call, until it is answered.
     number: Option<u64>,
     progress: oneshot::Receiver<Progress>,
 }
 
-impl Call {
+impl StreamCall {
     pub(super) async fn answer(mut self) -> Result<Bytes, CallError> {
         loop {
             match (&mut self.progress).await.unwrap_or(Progress::Answered(Err(Unknown(Reason::NoReply)))) {
@@ -73,21 +73,28 @@ impl Call {
                 }
                 Progress::Paused(rest) => {
                     self.progress = rest;
-                    self.stream.change(|state| state.notices.extend(Some(tag::MORE).zip(self.number)));
+                    self.stream.change(|state| {
+                        if let Some(number) = self.number {
+                            state.notices.push((tag::MORE, number));
+                        }
+                    });
                 }
             }
         }
     }
 }
 
-impl Drop for Call {
+impl Drop for StreamCall {
     fn drop(&mut self) {
         let Some(number) = self.number else { return };
         self.stream.change(|state| {
-            if state.calls.remove(&number).is_some()
-                && number < state.first_new
-                && !self.stream.lane.remove(number)
-            {
+            let was_pending = state.calls.remove(&number).is_some();
+            let was_offered = number < state.first_new;
+            if !was_pending || !was_offered {
+                return;
+            }
+            let is_unsent = self.stream.lane.remove(number);
+            if !is_unsent {
                 state.notices.push((tag::CANCEL, number));
             }
         });
@@ -100,7 +107,7 @@ impl Stream {
     }
 
     /// Gives the head back if the stream is retired.
-    pub(super) fn call(self: &Arc<Self>, head: Head, payload: &Payload) -> Result<Call, Head> {
+    pub(super) fn call(self: &Arc<Self>, head: Head, payload: &Payload) -> Result<StreamCall, Head> {
         let (waiter, progress) = oneshot::channel();
         let deadline = Instant::now() + Envelope::timeout_for(head.wait);
         self.change(|state| {
@@ -113,7 +120,7 @@ impl Stream {
                 number,
                 Pending { head, payload: payload.clone(), deadline, parts: Vec::new(), waiter },
             );
-            Ok(Call { stream: self.clone(), number: Some(number), progress })
+            Ok(StreamCall { stream: self.clone(), number: Some(number), progress })
         })
     }
 
@@ -140,9 +147,12 @@ impl Stream {
     /// Changes the state, and wakes the writer.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = lock(&self.state);
-        let (result, writer) = (change(&mut state), state.writer.take());
+        let result = change(&mut state);
+        let writer = state.writer.take();
         drop(state);
-        writer.into_iter().for_each(Waker::wake);
+        if let Some(writer) = writer {
+            writer.wake();
+        }
         result
     }
 
@@ -150,7 +160,8 @@ impl Stream {
     pub(super) fn poll_write(&self, cx: &Context<'_>) -> Poll<Option<Frame<Bytes>>> {
         let state = &mut *lock(&self.state);
         // Where there are other callers, those that are ready to run add their calls first.
-        if state.first_new < state.next && state.calls.len() > 1 && !replace(&mut state.has_yielded, true) {
+        if state.first_new < state.next && state.calls.len() > 1 && !state.has_yielded {
+            state.has_yielded = true;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -163,7 +174,9 @@ impl Stream {
         }
         if state.first_new < state.next {
             let trip = writer.trip();
-            for (&number, call) in state.calls.range_mut(replace(&mut state.first_new, state.next)..) {
+            let first_new = state.first_new;
+            state.first_new = state.next;
+            for (&number, call) in state.calls.range_mut(first_new..) {
                 if writer.offer(number, call.payload.size, call.deadline) {
                     call.write(&mut writer.message, number, 0..call.payload.size, trip);
                 }
@@ -184,9 +197,11 @@ impl Stream {
 
     /// Passes the answers on until the stream ends. It never waits for a caller.
     pub(super) async fn read(&self, body: Incoming) -> Result<(), tonic::Status> {
-        let (mut messages, mut answers) = (stream::messages(body), Vec::new());
+        let mut messages = stream::messages(body);
+        let mut answers = Vec::new();
         while let Some(mut message) = messages.message().await? {
-            let (mut state, mut has_ended) = (lock(&self.state), false);
+            let mut state = lock(&self.state);
+            let mut has_ended = false;
             while let Some((tag, number, body)) = stream::item(&mut message) {
                 match tag {
                     tag::END => has_ended = true,
@@ -196,7 +211,9 @@ impl Stream {
                     tag::FAILURE => _ = self.lane.remove(number),
                     _ => {}
                 }
-                answers.extend(state.receive(tag, number, body));
+                if let Some(answer) = state.receive(tag, number, body) {
+                    answers.push(answer);
+                }
             }
             let is_done = state.is_retired && state.calls.is_empty();
             drop(state);
@@ -260,13 +277,17 @@ impl State {
                 let reason = Reason::TooLarge { bytes: call.parts.len(), limit: wire::LARGEST_MESSAGE };
                 return Some((self.calls.remove(&number)?.waiter, Progress::Answered(Err(Unknown(reason)))));
             }
-            return (was_unasked && call.parts.len() >= UNASKED_BYTES).then(|| {
-                let (waiter, rest) = oneshot::channel();
-                (replace(&mut call.waiter, waiter), Progress::Paused(rest))
-            });
+            if was_unasked && call.parts.len() >= UNASKED_BYTES {
+                let (next_waiter, rest) = oneshot::channel();
+                let waiter = replace(&mut call.waiter, next_waiter);
+                return Some((waiter, Progress::Paused(rest)));
+            }
+            return None;
         }
-        let Pending { mut parts, waiter, .. } =
-            matches!(tag, tag::REPLY | tag::FAILURE).then(|| self.calls.remove(&number))??;
+        if !matches!(tag, tag::REPLY | tag::FAILURE) {
+            return None;
+        }
+        let Pending { mut parts, waiter, .. } = self.calls.remove(&number)?;
         let answer = match tag {
             tag::REPLY if parts.is_empty() => Ok(body),
             tag::REPLY => {

@@ -1,6 +1,6 @@
 //! What a subscriber reads.
 
-use super::relay::{Item, Relay};
+use super::relay::{Item, Relay, Start};
 use crate::{
     Gap, TARGET,
     keyed::strip_mark,
@@ -24,7 +24,7 @@ use std::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many events [`Subscription::forward`] puts into a mailbox.
+/// How many events [`Subscription::forward`] puts into a mailbox. Without a limit, a slow actor would use up the memory.
 const CREDITS: usize = 256;
 /// How much a subscriber takes from the shared buffer at once.
 const READ_BYTES: usize = 16 << 10;
@@ -53,8 +53,7 @@ pub struct Credit {
 pub struct Subscription<T> {
     relay: Arc<Relay>,
     taken: std::vec::IntoIter<Item>,
-    /// The item that is being read, and the offset of its next event.
-    current: (Fence, Batch, usize),
+    current: CurrentItem,
     next: u64,
     cursor: Cursor,
     reading: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
@@ -64,21 +63,30 @@ pub struct Subscription<T> {
     value: PhantomData<fn() -> T>,
 }
 
+/// The item that is being read.
+struct CurrentItem {
+    fence: Fence,
+    /// Its `first` is the number of the next event.
+    batch: Batch,
+    /// Where the next event begins in the batch.
+    offset: usize,
+}
+
 /// The next event or mark.
 struct Found {
     sequence: u64,
-    /// Within the current item.
+    /// Where its JSON is in the current item.
     json: Range<usize>,
     is_mark: bool,
 }
 
 impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
-    pub(super) fn new((relay, next, cursor): (Arc<Relay>, u64, Cursor)) -> Self {
+    pub(super) fn new(Start { relay, next, cursor }: Start) -> Self {
         Self {
             cursor,
             relay,
             taken: Vec::new().into_iter(),
-            current: (Fence::FIRST, Batch::default(), 0),
+            current: CurrentItem { fence: Fence::FIRST, batch: Batch::default(), offset: 0 },
             next,
             reading: None,
             has_warned: false,
@@ -132,16 +140,8 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
-        let event = ready!(self.poll_item(cx)).and_then(|Found { sequence, json, is_mark }| {
-            let json = &self.current.1.events[json];
-            let value = if is_mark { wire::decode(json).map(Err) } else { wire::decode(json).map(Ok) };
-            value.map(|value| Event { fence: self.current.0, sequence, value }).map_err(|reason| {
-                if !std::mem::replace(&mut self.has_warned, true) {
-                    tracing::warn!(target: TARGET, lease = %self.relay.target.name, %reason, "an event cannot be read");
-                }
-                Gap::Unreadable
-            })
-        });
+        let found = ready!(self.poll_item(cx));
+        let event = found.and_then(|found| self.decode(found));
         if let Err(gap) = event {
             let cause = match gap {
                 Gap::Lagged => "lagged",
@@ -154,11 +154,28 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         Poll::Ready(event)
     }
 
+    fn decode(&mut self, Found { sequence, json, is_mark }: Found) -> Result<Event<Result<T, String>>, Gap> {
+        let json = &self.current.batch.events[json];
+        let value = if is_mark { wire::decode(json).map(Err) } else { wire::decode(json).map(Ok) };
+        match value {
+            Ok(value) => Ok(Event { fence: self.current.fence, sequence, value }),
+            Err(reason) => {
+                if !self.has_warned {
+                    self.has_warned = true;
+                    tracing::warn!(target: TARGET, lease = %self.relay.target.name, %reason, "an event cannot be read");
+                }
+                Err(Gap::Unreadable)
+            }
+        }
+    }
+
     fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Result<Found, Gap>> {
         loop {
-            let (_, batch, offset) = &mut self.current;
+            let CurrentItem { batch, offset, .. } = &mut self.current;
             while let Some(event) = Batch::next_event(&mut &batch.events[*offset..]) {
-                (*offset, batch.first) = (*offset + Batch::LENGTH + event.len(), batch.first + 1);
+                let sequence = batch.first;
+                batch.first += 1;
+                *offset += Batch::LENGTH + event.len();
                 let json = match &self.key {
                     Some(_) if event.is_empty() => return Poll::Ready(Err(Gap::LeaderLost)),
                     Some(key) => event.strip_prefix(&key[..]),
@@ -166,14 +183,15 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                 };
                 let is_mark = json.is_none();
                 if let Some(json) = json.or_else(|| strip_mark(event, self.key.as_ref()?)) {
-                    let (sequence, json) = (batch.first - 1, *offset - json.len()..*offset);
+                    let json = *offset - json.len()..*offset;
                     return Poll::Ready(Ok(Found { sequence, json, is_mark }));
                 }
             }
             *batch = Batch::default();
             *offset = 0;
             if let Some(item) = self.taken.next() {
-                self.current = item.map(|(fence, batch)| (fence, batch, 0))?;
+                let (fence, batch) = item?;
+                self.current = CurrentItem { fence, batch, offset: 0 };
                 continue;
             }
             let from = self.next;
@@ -189,7 +207,9 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                 .boxed()
             });
             let (first, items) = ready!(reading.poll_unpin(cx));
-            (self.reading, self.next, self.taken) = (None, first + items.len() as u64, items.into_iter());
+            self.reading = None;
+            self.next = first + items.len() as u64;
+            self.taken = items.into_iter();
             self.cursor.set(self.next);
             if first != from {
                 return Poll::Ready(Err(Gap::Lagged));

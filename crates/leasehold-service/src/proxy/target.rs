@@ -26,7 +26,7 @@ use tracing::{Instrument, field::Empty};
 
 /// How long answers are still awaited from a term that was lost.
 const AFTER_LOSS: Duration = Duration::from_millis(250);
-/// The same after an orderly end. Its answers were sent, and only a slow process or network delays them.
+/// How long they are awaited after an orderly end. They were sent, and only a slow process or network delays them.
 const AFTER_RELEASE: Duration = Duration::from_secs(20);
 /// A route that fails later than this is replaced without a pause.
 const STABLE: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ const LASTING: Duration = Duration::from_secs(30);
 pub(super) struct Settings {
     pub(super) protocol: Descriptor,
     pub(super) limits: Limits,
-    /// Each lease has a share of it.
+    /// The budget for requests. Each lease has a share of it.
     pub(super) budget: Arc<Budget>,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Target {
 
 struct Resolver {
     protocol: Descriptor,
-    /// Its receivers are those that wait for a route.
+    /// The state of the search. Its receivers are those that wait for a route.
     state: watch::Sender<State>,
     wanted: Notify,
     failed: Notify,
@@ -189,8 +189,11 @@ impl Resolver {
 
     /// Runs until it is dropped.
     async fn keep_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
-        self.state.send_replace(State::Searching(leader.map_or(Reason::NoLeader, |_| Reason::NotReady)));
-        let (mut backoff, mut is_retry, mut failing_since) = (backoff(), false, None);
+        let obstacle = if leader.is_some() { Reason::NotReady } else { Reason::NoLeader };
+        self.state.send_replace(State::Searching(obstacle));
+        let mut backoff = backoff();
+        let mut is_retry = false;
+        let mut failing_since = None;
         loop {
             while self.state.receiver_count() == 0 {
                 failing_since = None;
@@ -198,12 +201,14 @@ impl Resolver {
             }
             match self.search(leases, lease, leader, is_retry).await {
                 Ok(route) => {
-                    let (failed, since) = (self.failed.notified(), Instant::now());
+                    let failed = self.failed.notified();
+                    let since = Instant::now();
                     self.state.send_replace(State::Found(route));
                     failed.await;
-                    (is_retry, failing_since) = (false, None);
+                    is_retry = false;
+                    failing_since = None;
                     if since.elapsed() < STABLE {
-                        // Short, because the leader was there just now.
+                        // The pause is short, because the leader was there just now.
                         sleep(backoff.next_delay() / 10).await;
                     } else {
                         backoff.reset();
@@ -214,9 +219,11 @@ impl Resolver {
                         leases.warn_of_no_leader(lease, &reason);
                     }
                     // The first answer may have come from an outdated address.
-                    let state =
-                        if is_retry && !reason.is_transient() { State::Refused } else { State::Searching };
-                    self.state.send_replace(state(reason.clone()));
+                    if is_retry && !reason.is_transient() {
+                        self.state.send_replace(State::Refused(reason.clone()));
+                    } else {
+                        self.state.send_replace(State::Searching(reason.clone()));
+                    }
                     sleep(backoff.next_delay()).await;
                     self.state.send_replace(State::Searching(reason));
                     is_retry = true;
@@ -245,9 +252,10 @@ impl Resolver {
             self.state.send_replace(State::Searching(reason.clone()));
         }
         // A known leader may outlast an outage of the store. If it has not, the store is why no other is found.
-        let route = Box::pin(leases.client.find(search))
-            .await
-            .map_err(|reason| refreshed.err().filter(|_| reason.is_transient()).unwrap_or(reason))?;
+        let route = Box::pin(leases.client.find(search)).await.map_err(|reason| match refreshed {
+            Err(of_store) if reason.is_transient() => of_store,
+            _ => reason,
+        })?;
         leases.check_count(route.info.shards)?;
         Ok(route)
     }

@@ -16,15 +16,15 @@ use std::{
     time::Duration,
 };
 
-pub(super) type Message = Box<dyn Any + Send>;
+pub(super) type ActorMessage = Box<dyn Any + Send>;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Adapter {
-    pub(super) decode: fn(&[u8], Port) -> Result<Message, Reason>,
-    pub(super) send: fn(&ActorCell, Message),
+    pub(super) decode: fn(&[u8], Port) -> Result<ActorMessage, Reason>,
+    pub(super) send: fn(&ActorCell, ActorMessage),
     /// Returns whether the actor has a message for the notice.
     pub(super) notify: fn(&ActorCell, Notice) -> bool,
-    /// Equal for messages of the same variant.
+    /// Returns a number that is equal for messages of the same variant.
     pub(super) variant: fn(&dyn Any) -> u64,
     /// Whether a message is that of a withdrawn call. Never, if the message cannot be looked into.
     pub(super) is_withdrawn: fn(&dyn Any) -> bool,
@@ -47,7 +47,7 @@ impl Adapter {
     pub(crate) fn of_service<S: Service>() -> Self {
         let decode = |json: &[u8], port| {
             let (request, _) = reply::decode_request(json, None)?;
-            Ok(Box::new(S::request(request, Reply::new(port))) as Message)
+            Ok(Box::new(S::request(request, Reply::new(port))) as ActorMessage)
         };
         // Such actors may keep long polls without marking them, and these must not stall a handoff.
         Self { default_drain: Duration::from_secs(2), ..Self::of_worker::<S>(decode) }
@@ -58,7 +58,7 @@ impl Adapter {
             (_, Some(port)) if !port.is_cast() => {
                 Err(Reason::Malformed("the request has no `Reply`, so it must be sent with `tell`".into()))
             }
-            (request, _) => Ok(Box::new(A::Msg::request(request)) as Message),
+            (request, _) => Ok(Box::new(A::Msg::request(request)) as ActorMessage),
         };
         let is_withdrawn = |message: &dyn Any| {
             message.downcast_ref().and_then(A::Msg::as_request).is_some_and(reply::is_withdrawn)
@@ -66,27 +66,31 @@ impl Adapter {
         Self { is_withdrawn, ..Self::of_worker::<ServiceWorker<A>>(decode) }
     }
 
-    /// For entities, whose calls pass no actor.
+    /// The adapter for entities, whose calls pass no actor.
     pub(crate) fn of_handler() -> Self {
         Self::of_worker::<HandlerActor>(|_, _| Err(Reason::NotReady))
     }
 
-    /// For a future that only publishes.
+    /// The adapter for a future that only publishes.
     pub(crate) fn without_actor() -> Self {
         let decode =
             |_: &[u8], _| Err(Reason::Malformed("the leader only publishes, and takes no calls".into()));
         Self { has_actor: false, ..Self::of_worker::<HandlerActor>(decode) }
     }
 
-    fn of_worker<W: Worker>(decode: fn(&[u8], Port) -> Result<Message, Reason>) -> Self {
+    fn of_worker<W: Worker>(decode: fn(&[u8], Port) -> Result<ActorMessage, Reason>) -> Self {
         Self {
             decode,
             // An actor that takes no message is ending, and its calls are refused when the term has ended.
             send: |actor, message| {
-                drop(message.downcast::<W::Msg>().map(|message| actor.send_message(*message)));
+                if let Ok(message) = message.downcast::<W::Msg>() {
+                    let _ = actor.send_message(*message);
+                }
             },
             notify: |actor, notice| {
-                W::wanted_notice(notice).map(|message| actor.send_message(message)).is_some()
+                let Some(message) = W::wanted_notice(notice) else { return false };
+                let _ = actor.send_message(message);
+                true
             },
             variant: |message| {
                 let variant = message.downcast_ref::<W::Msg>().map(discriminant);

@@ -46,17 +46,17 @@ pub(crate) struct Admission {
     pub(super) events: Ring<Bytes>,
     /// The limit of the latest `publish_within`, in milliseconds, or zero.
     pub(super) event_wait_ms: AtomicU64,
-    /// Events of entities that wait for their commit.
+    /// How many turns of entities have events that wait for their commit.
     pub(super) promised: AtomicUsize,
-    /// Set if another group serves its entities: what callers and subscribers are told.
+    /// What callers and subscribers are told, once another group serves the term's entities.
     pub(super) retirement: OnceLock<Reason>,
-    /// Set from a `Quiesce` until a `Resume`. Its receivers are the holds.
+    /// Whether the term is between a `Quiesce` and a `Resume`. Its receivers are the holds.
     pub(super) is_draining: watch::Sender<bool>,
     pub(super) stop: StopRequest,
     pub(super) line: Arc<Line>,
-    /// Set for entities. Their calls go straight to it, since each key has a queue of its own.
+    /// The handler of a shard of entities. Their calls go straight to it, since each key has a queue of its own.
     pub(super) handler: OnceLock<Weak<dyn KeyedHandler>>,
-    /// For the requests of this term.
+    /// The budget for the requests of this term.
     requests: Arc<Budget>,
     predecessor: Option<(ReplicaId, Fence)>,
     trace: TraceContext,
@@ -149,14 +149,15 @@ impl Admission {
         charge: Charge,
     ) -> Result<Answer, CallError> {
         let span = CallSpan::new(self.span(envelope, &request), &self.line.offer.instruments);
-        let mut handling = Handling { span, has_ended: false };
-        let answer = self.deliver(caller, envelope, request, charge, &handling.span).await;
-        handling.has_ended = true;
-        answer.inspect_err(|error| crate::record_error(&handling.span, error))
+        let mut guard = SpanGuard { span, has_ended: false };
+        let answer = self.deliver(caller, envelope, request, charge, &guard.span).await;
+        guard.has_ended = true;
+        answer.inspect_err(|error| crate::record_error(&guard.span, error))
     }
 
     fn span(&self, envelope: &Envelope, request: &[u8]) -> Span {
-        let (offer, grant) = (&self.line.offer, self.grant());
+        let offer = &self.line.offer;
+        let grant = self.grant();
         let method = || offer.protocol.method(request);
         let span = tracing::info_span!(
             target: TARGET, parent: extension::local_parent(&envelope.trace), "service.handle",
@@ -175,19 +176,21 @@ impl Admission {
         charge: Charge,
         span: &CallSpan,
     ) -> Result<Answer, CallError> {
-        let (term, deadline) = (&self.line.term, Instant::now() + envelope.timeout());
+        let term = &self.line.term;
+        let deadline = Instant::now() + envelope.timeout();
         let call = Arc::new(Call {
             term: term.clone(),
-            deadline: (!envelope.is_cast).then_some(deadline),
+            deadline: if envelope.is_cast { None } else { Some(deadline) },
             peer: caller.peer.clone(),
             metadata: envelope.metadata.clone(),
             replies: if envelope.is_cast { None } else { caller.replies(term.grant.name()) },
             is_withdrawn: false.into(),
-            answered: Arc::default(),
+            answered_at: Arc::default(),
             permits: Mutex::new(Permits { request: Some(charge), ..Permits::default() }),
         });
         let (port, answered) = Port::new(call.clone());
         if let Some(handler) = self.handler.get() {
+            // The braces move the request, so that its bytes are freed before the call waits.
             let (header, keyed) =
                 KeyedCall::new(&{ request }, port).map_err(|reason| self.record_refusal(reason))?;
             let wait = self.line.admit_keyed(call).await.map_err(|reason| self.record_refusal(reason))?;
@@ -195,7 +198,7 @@ impl Admission {
             span.in_scope(|| handler.handle(header, keyed.waiting(wait)));
             return answered.await.unwrap_or(Err(CallError::Unknown(Reason::NoReply)));
         }
-        // Boxed, because an allocator is much slower for a future above 1 KiB.
+        // The wait is boxed, because an allocator is much slower for a future above 1 KiB.
         Box::pin(self.wait_in_line(call, (port, answered), envelope, request, span)).await
     }
 
@@ -207,15 +210,19 @@ impl Admission {
         request: Bytes,
         span: &CallSpan,
     ) -> Result<Answer, CallError> {
-        let (offer, deadline) = (&self.line.offer, call.deadline.unwrap_or_else(Instant::now));
+        let offer = &self.line.offer;
+        let deadline = call.deadline.unwrap_or_else(Instant::now);
         let message = catch_unwind(AssertUnwindSafe(|| (offer.adapter.decode)(&request, port)))
             .unwrap_or_else(|_| {
                 Err(Reason::Malformed("the leader panicked while it read the request".into()))
             });
+        // The braces move the request, so that its bytes are freed before the call waits.
         let method = offer.protocol.method(&{ request }).index;
-        // Before the ticket, so that a call which is dropped has left the line by then.
-        let mut waiter =
-            Waiter { line: &self.line, call: (!envelope.is_cast).then(|| Arc::downgrade(&call)) };
+        // The waiter is made before the ticket, and so dropped after it: a dropped call has left the line when it is abandoned.
+        let mut waiter = Waiter { line: &self.line, call: None };
+        if !envelope.is_cast {
+            waiter.call = Some(Arc::downgrade(&call));
+        }
         let joined = message.and_then(|message| self.line.join(call, message, envelope, method, span));
         let mut ticket = joined.map_err(|reason| self.record_refusal(reason))?;
 
@@ -228,27 +235,27 @@ impl Admission {
             return verdict.map(|()| Answer::default()).map_err(NotDelivered);
         }
         // The answer is awaited first, so that this task wakes only once. A refusal drops the port, and so answers too.
-        let (answer, verdict) = match timeout_at(latest_start, &mut answered).await {
-            Ok(answer) => (Some(answer), timeout_at(latest_start, ticket.verdict()).await.ok()),
-            Err(_) => (None, None),
-        };
+        let early_answer = timeout_at(latest_start, &mut answered).await.ok();
+        let verdict =
+            if early_answer.is_some() { timeout_at(latest_start, ticket.verdict()).await.ok() } else { None };
         match verdict {
-            Some(verdict) => verdict,
-            None => ticket.expire().await,
+            Some(verdict) => verdict.map_err(NotDelivered)?,
+            None => ticket.expire().await.map_err(NotDelivered)?,
         }
-        .map_err(NotDelivered)?;
-        let answer = match answer {
+        let timely_answer = match early_answer {
             Some(answer) => Ok(answer),
             None => timeout_at(deadline, &mut answered).await,
         };
-        waiter.call.take_if(|_| answer.is_ok());
-        // A caller that is paused or cut off does not say that its time is up.
+        if timely_answer.is_ok() {
+            waiter.call = None;
+        }
+        // A call without an answer is abandoned here, because a caller that is paused or cut off does not say that its time is up.
         drop(waiter);
-        match answer {
+        let answer = match timely_answer {
             Ok(answer) => answer,
             Err(_) => answered.await,
-        }
-        .unwrap_or(Err(CallError::Unknown(Reason::NoReply)))
+        };
+        answer.unwrap_or(Err(CallError::Unknown(Reason::NoReply)))
     }
 
     /// Counts a request that did not get into the line.
@@ -261,7 +268,7 @@ impl Admission {
 /// Abandons a call when it is dropped.
 struct Waiter<'a> {
     line: &'a Line,
-    /// Until it is answered.
+    /// The call, until it is answered. A cast cannot be abandoned.
     call: Option<Weak<Call>>,
 }
 
@@ -274,12 +281,12 @@ impl Drop for Waiter<'_> {
 }
 
 /// Without a propagator, an exporter takes the last exit from a span as its end. So this enters the span once more.
-struct Handling {
+struct SpanGuard {
     span: CallSpan,
     has_ended: bool,
 }
 
-impl Drop for Handling {
+impl Drop for SpanGuard {
     fn drop(&mut self) {
         if !self.has_ended {
             self.span.record("error.type", crate::CANCELLED);
@@ -305,7 +312,9 @@ impl Control {
     }
 
     async fn follow(&self, mut intercepted: UnboundedReceiver<Intercepted>) {
-        let (mut actor, mut notice, mut is_quiescing) = (None, None, false);
+        let mut actor = None;
+        let mut notice = None;
+        let mut is_quiescing = false;
         loop {
             let act = async {
                 if let Some(actor) = &actor {
@@ -333,9 +342,11 @@ impl Control {
         let Offer { adapter, limits, .. } = &*line.offer;
         match notice {
             Some(Notice::Quiesce { mut within, done }) => {
-                let (asked, drain) = (Instant::now(), limits.drain.unwrap_or(adapter.default_drain));
+                let asked = Instant::now();
+                let drain = limits.drain.unwrap_or(adapter.default_drain);
                 is_draining.send_replace(true);
-                if !is_draining.is_closed() && !line.term.is_closed.load(Relaxed) {
+                let has_holds = !is_draining.is_closed();
+                if has_holds && !line.term.is_closed.load(Relaxed) {
                     let _ = timeout(drain.min(within / 2), is_draining.closed()).await;
                     within = within.saturating_sub(asked.elapsed());
                 }

@@ -6,21 +6,37 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// How many of the latest times are kept. Their shortest is expected, or under overload their median.
 const SAMPLES: usize = 5;
 /// A request that is always refused is not measured, so neither an estimate nor an overload may last.
 const VALID_FOR: Duration = Duration::from_secs(10);
+
+/// The two longest times of a period.
+#[derive(Debug, Clone, Copy, Default)]
+struct Longest {
+    first: Duration,
+    second: Duration,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Overload {
+    began: Instant,
+    /// The timeout of the call that was late.
+    timeout: Duration,
+}
 
 /// The latest times of one kind of request. Those that are not yet known count as zero.
 #[derive(Debug, Clone, Default)]
 pub struct Estimate {
     until_answer: [Duration; SAMPLES],
-    /// A handler may go on after its answer.
+    /// The times until the handler has returned, which may be after its answer.
     until_free: [Duration; SAMPLES],
-    /// The two longest times of the current period and of the one before it, the longest first.
-    longest: [[Duration; 2]; 2],
+    /// The longest times until an answer in the current period, which lasts half of `VALID_FOR`.
+    longest: Longest,
+    /// The same for the period before it.
+    longest_before: Longest,
     period_began: Option<Instant>,
-    /// When the overload began, and the timeout of the call that was late.
-    overload: Option<(Instant, Duration)>,
+    overload: Option<Overload>,
 }
 
 impl Estimate {
@@ -32,11 +48,12 @@ impl Estimate {
         }
         let age = self.period_began.map_or(VALID_FOR, |began| now - began);
         if age >= VALID_FOR / 2 {
-            let before = if age < VALID_FOR { self.longest[0] } else { Default::default() };
-            (self.longest, self.period_began) = ([Default::default(), before], Some(now));
+            self.longest_before = if age < VALID_FOR { self.longest } else { Longest::default() };
+            self.longest = Longest::default();
+            self.period_began = Some(now);
         }
-        let [first, second] = self.longest[0];
-        self.longest[0] = [first.max(took), second.max(first.min(took))];
+        let Longest { first, second } = self.longest;
+        self.longest = Longest { first: first.max(took), second: second.max(first.min(took)) };
         if took < timeout && waited + took > timeout {
             self.on_late(timeout, now);
         }
@@ -45,13 +62,14 @@ impl Estimate {
     /// Notes a call that was refused, or answered too late, because of those before it.
     pub fn on_late(&mut self, timeout: Duration, now: Instant) {
         if !self.is_overloaded(timeout, now) {
-            self.overload = Some((now, timeout));
+            self.overload = Some(Overload { began: now, timeout });
         }
     }
 
     /// That a hasty call was late says nothing about patient ones.
     pub(super) fn is_overloaded(&self, timeout: Duration, now: Instant) -> bool {
-        self.overload.is_some_and(|(began, late)| now - began < VALID_FOR && timeout <= late * 2)
+        self.overload
+            .is_some_and(|overload| now - overload.began < VALID_FOR && timeout <= overload.timeout * 2)
     }
 
     /// How long a call may wait. The rest of its spare time is for the way back of the answer or the refusal.
@@ -64,12 +82,12 @@ impl Estimate {
     /// How long before the end of its `timeout` a call must begin.
     pub(super) fn needs(&self, timeout: Duration, now: Instant) -> Duration {
         // One kind may have quick and slow requests. A single slow one may have met a stall, so the second longest counts.
-        let [[a, b], [c, d]] = self.longest;
-        let slow = a.min(c).max(b).max(d);
+        let lesser_first = self.longest.first.min(self.longest_before.first);
+        let slow = lesser_first.max(self.longest.second).max(self.longest_before.second);
         // No margin saves a request that is slower than the timeout, and the quick ones must keep some time to wait.
-        let counts = slow < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
-        let for_slow = if counts { slow.min(timeout * 3 / 4) } else { Duration::ZERO };
-        for_slow.max(self.expect(self.until_answer, timeout, now))
+        let needs_margin = slow < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
+        let margin = if needs_margin { slow.min(timeout * 3 / 4) } else { Duration::ZERO };
+        margin.max(self.expect(self.until_answer, timeout, now))
     }
 
     /// How long a request delays those behind it.
@@ -77,7 +95,7 @@ impl Estimate {
         self.expect(self.until_free, timeout, now)
     }
 
-    /// The shortest; under overload, the median.
+    /// The time to expect: the shortest of the samples, or under overload their median.
     fn expect(&self, mut samples: [Duration; SAMPLES], timeout: Duration, now: Instant) -> Duration {
         samples.sort_unstable();
         let rank = if self.is_overloaded(timeout, now) { SAMPLES / 2 } else { 0 };

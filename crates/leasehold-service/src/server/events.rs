@@ -22,8 +22,9 @@ struct Sender {
     batches: Fuse<BoxStream<'static, Bytes>>,
     /// What is left to send of the latest batch.
     rest: Bytes,
-    /// The bytes of all batches so far, and of those that the subscriber has taken.
+    /// The bytes of all batches that were begun so far.
     begun: u64,
+    /// The bytes of the batches that the subscriber has taken.
     taken: u64,
 }
 
@@ -38,8 +39,8 @@ pub(super) fn serve(batches: BoxStream<'static, Bytes>, lane: Lane, requests: In
 impl Sender {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         while let Poll::Ready(message) = self.requests.poll_next_unpin(cx) {
-            // Otherwise the subscriber has gone, or has all batches.
             let Some(Ok(message)) = message else {
+                // The subscriber has gone, or has all batches.
                 self.lane.close();
                 return Poll::Ready(None);
             };

@@ -21,7 +21,7 @@ use tonic::{Status, body::Body, metadata::MetadataMap};
 
 /// The largest request that is not for the actor, without the keys of a hint.
 const CONTROL_BYTES: usize = 1024;
-/// How long a request keeps its room while no more of it arrives.
+/// How long a request keeps its room while no more of it arrives. A limit on its whole time would refuse uploads on a slow link.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) async fn answer(
@@ -58,7 +58,8 @@ async fn dispatch(
     request: Request<Incoming>,
 ) -> Result<Response<Body>, CallError> {
     let (head, body) = request.into_parts();
-    let (method, headers) = (head.uri.path(), MetadataMap::from_headers(head.headers));
+    let method = head.uri.path();
+    let headers = MetadataMap::from_headers(head.headers);
     let lacks = |key| NotDelivered(Reason::Malformed(format!("the request has no valid `{key}`")));
     let text = |key: &'static str| headers.get(key).and_then(|value| value.to_str().ok());
     let number = |key| text(key).and_then(|text| text.parse::<u32>().ok()).ok_or_else(|| lacks(key));
@@ -92,7 +93,8 @@ async fn dispatch(
             .map_or(TraceContext::NONE, |parent| TraceContext::parse(parent).with_tracestate(state())),
         metadata: metadata.transpose().map_err(NotDelivered)?,
     };
-    let (size, admission) = (number(wire::SIZE)? as usize, server.find(&to).map_err(NotDelivered)?);
+    let size = number(wire::SIZE)? as usize;
+    let admission = server.find(&to).map_err(NotDelivered)?;
     let charge = admission.reserve(size, &envelope)?;
     let request = server.receive(read(body, size), &mut envelope).await.map_err(NotDelivered)?;
     let answer = admission.call(caller, &envelope, request, charge).await?;
@@ -129,10 +131,12 @@ async fn control(
 async fn read(body: Incoming, limit: usize) -> Result<Bytes, Reason> {
     let ReadBody { message, broke_off } =
         unary::read(body, limit, LONGEST_PAUSE).await.map_err(|_| Reason::Timeout)?;
-    let malformed = || {
-        Reason::Malformed(format!("a request must have one uncompressed message of at most {limit} bytes"))
-    };
-    message.filter(|_| !broke_off).ok_or_else(malformed)
+    match message {
+        Some(message) if !broke_off => Ok(message),
+        _ => Err(Reason::Malformed(format!(
+            "a request must have one uncompressed message of at most {limit} bytes"
+        ))),
+    }
 }
 
 fn response(body: Body) -> Response<Body> {

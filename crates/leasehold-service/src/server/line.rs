@@ -9,10 +9,10 @@
 //! Nothing can be taken out of a ractor mailbox. So a call enters it only when the actor is free, and until then can be refused
 //! or cancelled without an effect. A cast is confirmed when it is admitted, and is never refused after that.
 
-use super::{Offer, actor::Message, estimate::Estimate};
+use super::{Offer, actor::ActorMessage, estimate::Estimate};
 use crate::{
     Reason, TARGET,
-    keyed::KeyedWait,
+    keyed::{KeyedWait, Metrics},
     lock,
     reply::{Call, TermState},
     wire::Envelope,
@@ -38,21 +38,21 @@ use tracing::Span;
 
 /// How often parked calls are tried again. Waking them for each written reply would slow down the callers that do read.
 const PARKED_FOR: Duration = Duration::from_millis(5);
-/// How long work keeps its place after its caller has gone. With no time, callers that leave could start any number of tasks.
+/// How long work keeps its room after its caller has gone. With no time, callers that leave could start any number of tasks.
 /// With no limit, replies that the actor keeps would block the message that makes it drop them.
 const ABANDONED_FOR: Duration = Duration::from_secs(1);
-/// More calls than a stop can have to wait for.
+/// The permits of [`Line::awaited`]. They only count calls, so there are more than a stop can ever have to wait for.
 const MAX_AWAITED: u32 = 1 << 28;
 
 pub(super) struct Line {
     pub(super) offer: Arc<Offer>,
     pub(super) term: Arc<TermState>,
-    /// With the label. Keyed calls share them.
-    metrics: Arc<(Instruments, LeaseName)>,
+    /// Keyed calls share this with the line.
+    metrics: Arc<Metrics>,
     state: Mutex<State>,
-    /// For unanswered calls.
+    /// Each unanswered call holds a permit of this, which limits their number.
     room: Arc<Semaphore>,
-    /// For the calls that a stop waits for. Their work may go on after their callers have gone.
+    /// Each call that a stop waits for holds a permit of this. Its work may go on after its caller has gone.
     awaited: Arc<Semaphore>,
     lacks_room: Notify,
     has_parked: Notify,
@@ -70,24 +70,29 @@ struct State {
     waiting: BTreeMap<u64, Entry>,
     admitted: BTreeMap<u64, Entry>,
     parked: BTreeMap<u64, Entry>,
-    /// Their variants tell them from the actor's own messages. An own message of the same variant removes one early, but none
-    /// is ever removed late. So a call that is still here has not run.
+    /// The requests in the actor's mailbox. Their variants tell them from the actor's own messages. An own message of the same
+    /// variant removes one early, but none is ever removed late. So a call that is still here has not run.
     mailbox: VecDeque<Entry>,
-    /// The withdrawn calls in the actor's mailbox.
+    /// How many withdrawn calls are in the actor's mailbox.
     withdrawn: usize,
     /// Whether the actor handles a message, which may be its own.
     is_busy: bool,
     running: Option<Running>,
     estimates: Vec<Estimate>,
-    /// For each method, whether its calls can be recognised when they leave the mailbox. Found out with the first of them.
+    /// For each method, whether its calls can be recognised when they leave the mailbox. The first of them shows it.
     is_recognised: Vec<Option<bool>>,
     /// The sum of the entries' costs.
     backlog: Duration,
     /// How long the latest caller stayed who waited for most of that time, and then dropped its call while it ran. It is
     /// forgotten when the actor is idle.
     patience: Option<Duration>,
-    /// Calls that nobody waits for, and when they lose their places.
-    abandoned: VecDeque<(Instant, Weak<Call>)>,
+    abandoned: VecDeque<Abandoned>,
+}
+
+/// A call that nobody waits for.
+struct Abandoned {
+    loses_room_at: Instant,
+    call: Weak<Call>,
 }
 
 impl State {
@@ -99,7 +104,8 @@ impl State {
         let until = entry.arrived + patience * 5 / 4;
         let has_time = until - entry.arrived < entry.latest_start - until;
         let is_followed = !self.admitted.is_empty() || !self.waiting.is_empty();
-        (!entry.is_cast() && (from..until).contains(&now) && has_time && is_followed).then_some(until)
+        let is_likely_to_leave = !entry.is_cast() && (from..until).contains(&now);
+        if is_likely_to_leave && has_time && is_followed { Some(until) } else { None }
     }
 
     /// Whether a call that has waited no longer has the time that it needs.
@@ -115,7 +121,7 @@ pub(super) struct CallSpan(Option<Arc<OwnedSpan>>);
 
 impl CallSpan {
     pub(super) fn new(span: Span, instruments: &Instruments) -> Self {
-        Self((!span.is_disabled()).then(|| Arc::new(instruments.own(span))))
+        if span.is_disabled() { Self(None) } else { Self(Some(Arc::new(instruments.own(span)))) }
     }
 }
 
@@ -133,18 +139,32 @@ struct Running {
     method: usize,
     cost: Duration,
     timeout: Duration,
-    /// Zero for a cast, which cannot be late any more.
+    /// How long it has waited in line. This is zero for a cast, which cannot be late any more.
     waited: Duration,
     began: Instant,
-    answered: Arc<OnceLock<Instant>>,
+    answered_at: Arc<OnceLock<Instant>>,
     _cast_span: Option<CallSpan>,
+}
+
+impl Running {
+    fn begin(entry: &mut Entry, now: Instant) -> Self {
+        Self {
+            method: entry.method,
+            cost: entry.cost,
+            timeout: entry.timeout,
+            waited: if entry.is_cast() { Duration::ZERO } else { now - entry.arrived },
+            began: now,
+            answered_at: entry.call.answered_at.clone(),
+            _cast_span: entry.cast_span.take(),
+        }
+    }
 }
 
 struct Entry {
     id: u64,
     call: Arc<Call>,
-    /// Until it is in the mailbox.
-    message: Option<Message>,
+    /// The message, until it is in the mailbox.
+    message: Option<ActorMessage>,
     variant: u64,
     method: usize,
     /// How long the actor is expected to take for it.
@@ -153,14 +173,15 @@ struct Entry {
     arrived: Instant,
     earliest_start: Instant,
     latest_start: Instant,
-    /// Until the cast is admitted, the call has begun, or either is refused. It tells when the request was delivered.
+    /// Tells the ticket when the request was delivered, or why it was refused. A cast gets its verdict when it is admitted, and a
+    /// call when it begins.
     verdict: Option<oneshot::Sender<Result<Instant, Reason>>>,
     /// The parent of the handler's spans.
     span: Span,
     /// A cast has no reply, so its span lasts until it is handled.
     cast_span: Option<CallSpan>,
-    /// Set if it could not go to the actor at once.
-    wait: Option<Span>,
+    /// The span of its wait, if it could not go to the actor at once.
+    wait_span: Option<Span>,
 }
 
 impl Entry {
@@ -177,10 +198,10 @@ impl Entry {
     }
 }
 
-/// A place in the line. Dropping it cancels the request, unless that is too late.
+/// The caller's handle of a request in the line. Dropping it cancels the request, unless that is too late.
 pub(super) struct Ticket<'a> {
     line: &'a Line,
-    /// Until there is a verdict.
+    /// The id of the entry, until there is a verdict.
     id: Option<u64>,
     verdict: oneshot::Receiver<Result<Instant, Reason>>,
     is_cast: bool,
@@ -189,7 +210,7 @@ pub(super) struct Ticket<'a> {
 }
 
 impl Ticket<'_> {
-    /// `Ok` if the request was delivered.
+    /// Returns `Ok` if the request was delivered.
     pub(super) async fn verdict(&mut self) -> Result<(), Reason> {
         let verdict = (&mut self.verdict).await.unwrap_or(Err(Reason::NotReady));
         self.id = None;
@@ -225,7 +246,7 @@ impl Line {
         let is_recognised = vec![None; estimates.len()];
         let label = offer.group.as_ref().unwrap_or_else(|| term.grant.name()).clone();
         Self {
-            metrics: Arc::new((offer.instruments.clone(), label)),
+            metrics: Arc::new(Metrics { instruments: offer.instruments.clone(), label }),
             state: Mutex::new(State { estimates, is_recognised, ..State::default() }),
             room: Arc::new(Semaphore::new(offer.limits.admitted_calls)),
             awaited: Arc::new(Semaphore::new(MAX_AWAITED as usize)),
@@ -243,15 +264,17 @@ impl Line {
         self.actor(&lock(&self.state)).is_some()
     }
 
+    /// The actor, if it may be given calls.
     fn actor<'a>(&self, state: &'a State) -> Option<&'a ActorCell> {
-        let is_working = |actor: &&ActorCell| actor.get_status() < ActorStatus::Stopping;
-        state.actor.as_ref().filter(is_working).filter(|_| self.term.grant.check().is_ok())
+        let actor = state.actor.as_ref()?;
+        let is_working = actor.get_status() < ActorStatus::Stopping;
+        if is_working && self.term.grant.check().is_ok() { Some(actor) } else { None }
     }
 
     /// Admits a call that is to wait in the queue of its key, and not in this line.
     pub(super) async fn admit_keyed(&self, call: Arc<Call>) -> Result<KeyedWait, Reason> {
         let arrived = Instant::now();
-        // Parked here, it holds up no other caller of its key.
+        // A call that is parked here holds up no other caller of its key.
         while self.is_open() && call.replies.as_ref().is_some_and(|replies| !replies.has_room(1)) {
             let timeout = call.deadline.map_or(Duration::ZERO, |deadline| deadline - arrived);
             if arrived.elapsed() > Estimate::default().allowed_wait(timeout, arrived) {
@@ -269,21 +292,17 @@ impl Line {
     pub(super) fn join(
         &self,
         call: Arc<Call>,
-        message: Message,
+        message: ActorMessage,
         envelope: &Envelope,
         method: usize,
         span: &CallSpan,
     ) -> Result<Ticket<'_>, Reason> {
-        let (now, variant) = (Instant::now(), (self.offer.adapter.variant)(&*message));
+        let now = Instant::now();
+        let variant = (self.offer.adapter.variant)(&*message);
         let state = &mut *lock(&self.state);
         self.actor(state).ok_or(Reason::NotReady)?;
-        if !envelope.is_cast {
-            state.is_recognised[method].get_or_insert_with(|| {
-                call.is_withdrawn.store(true, Relaxed);
-                let is_recognised = (self.offer.adapter.is_withdrawn)(&*message);
-                call.is_withdrawn.store(false, Relaxed);
-                is_recognised
-            });
+        if !envelope.is_cast && state.is_recognised[method].is_none() {
+            state.is_recognised[method] = Some(self.can_recognise(&call, &message));
         }
         let timeout = envelope.timeout();
         let ahead = state.mailbox.len() + state.admitted.len() + state.waiting.len();
@@ -291,12 +310,19 @@ impl Line {
             state.patience = None;
             Estimate::default().allowed_wait(timeout, now)
         } else {
-            self.allowed_wait(state, envelope, method, ahead, now)
-                .inspect_err(|_| state.estimates[method].on_late(timeout, now))?
+            match self.allowed_wait(state, envelope, method, ahead, now) {
+                Ok(wait) => wait,
+                Err(reason) => {
+                    state.estimates[method].on_late(timeout, now);
+                    return Err(reason);
+                }
+            }
         };
         let cost = state.estimates[method].cost(timeout, now);
 
-        let (id, latest_start, (sender, verdict)) = (state.next_id, now + wait, oneshot::channel());
+        let id = state.next_id;
+        let latest_start = now + wait;
+        let (sender, verdict) = oneshot::channel();
         let entry = Entry {
             id,
             call,
@@ -310,19 +336,20 @@ impl Line {
             latest_start,
             verdict: Some(sender),
             span: Span::clone(span).or_current(),
-            cast_span: envelope.is_cast.then(|| span.clone()),
-            wait: None,
+            cast_span: if envelope.is_cast { Some(span.clone()) } else { None },
+            wait_span: None,
         };
         state.next_id += 1;
         state.backlog += cost;
         state.waiting.insert(id, entry);
         self.advance(state, now);
-        let mut places = [&mut state.admitted, &mut state.waiting, &mut state.parked].into_iter();
-        if let Some(entry) =
-            places.find_map(|place| place.get_mut(&id)).filter(|entry| entry.verdict.is_some())
+        let mut queues = [&mut state.admitted, &mut state.waiting, &mut state.parked].into_iter();
+        if let Some(entry) = queues.find_map(|queue| queue.get_mut(&id))
+            && entry.verdict.is_some()
         {
-            let (lease, ahead) = (self.term.grant.name(), ahead as i64);
-            entry.wait =
+            let lease = self.term.grant.name();
+            let ahead = ahead as i64;
+            entry.wait_span =
                 Some(tracing::info_span!(target: TARGET, parent: &**span, "service.queue", %lease, ahead));
             self.offer.instruments.calls_waiting(self.label(), 1);
         }
@@ -336,6 +363,14 @@ impl Line {
         })
     }
 
+    /// Whether a withdrawal of `call` would show in its `message`. This withdraws the call for a moment, and looks.
+    fn can_recognise(&self, call: &Call, message: &ActorMessage) -> bool {
+        call.is_withdrawn.store(true, Relaxed);
+        let is_recognised = (self.offer.adapter.is_withdrawn)(&**message);
+        call.is_withdrawn.store(false, Relaxed);
+        is_recognised
+    }
+
     /// How long a request may wait for a busy actor. Fails if it is expected to wait longer.
     fn allowed_wait(
         &self,
@@ -345,17 +380,19 @@ impl Line {
         ahead: usize,
         now: Instant,
     ) -> Result<Duration, Reason> {
-        let (limits, estimate, timeout) = (&self.offer.limits, &state.estimates[method], envelope.timeout());
+        let limits = &self.offer.limits;
+        let estimate = &state.estimates[method];
+        let timeout = envelope.timeout();
         let mut expected = state.backlog;
         if let Some(running) = &state.running {
             expected += running.cost.saturating_sub(now - running.began);
         }
         if estimate.is_overloaded(timeout, now) {
-            // So that few of those who wait are refused in the end.
+            // With this margin, few of the calls that wait are refused in the end.
             expected += expected / 8;
         }
         let allowed = if envelope.is_cast {
-            // It waits only until it is among the first `queued_calls`.
+            // A cast waits only until it is among the first `queued_calls`.
             let before = (ahead + 1).saturating_sub(limits.queued_calls);
             expected = expected.mul_f64(before as f64 / (ahead + 1) as f64);
             Estimate::default().allowed_wait(timeout, now)
@@ -377,13 +414,16 @@ impl Line {
         loop {
             self.admit(state, now);
             let is_free = !state.is_busy && state.mailbox.is_empty();
-            let next = state.admitted.first_entry().filter(|next| is_free || next.get().is_cast());
-            let Some(mut entry) = next.map(|next| next.remove()) else { return };
+            let Some(next) = state.admitted.first_entry() else { return };
+            if !is_free && !next.get().is_cast() {
+                return;
+            }
+            let mut entry = next.remove();
             entry.earliest_start = state.yields_until(&entry, now).unwrap_or(entry.arrived);
             if entry.is_late(now) || state.lacks_time(&entry, now) {
                 self.refuse(state, entry, Some(Reason::Overloaded), now);
             } else if entry.must_park(now) {
-                // It must not hold up other calls.
+                // A parked call must not hold up other calls.
                 lock(&entry.call.permits).leave_line();
                 state.backlog -= take(&mut entry.cost);
                 state.parked.insert(entry.id, entry);
@@ -424,9 +464,11 @@ impl Line {
         }
     }
 
-    /// Under the lock, so that nothing enters the mailbox after admission has closed.
+    /// Puts a request into the mailbox. This runs under the lock, so that nothing enters the mailbox after admission has closed.
     fn send(&self, state: &mut State, mut entry: Entry) {
-        if let (Some(actor), Some(message)) = (&state.actor, entry.message.take()) {
+        if let Some(message) = entry.message.take()
+            && let Some(actor) = &state.actor
+        {
             // ractor runs the handler in the span in which its message was sent.
             entry.span.in_scope(|| (self.offer.adapter.send)(actor, message));
         }
@@ -437,21 +479,27 @@ impl Line {
     fn decide(&self, entry: &mut Entry, verdict: Result<(), Option<Reason>>, now: Instant) {
         let Some(caller) = entry.verdict.take() else { return };
         let instruments = &self.offer.instruments;
-        if let Some(wait) = entry.wait.take() {
+        if let Some(wait_span) = entry.wait_span.take() {
             // The exporter takes the last exit from a span as its end.
-            drop(wait.entered());
+            drop(wait_span.entered());
             instruments.calls_waiting(self.label(), -1);
         }
-        let refusal =
-            verdict.as_ref().err().map(|reason| reason.as_ref().map_or(crate::CANCELLED, Reason::kind));
+        let refusal = match &verdict {
+            Ok(()) => None,
+            Err(Some(reason)) => Some(reason.kind()),
+            Err(None) => Some(crate::CANCELLED),
+        };
         instruments.call_admission(self.label(), refusal, now - entry.arrived);
-        let _ = caller.send(verdict.map(|()| now).map_err(|reason| reason.unwrap_or(Reason::Timeout)));
+        let _ = caller.send(match verdict {
+            Ok(()) => Ok(now),
+            Err(reason) => Err(reason.unwrap_or(Reason::Timeout)),
+        });
     }
 
     fn refuse(&self, state: &mut State, mut entry: Entry, reason: Option<Reason>, now: Instant) {
         state.backlog -= entry.cost;
         let estimate = &mut state.estimates[entry.method];
-        // Those that were given a margin do not count, or an overload could renew itself for ever.
+        // Calls that were given a margin do not count, or an overload could renew itself for ever.
         if reason == Some(Reason::Overloaded) && !estimate.is_overloaded(entry.timeout, entry.arrived) {
             estimate.on_late(entry.timeout, now);
         }
@@ -461,8 +509,8 @@ impl Line {
     /// Empties the line. Only confirmed casts go on to the actor.
     fn refuse_all(&self, state: &mut State) {
         let now = Instant::now();
-        let places = [take(&mut state.admitted), take(&mut state.waiting), take(&mut state.parked)];
-        for entry in places.into_iter().flat_map(BTreeMap::into_values) {
+        let queues = [take(&mut state.admitted), take(&mut state.waiting), take(&mut state.parked)];
+        for entry in queues.into_iter().flat_map(BTreeMap::into_values) {
             if entry.verdict.is_none() && self.actor(state).is_some() {
                 self.send(state, entry);
             } else {
@@ -473,17 +521,19 @@ impl Line {
 
     fn withdraw(&self, state: &mut State, id: u64, reason: Option<Reason>) {
         let now = Instant::now();
-        let place = [&mut state.waiting, &mut state.admitted, &mut state.parked]
+        let queue = [&mut state.waiting, &mut state.admitted, &mut state.parked]
             .into_iter()
-            .find(|place| place.get(&id).is_some_and(|entry| entry.verdict.is_some()));
-        if let Some(entry) = place.and_then(|place| place.remove(&id)) {
+            .find(|queue| queue.get(&id).is_some_and(|entry| entry.verdict.is_some()));
+        if let Some(queue) = queue
+            && let Some(entry) = queue.remove(&id)
+        {
             self.refuse(state, entry, reason, now);
             self.advance(state, now);
         } else if let Some(entry) =
             state.mailbox.iter_mut().find(|entry| entry.id == id && entry.verdict.is_some())
             && state.is_recognised[entry.method] == Some(true)
         {
-            // It is behind the actor's own messages, and will be skipped.
+            // The call is behind the actor's own messages, and will be skipped.
             entry.call.is_withdrawn.store(true, Relaxed);
             lock(&entry.call.permits).awaited = None;
             state.withdrawn += 1;
@@ -499,13 +549,15 @@ impl Line {
             permits.free();
         } else {
             drop(permits);
-            lock(&self.state).abandoned.push_back((Instant::now() + ABANDONED_FOR, call.clone()));
+            lock(&self.state)
+                .abandoned
+                .push_back(Abandoned { loses_room_at: Instant::now() + ABANDONED_FOR, call: call.clone() });
             self.has_abandoned.notify_one();
         }
     }
 
     pub(super) fn label(&self) -> &LeaseName {
-        &self.metrics.1
+        &self.metrics.label
     }
 
     pub(super) fn open(&self, actor: ActorCell) {
@@ -524,9 +576,11 @@ impl Line {
 
     /// The term is over. The calls that are still in the mailbox never run, and can go to the next leader.
     pub(super) fn end(&self) {
-        let (state, now) = (&mut *lock(&self.state), Instant::now());
+        let state = &mut *lock(&self.state);
+        let now = Instant::now();
         self.term.is_closed.store(true, Relaxed);
-        (state.actor, state.is_over) = (None, true);
+        state.actor = None;
+        state.is_over = true;
         self.refuse_all(state);
         while let Some(entry) = state.mailbox.pop_front() {
             self.refuse(state, entry, Some(Reason::NotReady), now);
@@ -563,8 +617,10 @@ impl Line {
             loop {
                 self.has_parked.notified().await;
                 sleep(PARKED_FOR).await;
-                let (state, now) = (&mut *lock(&self.state), Instant::now());
-                state.waiting.extend(state.parked.extract_if(.., |_, entry| !entry.must_park(now)));
+                let state = &mut *lock(&self.state);
+                let now = Instant::now();
+                let unparked = state.parked.extract_if(.., |_, entry| !entry.must_park(now));
+                state.waiting.extend(unparked);
                 self.advance(state, now);
                 if !state.parked.is_empty() {
                     self.has_parked.notify_one();
@@ -574,11 +630,11 @@ impl Line {
         let abandoned = async {
             loop {
                 let next = lock(&self.state).abandoned.pop_front();
-                let Some((at, call)) = next else {
+                let Some(Abandoned { loses_room_at, call }) = next else {
                     self.has_abandoned.notified().await;
                     continue;
                 };
-                sleep_until(at).await;
+                sleep_until(loses_room_at).await;
                 if let Some(call) = call.upgrade() {
                     lock(&call.permits).free();
                 }
@@ -590,30 +646,28 @@ impl Line {
 
 impl Gate for Line {
     fn enter(&self, message: &dyn Any) -> bool {
-        let (adapter, now) = (&self.offer.adapter, Instant::now());
+        let adapter = &self.offer.adapter;
+        let now = Instant::now();
         let state = &mut *lock(&self.state);
         if state.is_over {
             return false;
         }
         state.is_busy = true;
-        if let Some(id) = state.mailbox.front().filter(|first| first.is_late(now)).map(|first| first.id) {
+        if let Some(first) = state.mailbox.front()
+            && first.is_late(now)
+        {
+            let id = first.id;
             self.withdraw(state, id, Some(Reason::Overloaded));
         }
         let is_skipped = state.withdrawn > 0 && (adapter.is_withdrawn)(message);
-        state.withdrawn -= usize::from(is_skipped);
+        if is_skipped {
+            state.withdrawn -= 1;
+        }
         if let Some(mut entry) =
             state.mailbox.pop_front_if(|first| first.variant == (adapter.variant)(message))
         {
             state.backlog -= entry.cost;
-            state.running = (!is_skipped).then(|| Running {
-                method: entry.method,
-                cost: entry.cost,
-                timeout: entry.timeout,
-                waited: if entry.is_cast() { Duration::ZERO } else { now - entry.arrived },
-                began: now,
-                answered: entry.call.answered.clone(),
-                _cast_span: entry.cast_span.take(),
-            });
+            state.running = if is_skipped { None } else { Some(Running::begin(&mut entry, now)) };
             self.decide(&mut entry, Ok(()), now);
             if state.actor.is_none() && state.mailbox.is_empty() {
                 self.mailbox_emptied.notify_one();
@@ -624,10 +678,11 @@ impl Gate for Line {
     }
 
     fn leave(&self) {
-        let (state, now) = (&mut *lock(&self.state), Instant::now());
+        let state = &mut *lock(&self.state);
+        let now = Instant::now();
         state.is_busy = false;
-        if let Some(Running { method, timeout, waited, began, answered, .. }) = state.running.take() {
-            let took = *answered.get().unwrap_or(&now) - began;
+        if let Some(Running { method, timeout, waited, began, answered_at, .. }) = state.running.take() {
+            let took = *answered_at.get().unwrap_or(&now) - began;
             state.estimates[method].add(timeout, waited, took, now - began, now);
         }
         self.advance(state, now);

@@ -15,7 +15,7 @@ use crate::{
 use futures_util::FutureExt;
 use hyper::{server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use std::{convert::Infallible, future::pending, io, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::Notify,
     task::JoinSet,
@@ -29,14 +29,17 @@ const FLUSH: Duration = Duration::from_secs(10);
 /// h2 charges an unread frame up to 256 bytes, and closes the connection if that exceeds half of its window. This allows four
 /// such frames for each stream.
 const CONNECTION_WINDOW: u32 = STREAMS * 4 * 256 * 2;
-/// The spare connections at a time. Most end with their first request.
+/// How many spare connections there may be at a time. Few are enough, because most end with their first request.
 const SPARE: usize = 64;
 const IS_FULL: &str = "`max_connections` is reached";
-/// Strangers must not be able to fill the log.
+/// The pause after an error of `accept`. The process is probably out of file descriptors, so a try at once would fail too.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The interval between two warnings of refused connections. Strangers must not be able to fill the log.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<Server>) {
-    let (mut connections, mut spare) = (JoinSet::new(), JoinSet::new());
+    let mut connections = JoinSet::new();
+    let mut spare = JoinSet::new();
     let mut warned: Option<Instant> = None;
     loop {
         let why = tokio::select! {
@@ -57,16 +60,13 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
                         format!("{peer}: {IS_FULL}")
                     } else {
                         let served = serve(stream, transport.clone(), server.clone(), is_spare);
-                        // Health checks connect and leave. Only what was refused is worth a warning.
-                        let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
-                        let why = served.map(move |end| Some(format!("{peer}: {}", end.err().filter(is_refusal)?)));
-                        if is_spare { &mut spare } else { &mut connections }.spawn(why);
+                        let tasks = if is_spare { &mut spare } else { &mut connections };
+                        tasks.spawn(served.map(move |end| refusal(peer, end)));
                         continue;
                     }
                 }
                 Err(error) => {
-                    // Probably out of file descriptors.
-                    sleep(Duration::from_millis(100)).await;
+                    sleep(ACCEPT_PAUSE).await;
                     error.to_string()
                 }
             },
@@ -80,6 +80,14 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
     let _ = timeout(FLUSH, async { while connections.join_next().await.is_some() {} }).await;
 }
 
+/// Why a connection was refused, if it was. Health checks connect and leave, so no other end is worth a warning.
+fn refusal(peer: SocketAddr, end: io::Result<()>) -> Option<String> {
+    match end {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(format!("{peer}: {error}")),
+        _ => None,
+    }
+}
+
 async fn serve(
     stream: Box<dyn Io>,
     transport: Transport,
@@ -88,7 +96,8 @@ async fn serve(
 ) -> io::Result<()> {
     let (stream, certificate) = timeout(HANDSHAKE, transport.accept(stream)).await??;
     let caller = Arc::new(Caller::new(certificate, Some(server.replies.share())));
-    let (used, refused) = (Notify::new(), Notify::new());
+    let used = Notify::new();
+    let refused = Notify::new();
     let service = service_fn(|request| {
         if !is_spare {
             used.notify_one();

@@ -4,6 +4,7 @@ use super::admission::Admission;
 use crate::{
     Protocol, PublishError, Reason,
     keyed::{KeyedHandler, Position, key_prefix},
+    ring::Amount,
     wire,
 };
 use bytes::Bytes;
@@ -51,7 +52,7 @@ impl<P: Protocol> Publisher<P> {
         event: &P::Event,
         limit: Duration,
     ) -> impl Future<Output = Result<(), PublishError>> + Send + use<'a, P> {
-        // Outside of the future, which would otherwise need an event that is `Sync`.
+        // The event is encoded outside of the future, which would otherwise need an event that is `Sync`.
         let event = self.encode(event);
         async move {
             let event = event?;
@@ -59,7 +60,8 @@ impl<P: Protocol> Publisher<P> {
             event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
             // A loop that never has to wait must not keep the thread from its subscribers.
             tokio::task::coop::consume_budget().await;
-            let publish = |limit| events.with_room((1, event.len()), limit, || self.push(event.clone()));
+            let publish =
+                |limit| events.with_room(Amount::one(event.len()), limit, || self.push(event.clone()));
             tokio::select! {
                 biased;
                 published = publish(limit) => published,
@@ -74,11 +76,11 @@ impl<P: Protocol> Publisher<P> {
 
     fn push(&self, event: Bytes) -> Result<(), PublishError> {
         let size = event.len();
-        if self.admission.grant().check().is_ok() && self.admission.events.push([(event, size)]) {
-            Ok(())
-        } else {
-            Err(PublishError::TermOver)
+        if self.admission.grant().check().is_err() {
+            return Err(PublishError::TermOver);
         }
+        let is_pushed = self.admission.events.push([(event, size)]);
+        if is_pushed { Ok(()) } else { Err(PublishError::TermOver) }
     }
 }
 
@@ -116,9 +118,9 @@ impl Outlet {
     /// Delays a planned stop, unless one has begun.
     #[must_use]
     pub fn hold(&self) -> Option<Hold> {
-        // In this order, so that a stop cannot miss it.
+        // The hold exists before the check, so that a stop cannot miss it.
         let hold = Hold { _place: self.0.is_draining.subscribe() };
-        (!self.is_draining()).then_some(hold)
+        if self.is_draining() { None } else { Some(hold) }
     }
 
     /// Appends the term's fence token, and the number of its next event, to a reply.

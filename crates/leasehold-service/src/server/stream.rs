@@ -19,7 +19,7 @@ use crate::{
 use bytes::{Buf, Bytes};
 use futures_util::{
     FutureExt, StreamExt,
-    future::{AbortHandle, abortable},
+    future::{AbortHandle, Aborted, abortable},
     stream::FuturesUnordered,
 };
 use hyper::body::Incoming;
@@ -39,14 +39,14 @@ use tokio::{sync::oneshot, task::unconstrained, time::Instant};
 const UNWRITTEN: usize = wire::STREAMS as usize;
 /// The time for the refusal of a request whose own deadline is not known.
 const REFUSAL_WITHIN: Duration = crate::limits::DEFAULT_TIMEOUT;
-/// How many recipients a stream remembers.
+/// How many recipients a stream remembers. The caller chooses them, so there must be a limit.
 const RECIPIENTS: usize = 8192;
 
 /// What is still to be written.
 struct Answers {
     lane: Arc<Lane>,
-    /// Those that are not yet offered to the outbox, each with its call, the tag of its last item, and its deadline.
-    new: Vec<(u64, u8, Answer, Instant)>,
+    /// The answers that are not yet offered to the outbox.
+    new: Vec<NewAnswer>,
     in_line: InLine,
     /// Whether the process shuts down, and no call is running. It is reset when that is written.
     is_ending: bool,
@@ -56,12 +56,35 @@ struct Answers {
     reader: Option<Waker>,
 }
 
+struct NewAnswer {
+    number: u64,
+    /// The tag of its last item.
+    tag: u8,
+    answer: Answer,
+    deadline: Instant,
+}
+
+/// The answers that wait for their turn in the outbox.
 #[derive(Default)]
 struct InLine {
-    /// Each with the tag of its last item.
+    /// The answer to each call, with the tag of its last item.
     answers: BTreeMap<u64, (u8, Answer)>,
-    /// Those of the replies that end in the present message.
+    /// The charges of the replies that end in the present message.
     charges: Vec<Charge>,
+}
+
+/// A request for which its term has made room.
+struct Admitted {
+    admission: Arc<Admission>,
+    request: Request,
+    charge: Charge,
+}
+
+/// A call that was answered or refused.
+struct Finished {
+    number: u64,
+    answer: Result<Answer, CallError>,
+    deadline: Instant,
 }
 
 /// A request of which parts are still to come.
@@ -76,7 +99,7 @@ struct Reader {
     server: Arc<Server>,
     lane: Arc<Lane>,
     answers: Arc<Mutex<Answers>>,
-    /// By the JSON of the recipient.
+    /// The terms that were called, by the JSON of the recipient.
     terms: HashMap<Box<[u8]>, Weak<Admission>>,
     running: BTreeMap<u64, AbortHandle>,
     arriving: BTreeMap<u64, Arriving>,
@@ -90,59 +113,63 @@ pub(super) fn serve(
     requests: Incoming,
 ) -> tonic::body::Body {
     let lane = Arc::new(lane);
-    let (new, in_line, is_ending, is_over, writer, reader) = Default::default();
     let answers = Arc::new(Mutex::new(Answers {
         lane: lane.clone(),
-        new,
-        in_line,
-        is_ending,
-        is_over,
-        writer,
-        reader,
+        new: Vec::new(),
+        in_line: InLine::default(),
+        is_ending: false,
+        is_over: false,
+        writer: None,
+        reader: None,
     }));
-    let (terms, running, arriving) = Default::default();
-    let reader = Reader { server, lane, answers: answers.clone(), terms, running, arriving };
+    let reader = Reader {
+        server,
+        lane,
+        answers: answers.clone(),
+        terms: HashMap::new(),
+        running: BTreeMap::new(),
+        arriving: BTreeMap::new(),
+    };
     tokio::spawn(reader.run(caller, requests));
     stream::response(move |cx| lock(&answers).poll_write(cx))
 }
 
 impl Reader {
     async fn run(mut self, caller: Arc<Caller>, requests: Incoming) {
-        let (server, mut messages) = (self.server.clone(), stream::messages(requests));
-        let (mut closing, mut calls) = (pin!(server.wait_for_close().fuse()), FuturesUnordered::new());
-        let (mut is_closing, mut has_ended, mut ended) = (false, false, Vec::new());
+        let server = self.server.clone();
+        let mut messages = stream::messages(requests);
+        let mut closing = pin!(server.wait_for_close().fuse());
+        let mut calls = FuturesUnordered::new();
+        let mut is_closing = false;
+        let mut has_ended = false;
+        let mut finished = Vec::new();
         poll_fn(|cx| {
-            is_closing |= closing.poll_unpin(cx).is_ready();
+            if closing.poll_unpin(cx).is_ready() {
+                is_closing = true;
+            }
             while lock(&self.answers).has_room(cx)
                 && let Poll::Ready(message) = messages.poll_next_unpin(cx)
             {
-                // Otherwise the caller has gone, or wants no further answer.
-                let Some(Ok(mut message)) = message else { return Poll::Ready(()) };
-                let (now, mut announced) = (Instant::now(), None);
+                let Some(Ok(mut message)) = message else {
+                    // The caller has gone, or wants no further answer.
+                    return Poll::Ready(());
+                };
+                let now = Instant::now();
+                let mut announced_size = None;
                 while let Some((tag, number, mut body)) = stream::item(&mut message) {
-                    let size = announced.take();
+                    let size = announced_size.take();
                     match tag {
-                        tag::SIZE => announced = body.try_get_u32().ok().map(|size| size as usize),
+                        tag::SIZE => announced_size = body.try_get_u32().ok().map(|size| size as usize),
                         tag::CALL | tag::CAST if !is_closing => {
                             match self.admit(tag == tag::CAST, body, size) {
-                                Ok((admission, Request { mut envelope, mut json, .. }, charge)) => {
-                                    let whole = size.map(|size| self.expect_parts(number, &json, size));
-                                    let (server, caller, deadline) =
-                                        (&server, &caller, now + envelope.timeout());
-                                    let call = async move {
-                                        if let Some(whole) = whole {
-                                            json = Box::pin(server.receive(whole, &mut envelope))
-                                                .await
-                                                .map_err(NotDelivered)?;
-                                        }
-                                        admission.call(caller, &envelope, json, charge).await
-                                    };
-                                    // With tokio's budget, a burst of answers would be polled over and over.
-                                    let (call, cancel) = abortable(unconstrained(call));
-                                    self.running.insert(number, cancel);
-                                    calls.push(call.map(move |answer| (number, answer, deadline)));
+                                Ok(admitted) => {
+                                    let call = self.start(&server, &caller, number, admitted, size, now);
+                                    calls.push(call);
                                 }
-                                Err(error) => ended.push((number, Err(error), now + REFUSAL_WITHIN)),
+                                Err(error) => {
+                                    let deadline = now + REFUSAL_WITHIN;
+                                    finished.push(Finished { number, answer: Err(error), deadline });
+                                }
                             }
                         }
                         tag::PART => self.on_part(number, &body),
@@ -154,16 +181,22 @@ impl Reader {
                     }
                 }
             }
-            while let Poll::Ready(Some((number, answer, deadline))) = calls.poll_next_unpin(cx) {
+            while let Poll::Ready(Some((number, outcome))) = calls.poll_next_unpin(cx) {
                 self.running.remove(&number);
                 self.arriving.remove(&number);
-                ended.extend(answer.ok().map(|answer| (number, answer, deadline)));
+                // A cancelled call gets no answer.
+                if let Ok(call) = outcome {
+                    finished.push(call);
+                }
             }
-            let is_ending = is_closing && calls.is_empty() && !std::mem::replace(&mut has_ended, true);
-            if is_ending || !ended.is_empty() {
+            let is_ending = is_closing && calls.is_empty() && !has_ended;
+            if is_ending {
+                has_ended = true;
+            }
+            if is_ending || !finished.is_empty() {
                 self.change(|answers| {
-                    for (number, answer, deadline) in ended.drain(..) {
-                        answers.push(number, answer, deadline);
+                    for call in finished.drain(..) {
+                        answers.push(call);
                     }
                     answers.is_ending |= is_ending;
                 });
@@ -173,18 +206,39 @@ impl Reader {
         .await;
     }
 
-    /// `size` is given if `body` has only the first part of the request.
-    fn admit(
+    /// Returns the future of a call, which yields its number and how it has ended. `size` is given if parts are still to come.
+    fn start<'a>(
         &mut self,
-        is_cast: bool,
-        body: Bytes,
+        server: &'a Server,
+        caller: &'a Caller,
+        number: u64,
+        admitted: Admitted,
         size: Option<usize>,
-    ) -> Result<(Arc<Admission>, Request, Charge), CallError> {
+        now: Instant,
+    ) -> impl Future<Output = (u64, Result<Finished, Aborted>)> + use<'a> {
+        let Admitted { admission, request, charge } = admitted;
+        let Request { mut envelope, mut json, .. } = request;
+        let whole = size.map(|size| self.expect_parts(number, &json, size));
+        let deadline = now + envelope.timeout();
+        let call = async move {
+            if let Some(whole) = whole {
+                json = Box::pin(server.receive(whole, &mut envelope)).await.map_err(NotDelivered)?;
+            }
+            admission.call(caller, &envelope, json, charge).await
+        };
+        // With tokio's budget, a burst of answers would be polled over and over.
+        let (call, cancel) = abortable(unconstrained(call));
+        self.running.insert(number, cancel);
+        call.map(move |outcome| (number, outcome.map(|answer| Finished { number, answer, deadline })))
+    }
+
+    /// `size` is given if `body` has only the first part of the request.
+    fn admit(&mut self, is_cast: bool, body: Bytes, size: Option<usize>) -> Result<Admitted, CallError> {
         let mut request = Request::decode(is_cast, body).map_err(NotDelivered)?;
-        // It would keep its whole message in memory.
+        // The recipient is taken out, because it would keep its whole message in memory.
         let admission = self.find(&std::mem::take(&mut request.to)).map_err(NotDelivered)?;
         let charge = admission.reserve(request.json.len().max(size.unwrap_or(0)), &request.envelope)?;
-        Ok((admission, request, charge))
+        Ok(Admitted { admission, request, charge })
     }
 
     fn find(&mut self, to: &[u8]) -> Result<Arc<Admission>, Reason> {
@@ -231,7 +285,7 @@ impl Reader {
             self.change(|answers| {
                 answers.lane.remove(number);
                 answers.in_line.answers.remove(&number);
-                answers.new.retain(|(call, ..)| *call != number);
+                answers.new.retain(|new| new.number != number);
             });
         }
     }
@@ -242,7 +296,9 @@ impl Reader {
         change(&mut answers);
         let writer = answers.writer.take();
         drop(answers);
-        writer.into_iter().for_each(Waker::wake);
+        if let Some(writer) = writer {
+            writer.wake();
+        }
     }
 }
 
@@ -250,8 +306,10 @@ impl Drop for Reader {
     fn drop(&mut self) {
         self.change(|answers| {
             answers.lane.close();
-            (answers.new, answers.in_line) = Default::default();
-            (answers.is_ending, answers.is_over) = (false, true);
+            answers.new = Vec::new();
+            answers.in_line = InLine::default();
+            answers.is_ending = false;
+            answers.is_over = true;
         });
     }
 }
@@ -261,30 +319,37 @@ impl Answers {
         self.new.len() + self.in_line.answers.len() >= UNWRITTEN
     }
 
+    /// Whether more calls may be read. If not, the task is woken after the next write.
     fn has_room(&mut self, cx: &Context<'_>) -> bool {
-        self.reader = self.is_full().then(|| cx.waker().clone());
-        self.reader.is_none()
+        if self.is_full() {
+            self.reader = Some(cx.waker().clone());
+            return false;
+        }
+        self.reader = None;
+        true
     }
 
-    fn push(&mut self, number: u64, answer: Result<Answer, CallError>, deadline: Instant) {
+    fn push(&mut self, Finished { number, answer, deadline }: Finished) {
         let (tag, answer) = match answer {
             Ok(answer) => (tag::REPLY, answer),
             Err(error) => (tag::FAILURE, Answer { json: wire::encode_failure(&error).into(), charge: None }),
         };
-        self.new.push((number, tag, answer, deadline));
+        self.new.push(NewAnswer { number, tag, answer, deadline });
     }
 
     /// The next message to the caller. The charges of its replies last until it is written.
     fn poll_write(&mut self, cx: &Context<'_>) -> Poll<Option<Bytes>> {
         if self.is_full() {
-            // Their receipts are not read.
+            // The reader has paused, so the receipts of the marks are not read.
             self.lane.forget_marks();
         }
         let mut writer = self.lane.writer(cx);
-        for (number, tag, answer, deadline) in self.new.drain(..) {
+        for NewAnswer { number, tag, answer, deadline } in self.new.drain(..) {
             if writer.offer(number, answer.json.len(), deadline) {
                 writer.message.push(tag, number, &answer.json);
-                self.in_line.charges.extend(answer.charge);
+                if let Some(charge) = answer.charge {
+                    self.in_line.charges.push(charge);
+                }
             } else {
                 self.in_line.answers.insert(number, (tag, answer));
             }
@@ -295,7 +360,9 @@ impl Answers {
             self.is_ending = false;
             message.push(tag::END, 0, &[]);
         }
-        self.reader.take().into_iter().for_each(Waker::wake);
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
         match message.finish() {
             Some(bytes) => Poll::Ready(Some(Bytes::from_owner(Charged(bytes, charges)))),
             None if self.is_over => Poll::Ready(None),
@@ -320,12 +387,14 @@ impl Contents for InLine {
             _ => {
                 let (tag, answer) = entry.remove();
                 message.push(tag, call, &answer.json[part.start..]);
-                self.charges.extend(answer.charge);
+                if let Some(charge) = answer.charge {
+                    self.charges.push(charge);
+                }
             }
         }
     }
 
-    /// Its call has run, and a refusal would say otherwise.
+    /// An answer is never refused: its call has run, and a refusal would say otherwise.
     fn refuse(&mut self, _: u64) -> bool {
         false
     }

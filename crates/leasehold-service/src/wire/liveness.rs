@@ -1,7 +1,8 @@
 //! Ends a connection on which nothing arrives.
 //!
 //! The timeout of a ping cannot do that: on a slow link, the ping or its answer waits behind data. So any byte counts here, and each
-//! end has to be heard now and then. hyper pings while a connection is idle, and a caller [knocks](Watched::knocks) while it only reads.
+//! end has to be heard now and then. hyper pings while a connection is idle, and a caller that only reads sends
+//! [empty requests](Watched::keep_alives).
 
 use super::KEEP_ALIVE;
 use crate::transport::Io;
@@ -22,10 +23,11 @@ use tokio::{
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_hours(24);
 /// Time is counted in ticks, so a pause of this process counts as one, and a read needs no clock.
 const TICK: Duration = Duration::from_secs(2);
-/// A ping is sent after half of these.
+/// A connection ends after so many ticks of silence. A ping is sent after half of them.
 const SILENT_TICKS: u64 = 2 * KEEP_ALIVE.as_secs() / TICK.as_secs();
-/// So early that a leader of release 0.1.5 does not ping, because it would not wait for a slow answer.
-const KNOCK_TICKS: u64 = 3;
+/// A caller that only reads sends an empty request after so many ticks. That is so early that a leader of release 0.1.5 does not
+/// ping, because it would not wait for a slow answer.
+const KEEP_ALIVE_TICKS: u64 = 3;
 
 pub(crate) struct Watched {
     io: Box<dyn Io>,
@@ -33,20 +35,27 @@ pub(crate) struct Watched {
     ticks_since_heard: u64,
     ticks_since_written: u64,
     is_write_blocked: bool,
-    knock: Option<mpsc::Sender<()>>,
+    keep_alive: Option<mpsc::Sender<()>>,
 }
 
 impl Watched {
     pub(crate) fn new(io: Box<dyn Io>) -> Self {
         let tick = Box::pin(sleep(TICK));
-        Self { io, tick, ticks_since_heard: 0, ticks_since_written: 0, is_write_blocked: false, knock: None }
+        Self {
+            io,
+            tick,
+            ticks_since_heard: 0,
+            ticks_since_written: 0,
+            is_write_blocked: false,
+            keep_alive: None,
+        }
     }
 
     /// Says when something should be sent, because the other end is sending and has not heard from this one for a while.
-    pub(crate) fn knocks(&mut self) -> mpsc::Receiver<()> {
-        let (knock, knocks) = mpsc::channel(1);
-        self.knock = Some(knock);
-        knocks
+    pub(crate) fn keep_alives(&mut self) -> mpsc::Receiver<()> {
+        let (keep_alive, keep_alives) = mpsc::channel(1);
+        self.keep_alive = Some(keep_alive);
+        keep_alives
     }
 
     /// Takes the place of a read or write that has to wait.
@@ -64,8 +73,10 @@ impl Watched {
 
     fn on_read(&mut self) {
         self.ticks_since_heard = 0;
-        if let Some(knock) = self.knock.as_ref().filter(|_| self.ticks_since_written >= KNOCK_TICKS) {
-            let _ = knock.try_send(());
+        if let Some(keep_alive) = &self.keep_alive
+            && self.ticks_since_written >= KEEP_ALIVE_TICKS
+        {
+            let _ = keep_alive.try_send(());
             self.ticks_since_written = 0;
         }
     }
