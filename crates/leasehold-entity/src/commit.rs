@@ -1,6 +1,10 @@
-//! The database as one process uses it: all its terms share the commits, with one batch in flight and no timer, and the reads.
+//! The database as one process uses it. All its terms share one stream of commits, and one of reads.
 //!
-//! This layer knows neither shards nor keys. An [`Owner`] submits changes, and is called back when they have ended.
+//! Each stream has one batch in flight. No timer collects a batch: the next one has what has arrived in the meantime.
+//!
+//! This layer knows neither shards nor keys. An [`Owner`] takes [`room`] for a [`change`], and submits it. The [`queue`] chooses the
+//! changes of the next batch, within a [`limit`]. The [`batcher`] commits them, and calls each sender back when its change has ended.
+//! The [`reader`] batches reads with a queue of its own. Both report to [`health`], as do the jobs of [`upkeep`].
 
 mod batcher;
 mod change;
@@ -15,7 +19,7 @@ pub(crate) mod upkeep;
 
 pub(crate) use change::{Lineage, Rejection, Writes};
 pub(crate) use destinations::Receiver;
-pub(crate) use owner::{Owner, new_sequence};
+pub(crate) use owner::{Owner, Served, new_sequence};
 
 use crate::database::{Database, Swept};
 use change::Change;
@@ -26,19 +30,22 @@ use room::Room;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The room for all uncommitted changes: four batches.
+/// The room for all uncommitted changes: four full batches of 1,024 times 4 KiB. A party alone gets half, so it can fill one batch
+/// while another is in flight.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
 
 /// Why a key has work. The sorts take turns wherever they meet, so that none waits for a backlog of another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Sort {
-    /// Also what a term does for itself, and the save of a checkpoint.
+    /// A caller waits. What a term does for itself, and the save of a checkpoint, count as calls too.
     Call,
     /// A commit or a hint has announced a row.
     Announced,
     /// The search has found messages, or a page has left some.
     Mailbox,
+    /// The search has found a due timer.
     Timer,
+    /// The search has found a due alarm, or a page has left it.
     Alarm,
 }
 
@@ -76,9 +83,9 @@ impl Backend {
             database,
             health,
         });
-        for (name, swept) in
-            [("the sweep of receipts", Swept::Receipts), ("the sweep of histories", Swept::Histories)]
-        {
+        let sweeps =
+            [("the sweep of receipts", Swept::Receipts), ("the sweep of histories", Swept::Histories)];
+        for (name, swept) in sweeps {
             let weak = Arc::downgrade(&backend);
             backend.health.supervise(name, move |check| upkeep::sweep(weak.clone(), swept, check));
         }
@@ -87,7 +94,7 @@ impl Backend {
         backend
     }
 
-    /// For the test cluster. Each party can then have only one small change uncommitted.
+    /// Takes all room, for the test cluster. Each party can then have only one small change uncommitted.
     pub(crate) fn fill_room(&self) -> room::Share {
         self.uncommitted.charge(room::Party::new(0, Sort::Call, 0), UNCOMMITTED_BYTES)
     }

@@ -1,7 +1,8 @@
 //! One term of one shard: it claims its rows, says whether turns may begin, and ends when its owner does.
 //!
-//! The files below have what the shards of a kind share: the search for due work, the lines in which it waits, and the places for
-//! tasks. This layer runs no turn. It hands a [`Ticket`] to the keys.
+//! The files below have what the shards of a [`Kind`] share. The [`search`] finds stored work that is due, and wakes its keys. These
+//! wait in the lines of [`due`] for room; a task first waits for one of the [`places`]. This layer runs no turn. It hands a [`Ticket`]
+//! to the keys.
 
 mod assignment;
 mod due;
@@ -14,16 +15,17 @@ mod task_runs;
 
 pub(crate) use assignment::other_group;
 pub(crate) use due::{FIRST_ALLOWANCE, Ticket, Wanted, weight};
-pub(crate) use kind::{Kind, Settings};
+pub(crate) use kind::{Kind, Services, Settings};
 pub(crate) use places::{Place, Running};
 pub(crate) use probation::{CrashCounts, MAX_CRASHES, Probation, Step, Suspect, Suspects};
 pub(crate) use search::LONGEST_PAUSE;
 
 use crate::{
     StorageError,
-    commit::{Owner, room::Share},
+    commit::{Owner, Served, room::Share},
     lock,
 };
+use due::Source;
 use leasehold::{BoxError, Term, extension::Input, ractor::ActorRef, store::EndReason};
 use leasehold_service::{Reason, extension::Outlet};
 use std::{
@@ -35,7 +37,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A term that cannot claim its rows makes way for another replica.
+/// A term that cannot claim its rows within this time makes way for another replica. By default, a request times out in half of it.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 /// How long a handoff waits for the database, so that its subscribers need no gap.
 const VERIFY_WITHIN: Duration = Duration::from_secs(1);
@@ -65,16 +67,28 @@ impl Shard {
         outlet: Outlet,
         keys: Weak<dyn Keys>,
     ) -> Arc<Self> {
-        let (served, row) = (Some((outlet.clone(), kind.instruments.clone())), term.name().as_str().into());
-        let owner = Owner::new(&kind.backend, kind.name.clone(), term, row, served);
-        let (began, actor, suspects) = (Instant::now(), OnceLock::new(), OnceCell::new());
-        Arc::new(Self { kind, index, owner, outlet, began, keys, actor, suspects })
+        let served = Served { outlet: outlet.clone(), instruments: kind.instruments.clone() };
+        let row = term.name().as_str().into();
+        let owner = Owner::new(&kind.backend, kind.name.clone(), term, row, Some(served));
+        Arc::new(Self {
+            kind,
+            index,
+            owner,
+            outlet,
+            began: Instant::now(),
+            keys,
+            actor: OnceLock::new(),
+            suspects: OnceCell::new(),
+        })
     }
 
     /// Why no turn may begin.
     pub(crate) fn refusal(&self) -> Option<Reason> {
-        let is_over = || self.owner.check().is_err() || self.outlet.is_closed();
-        self.outlet.retirement().cloned().or_else(|| is_over().then_some(Reason::NotReady))
+        if let Some(reason) = self.outlet.retirement() {
+            return Some(reason.clone());
+        }
+        let is_over = self.owner.check().is_err() || self.outlet.is_closed();
+        if is_over { Some(Reason::NotReady) } else { None }
     }
 
     pub(crate) async fn start(self: &Arc<Self>, actor: ActorRef<Input>) -> Result<(), BoxError> {
@@ -85,13 +99,20 @@ impl Shard {
             self.owner.term.spawn(self.clone().end_with_owner());
         }
         lock(&self.kind.shards).insert(self.index, Arc::downgrade(self));
-        self.kind.due.search_soon.iter().for_each(|search| search.notify_one());
+        // The new shard may have work that is due.
+        for source in Source::ALL {
+            self.kind.due.request_search(source);
+        }
         Ok(())
     }
 
-    /// No key is active any more.
+    /// Spares the subscribers a gap, if the database still has all commits of the term. No key may be active any more.
     pub(crate) async fn stop(&self) {
-        if self.kind.backend.health.failure().is_none() && self.verify_commits().await {
+        if self.kind.backend.health.failure().is_some() {
+            return;
+        }
+        let has_all_commits = self.verify_commits().await;
+        if has_all_commits {
             self.outlet.settle("", &[]);
         }
     }
@@ -126,20 +147,24 @@ impl Shard {
     /// Whether the database is found to have this term's last commit. If it lacks it, the term ends.
     async fn verify_commits(&self) -> bool {
         let lineage = self.owner.lineage();
-        self.outlet.retirement().is_none()
-            && timeout(VERIFY_WITHIN, self.owner.read(&lineage, Vec::new()))
-                .await
-                .is_ok_and(|read| read.is_ok())
+        if self.outlet.retirement().is_some() {
+            return false;
+        }
+        // Each read checks the owner row, even one that asks for nothing else.
+        let read = timeout(VERIFY_WITHIN, self.owner.read(&lineage, Vec::new())).await;
+        matches!(read, Ok(Ok(_)))
     }
 
-    /// The one place where an error of a read or a commit ends the term.
+    /// Ends the term when its owner ends. No other code turns the error of a read or a commit into the end of the term.
     async fn end_with_owner(self: Arc<Self>) {
-        if let Err(error) = self.retire_if_replaced(self.owner.ended().await).await {
+        let error = self.owner.ended().await;
+        if let Err(error) = self.retire_if_replaced(error).await {
             self.fail(error.into());
         }
     }
 
-    /// A missing owner row alone proves nothing, because a restore also removes it.
+    /// Retires the shard if another group or store has its kind, and otherwise returns the error. A missing owner row alone proves
+    /// nothing, because a restore also removes it.
     async fn retire_if_replaced(&self, error: StorageError) -> Result<(), StorageError> {
         if self.owner.lacks_row()
             && let Some(reason) = self.kind.check_assignment().await?

@@ -8,7 +8,7 @@ use crate::{
     Entity, Storage, StorageError, TARGET, check_name,
     commit::{Lineage, Owner, Sort, Writes},
     database::{CHECKPOINT, Read, Record, State, Table, retry_pauses},
-    shard::lease_store::{LeaseStore, Rows},
+    shard::lease_store::{LeaseStore, Scope},
 };
 use leasehold::{
     Semaphore, Term,
@@ -22,12 +22,13 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// Between the lease and the name in the key of a named checkpoint. No lease has it.
+/// The character between the lease and the name in the key of a named checkpoint. No name of a lease has it.
 pub(crate) const SEPARATOR: char = '\t';
+/// How often a checkpoint checks its owner row. [`Storage::checkpoint`] promises that a reset ends the term within this time.
 const CONFIRM_EVERY: Duration = Duration::from_secs(2);
 /// A worker may claim a checkpoint late in its stop, so the stop ends only a claim that has waited for so long.
 const CLAIM_AT_LEAST: Duration = Duration::from_secs(2);
-/// How often a save looks whether a full receiver has room again.
+/// How often a save looks whether a full receiver has room again. That only reads memory, so it can be frequent.
 const ROOM_EVERY: Duration = Duration::from_millis(100);
 
 /// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the term that has
@@ -54,9 +55,10 @@ pub struct Checkpoint {
     owner: Arc<Owner>,
     saved: Option<State>,
     outbox: Outbox,
-    /// Set with the first message. Once a save with messages is rejected, a later value must not pass over them.
+    /// All saves from the first message on share this lineage. Once a save with messages is rejected, a later value must not pass
+    /// over them.
     lineage: Option<Arc<Lineage>>,
-    /// `None` under a session lock.
+    /// Objects to other stores of leases while the checkpoint lives. `None` under a session lock.
     _lease_store: Option<Arc<LeaseStore>>,
 }
 
@@ -96,27 +98,19 @@ impl Storage {
         extension::needs(term, self.backend.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let claimed = async {
-            self.refuse_place(term).await?;
-            let mut pauses = None;
-            while let Some(lease_store) = &lease_store {
-                match lease_store.bind(Rows::Checkpoint(term.name())).await {
-                    Err(StorageError::Database(error)) => {
-                        if pauses.is_none() {
-                            tracing::warn!(target: TARGET, lease = %term.name(), error, "a checkpoint waits for its database or store");
-                        }
-                        sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await;
-                    }
-                    bound => {
-                        bound?;
-                        break;
-                    }
-                }
+            self.refuse_semaphore(term).await?;
+            if let Some(lease_store) = &lease_store {
+                bind_to_store(lease_store, term).await?;
             }
             term.check()?;
             let owner = Owner::new(&self.backend, CHECKPOINT.into(), term.clone(), key, None);
             owner.claim().await?;
-            let saved = owner.read(&owner.lineage(), vec![(Table::State, usize::MAX)]).await?.pop().flatten();
-            Ok((owner, if let Some(Record::State(state)) = saved { Some(state) } else { None }))
+            let mut found = owner.read(&owner.lineage(), vec![(Table::State, usize::MAX)]).await?;
+            let saved = match found.pop().flatten() {
+                Some(Record::State(state)) => Some(state),
+                _ => None,
+            };
+            Ok((owner, saved))
         };
         let stop = StopRequest::of(term);
         let out_of_time = async {
@@ -142,8 +136,8 @@ impl Storage {
         })
     }
 
-    /// Release 0.1.4 gave each place a checkpoint. The semaphores that have used this keep it.
-    async fn refuse_place(&self, term: &Term) -> Result<(), StorageError> {
+    /// Refuses the term of a semaphore. Release 0.1.4 gave each place a checkpoint. The semaphores that have used this keep it.
+    async fn refuse_semaphore(&self, term: &Term) -> Result<(), StorageError> {
         static WARNING: Once = Once::new();
         let Some(semaphore) = extension::semaphore_of(term) else { return Ok(()) };
         let owner_row =
@@ -153,13 +147,8 @@ impl Storage {
              the name of the work, and use its term"
         );
         let rows = (0..Semaphore::MAX_LIMIT).map(owner_row).collect();
-        if self
-            .backend
-            .read(&Lineage::new(semaphore.into(), Sort::Call), rows)
-            .await
-            .iter()
-            .all(Option::is_none)
-        {
+        let found = self.backend.read(&Lineage::new(semaphore.into(), Sort::Call), rows).await;
+        if found.iter().all(Option::is_none) {
             return Err(StorageError::Config(why));
         }
         WARNING.call_once(|| tracing::warn!(target: TARGET, "{why}"));
@@ -167,7 +156,24 @@ impl Storage {
     }
 }
 
-/// Ends a wait with its term. It comes first, so that its own error is told if that has ended the term.
+/// Binds the checkpoints of a lease to its store. While the database or the store fails, this waits.
+async fn bind_to_store(lease_store: &LeaseStore, term: &Term) -> Result<(), StorageError> {
+    let mut pauses = None;
+    loop {
+        let error = match lease_store.bind(Scope::Checkpoint(term.name())).await {
+            Err(StorageError::Database(error)) => error,
+            bound => return bound,
+        };
+        let is_first_failure = pauses.is_none();
+        if is_first_failure {
+            tracing::warn!(target: TARGET, lease = %term.name(), error, "a checkpoint waits for its database or store");
+        }
+        let pause = pauses.get_or_insert_with(retry_pauses).next_delay();
+        sleep(pause).await;
+    }
+}
+
+/// Awaits `work` until the term ends. The work is polled first, so that its own error is told if that has ended the term.
 async fn while_held<T>(
     term: &Term,
     work: impl Future<Output = Result<T, StorageError>>,
@@ -205,7 +211,7 @@ pub(crate) fn parse_saved<T: DeserializeOwned>(
     read.map_err(|why| StorageError::Unreadable(format!("the checkpoint of {lease} cannot be read: {why}")))
 }
 
-/// So that a worker which has nothing to save notices a reset too.
+/// Checks the owner row regularly, so that a worker which has nothing to save notices a reset too.
 async fn keep_confirming(owner: Weak<Owner>) {
     loop {
         sleep(CONFIRM_EVERY).await;
@@ -238,7 +244,9 @@ impl Checkpoint {
     /// delivers each record exactly once. The guarantees and limits are those of [`Turn::send`](crate::Turn::send). Each
     /// message begins a trace of its own.
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
-        self.lineage.get_or_insert_with(|| self.owner.lineage());
+        if self.lineage.is_none() {
+            self.lineage = Some(self.owner.lineage());
+        }
         self.outbox.push::<To>(key.as_ref(), None, &{ message });
     }
 
@@ -267,7 +275,7 @@ impl Checkpoint {
     /// Like [`save`](Self::save).
     pub async fn delete(mut self) -> Result<(), StorageError> {
         self.commit(None).await?;
-        self.storage.forget_checkpoint(&self.owner.row, self.owner.term.fence().get().cast_signed()).await
+        self.storage.forget_checkpoint(&self.owner.row, self.owner.stored_fence()).await
     }
 
     async fn commit(&mut self, state: Option<State>) -> Result<(), StorageError> {
@@ -278,9 +286,9 @@ impl Checkpoint {
             if !sent.is_empty() {
                 backend.check_destinations(sent).await?;
             }
+            let bytes = state.as_ref().map_or(0, |state| state.json.len());
             loop {
-                let room =
-                    self.owner.room(Sort::Call, state.as_ref().map_or(0, |state| state.json.len())).await;
+                let room = self.owner.room(Sort::Call, bytes).await;
                 // A worker that stops has little left to send, and its receivers may stay full for longer than it has.
                 if !backend.destinations.is_full(sent) || stop.is_made() || self.owner.check().is_err() {
                     return Ok(room);
@@ -290,12 +298,12 @@ impl Checkpoint {
             }
         };
         let room = while_held(term, Box::pin(admitted)).await?;
-        // From here to the committer, nothing is awaited, so a dropped future loses no message.
-        let mail = std::mem::take(&mut self.outbox).finish().map_err(StorageError::Invalid)?.map(Arc::from);
+        // From here to the batcher, nothing is awaited, so a dropped future loses no message.
+        let outbox = std::mem::take(&mut self.outbox);
+        let mail = outbox.finish().map_err(StorageError::Invalid)?.map(Arc::from);
         let lineage = self.lineage.clone().unwrap_or_else(|| self.owner.lineage());
-        self.owner
-            .commit_in(room, &lineage, Writes { state: Some(state.clone()), mail, ..Writes::default() })
-            .await?;
+        let writes = Writes { state: Some(state.clone()), mail, ..Writes::default() };
+        self.owner.commit_in(room, &lineage, writes).await?;
         self.saved = state;
         Ok(())
     }

@@ -20,6 +20,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+/// Longer delays count as this one, so that adding a delay to a time cannot overflow.
 pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The state of one key, and its handlers. A key gets its row with its first change, and until then begins each turn as `Default`.
@@ -254,7 +255,8 @@ impl<E: Entity> Turn<E> {
     /// Like [`timer`](Self::timer), at a time of the database's clock. One in the past is due at once.
     pub fn timer_at(&mut self, name: impl AsRef<str>, time: SystemTime, message: E::Protocol) {
         // A time long ago would look like a backlog.
-        let (now, latest) = (self.now(), self.now() + LONGEST_DELAY);
+        let now = self.now();
+        let latest = self.now() + LONGEST_DELAY;
         let named = Named { name: name.as_ref(), due: Due::At(time.clamp(now, latest)), task: None };
         self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ message });
     }
@@ -262,15 +264,9 @@ impl<E: Entity> Turn<E> {
     /// Starts a task after the commit, and replaces the timer or task of that name. This turn fails if `T` was not
     /// [registered](crate::Host::task). The limits are those of [`timer`](Self::timer).
     pub fn start<T: Task<Entity = E>>(&mut self, name: impl AsRef<str>, task: T) {
-        if self
-            .setup
-            .tasks
-            .as_ref()
-            .is_some_and(|tasks| tasks.iter().all(|known| known.type_id != std::any::TypeId::of::<T>()))
-        {
-            self.effects
-                .outbox
-                .fail(format!("the task `{}` is not registered: add it with `Host::task`", T::KIND));
+        if !self.setup.can_start::<T>() {
+            let why = format!("the task `{}` is not registered: add it with `Host::task`", T::KIND);
+            self.effects.outbox.fail(why);
         }
         let id = Some((T::KIND, AttemptId::random().to_hex()));
         let named = Named { name: name.as_ref(), due: Due::After(Duration::ZERO), task: id };

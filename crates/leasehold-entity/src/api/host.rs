@@ -9,7 +9,7 @@ use crate::{
     Entity, ServeError, Storage, StorageError, Task, check_name,
     database::{CHECKPOINT, FaultKind, retry_pauses},
     key::{Common, Keys, receipt::KEEP_RECEIPT},
-    shard::{Kind, Settings, lease_store::Rows, other_group},
+    shard::{Kind, Services, Settings, lease_store::Scope, other_group},
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
@@ -20,10 +20,12 @@ use leasehold_service::{Network, NetworkError, extension};
 use std::{any::TypeId, fmt, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
+/// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could overflow.
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
-/// How long the database and the kind of a replica that has crashed still count as those of its group.
+/// How long the database and the kind of a replica that has crashed still count as those of its group. A group that
+/// moves to a new database must wait for this long.
 const ROSTER_TTL: Duration = Duration::from_secs(15);
-/// How often a kind is assigned while the outcome is unknown.
+/// How often a kind is assigned while the outcome is unknown. Giving up at once could leave the kind with no running group.
 const ASSIGN_TRIES: u32 = 5;
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
@@ -163,11 +165,12 @@ impl<E: Entity> Host<E> {
         if let Some(time) = settings.keep_history {
             check_history(&storage, time).await?;
         }
-        let (replacing, lease_store) =
-            (settings.replacing.clone(), storage.lease_store(shards.node().store()));
-        lease_store.check(Rows::Kind(E::KIND)).await?;
-        if let Some([group, count]) =
-            other_group(&storage.backend, E::KIND, &layout).await.map_err(StorageError::from)?
+        let replacing = settings.replacing.clone();
+        let lease_store = storage.lease_store(shards.node().store());
+        lease_store.check(Scope::Kind(E::KIND)).await?;
+        let assigned_to =
+            other_group(&storage.backend, E::KIND, &layout).await.map_err(StorageError::from)?;
+        if let Some([group, count]) = assigned_to
             && replacing.as_ref() != Some(&group)
         {
             return Err(belongs_to(E::KIND, &group, count).into());
@@ -179,11 +182,17 @@ impl<E: Entity> Host<E> {
             tasks: Some(tasks),
             keep_history: settings.keep_history,
         })));
-        let on = (shards.node(), extension::Hints::of(network));
-        let of_process = (storage.backend.clone(), storage.probation.clone(), lease_store.clone());
-        let common = Common::new(Kind::new(of_process, settings, layout.clone(), on, announced), runner);
+        let services = Services {
+            node: shards.node(),
+            hints: extension::Hints::of(network),
+            backend: storage.backend.clone(),
+            probation: storage.probation.clone(),
+            lease_store: lease_store.clone(),
+        };
+        let common = Common::new(Kind::new(services, settings, layout.clone(), announced), runner);
 
-        let (unfit, database) = (storage.backend.health.unfit.subscribe(), storage.database().clone());
+        let unfit = storage.backend.health.unfit.subscribe();
+        let database = storage.database().clone();
         let shards = shards.warm_up(move |_| {
             let database = database.clone();
             async move { database.read(Vec::new()).await.map(drop).map_err(StorageError::from) }
@@ -192,9 +201,9 @@ impl<E: Entity> Host<E> {
         let make = move |index, term, outlet| Keys::new(of_shards.clone(), index, term, outlet) as _;
         let shards = extension::serve::<E::Protocol>(network, shards, unfit, make).await?;
 
-        // Last, so that the former group is not retired for one that cannot be joined.
+        // The kind is assigned last, so that the former group is not retired for one that cannot be joined.
         let assigned = async {
-            lease_store.bind(Rows::Kind(E::KIND)).await?;
+            lease_store.bind(Scope::Kind(E::KIND)).await?;
             assign(&storage, E::KIND, &layout, replacing.as_deref()).await
         };
         if let Err(error) = assigned.await {
@@ -209,8 +218,10 @@ impl<E: Entity> Host<E> {
 fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout, ServeError> {
     let kind = settings.kind;
     let refuse = |why: String| Err(StorageError::Config(why).into());
-    let (count, replacing) = (shards.count().unwrap_or_default(), settings.replacing.as_deref());
-    check_name("kind", kind).and_then(|()| check_count(count)).map_err(StorageError::Config)?;
+    let count = shards.count().unwrap_or_default();
+    let replacing = settings.replacing.as_deref();
+    check_name("kind", kind).map_err(StorageError::Config)?;
+    check_count(count).map_err(StorageError::Config)?;
     let layout = Layout::new(shards.group(), count)?;
     if kind == CHECKPOINT {
         return refuse(format!("the kind `{CHECKPOINT}` is reserved for checkpoints"));
@@ -264,7 +275,8 @@ async fn announce(
     node: &Node,
     layout: &Layout,
 ) -> Result<[RosterEntry; 2], ServeError> {
-    let (database, group) = (storage.database(), layout.name());
+    let database = storage.database();
+    let group = layout.name();
     let id = database.id().await.map_err(StorageError::from)?;
     let of_database = agree(node, format!("{group}/database"), &id).await?.map_err(|_| {
         StorageError::Config(format!(
@@ -287,7 +299,8 @@ async fn agree(
     roster: String,
     value: &str,
 ) -> Result<Result<RosterEntry, ReplicaId>, NetworkError> {
-    let (name, value) = (LeaseName::new(roster)?, ReplicaId::from_stored(value)?);
+    let name = LeaseName::new(roster)?;
+    let value = ReplicaId::from_stored(value)?;
     let own = Candidacy { name: name.clone(), replica: value.clone(), id: AttemptId::random(), priority: 0 };
     let entry = RosterEntry::announce(node, own, ROSTER_TTL).await?;
     match node.store_handle().candidates(&name).await?.into_iter().next() {
@@ -299,14 +312,15 @@ async fn agree(
     }
 }
 
-/// Fails if the kind belongs to another group.
+/// Gives the kind to this group. Fails if it belongs to another one.
 async fn assign(
     storage: &Storage,
     kind: &str,
     layout: &Layout,
     replacing: Option<&str>,
 ) -> Result<(), StorageError> {
-    let (mut pauses, mut tries) = (retry_pauses(), 1);
+    let mut pauses = retry_pauses();
+    let mut tries = 1;
     let (group, count) = loop {
         match storage.database().assign(kind, layout, replacing).await {
             // The former group may be retired already.
@@ -315,7 +329,7 @@ async fn assign(
         }
         sleep(pauses.next_delay()).await;
     };
-    if (group.as_str(), count) != (layout.name().as_str(), layout.count().into()) {
+    if group != layout.name().as_str() || count != i64::from(layout.count()) {
         return Err(belongs_to(kind, &group, count));
     }
     Ok(())

@@ -6,7 +6,10 @@ use bytes::Bytes;
 use leasehold_service::{Reason, extension::decode};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Its error quotes no value.
+/// The first size of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.
+pub(crate) const FIRST_CAPACITY: usize = 128;
+
+/// Reads JSON. The error quotes no value.
 pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     decode(json).map_err(|reason| match reason {
         Reason::Malformed(why) => why,
@@ -29,26 +32,30 @@ pub(crate) fn encode_and_read<T: Serialize + DeserializeOwned>(
     value: &T,
     unchanged: Option<&[u8]>,
 ) -> Result<Option<(Bytes, T)>, String> {
-    let mut json = Vec::with_capacity(unchanged.map_or(128, <[u8]>::len));
+    let mut json = Vec::with_capacity(unchanged.map_or(FIRST_CAPACITY, <[u8]>::len));
     serde_json::to_writer(&mut json, value)
         .map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
-    let null_options =
-        if memchr::memmem::find(&json, b"null").is_some() { null_options::count(value) } else { 0 };
+    // Counting visits the whole value again, so a quick search comes first.
+    let has_null = memchr::memmem::find(&json, b"null").is_some();
+    let null_options = if has_null { null_options::count(value) } else { 0 };
     let is_unchanged = unchanged == Some(&json);
     if is_unchanged && null_options == 0 {
         return Ok(None);
     }
     check_size(what, json.len())?;
-    // A NaN, for example, is written as `null`.
+    // Some JSON cannot be read again. A NaN, for example, is written as `null`.
     let again = parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
-    // A type may have its own way to read them.
+    // A type may have its own way to read such options, so only a loss is an error.
     if null_options > 0 && null_options::count(&again) < null_options {
         return Err(format!(
             "the {what} has a `Some` that JSON writes as `null`, such as `Some(None)` or `Some(f64::NAN)`; it would be read again \
              as `None`"
         ));
     }
-    Ok((!is_unchanged).then(|| (json.into_boxed_slice().into(), again)))
+    if is_unchanged {
+        return Ok(None);
+    }
+    Ok(Some((json.into_boxed_slice().into(), again)))
 }
 
 pub(crate) fn check_size(what: &str, bytes: usize) -> Result<(), String> {

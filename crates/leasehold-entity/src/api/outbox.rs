@@ -12,8 +12,12 @@ use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 
+/// How many new rows one commit may have. A change cannot be split, so all of them must fit into one request to the database.
 const MAX_ROWS: usize = 1024;
+/// How many bytes the bodies of these rows may have, for the same reason.
 const MAX_BYTES: usize = 1 << 20;
+/// How many names one turn may set or cancel. Each new timer or task counts as one, so this leaves as many again for cancellations.
+const MAX_NAMES: usize = 2 * MAX_ROWS;
 
 #[derive(Default)]
 pub(crate) struct Outbox {
@@ -21,7 +25,7 @@ pub(crate) struct Outbox {
     /// How many of the new rows came before the latest [`cancel_all`](Self::cancel_all).
     before_cancel_all: usize,
     bytes: usize,
-    /// The first one. Nothing is kept after it.
+    /// The first failure. Nothing is kept after it.
     failure: Option<String>,
 }
 
@@ -29,7 +33,7 @@ pub(crate) struct Outbox {
 pub(crate) struct Named<'a> {
     pub(crate) name: &'a str,
     pub(crate) due: Due,
-    /// Its kind, and its idempotency key.
+    /// The kind of a task, and its idempotency key. `None` for a timer.
     pub(crate) task: Option<(&'static str, String)>,
 }
 
@@ -40,11 +44,18 @@ impl Outbox {
         named: Option<Named<'_>>,
         value: &(impl Serialize + DeserializeOwned),
     ) {
-        let (name, due, task) =
-            named.map_or((None, Due::After(Duration::ZERO), None), |it| (Some(it.name), it.due, it.task));
-        name.into_iter().for_each(|name| self.cancel(name));
+        let name = named.as_ref().map(|named| named.name);
+        let due = named.as_ref().map_or(Due::After(Duration::ZERO), |named| named.due);
+        let task = named.and_then(|named| named.task);
+        // A timer or task replaces the earlier one of its name.
+        if let Some(name) = name {
+            self.cancel(name);
+        }
         let what = if task.is_some() { "task" } else { "message" };
-        let body = match check_name("key of a receiver", key).and_then(|()| encode(what, value, None)) {
+        if let Err(why) = check_name("key of a receiver", key) {
+            return self.fail(why);
+        }
+        let body = match encode(what, value, None) {
             Ok(body) => body.unwrap_or_default(),
             Err(why) => return self.fail(why),
         };
@@ -55,14 +66,13 @@ impl Outbox {
             ));
         }
         if self.failure.is_none() {
-            let (version, slot, name) = (To::Protocol::VERSION.into(), slot_of(key), name.map(Into::into));
             self.mail.sent.push(NewMessage {
                 kind: To::KIND,
                 key: key.into(),
-                slot,
-                name,
+                slot: slot_of(key),
+                name: name.map(Into::into),
                 task,
-                version,
+                version: To::Protocol::VERSION.into(),
                 body,
                 due,
             });
@@ -74,19 +84,25 @@ impl Outbox {
         if bytes > MAX_JSON_BYTES {
             return 0;
         }
-        (MAX_ROWS - self.mail.sent.len()).min(MAX_BYTES.saturating_sub(self.bytes) / bytes.max(1))
+        let free_rows = MAX_ROWS - self.mail.sent.len();
+        let free_bytes = MAX_BYTES.saturating_sub(self.bytes);
+        free_rows.min(free_bytes / bytes.max(1))
     }
 
     pub(crate) fn cancel(&mut self, name: &str) {
         if let Err(why) = check_name("name of a timer or task", name) {
             self.fail(why);
         } else if self.mail.cancelled.iter().any(|earlier| &**earlier == name) {
+            // The stored row is cancelled already, but this turn may have set the name since.
             if let Some(at) = self.mail.sent.iter().position(|new| new.name.as_deref() == Some(name)) {
-                self.bytes -= self.mail.sent.remove(at).body.len();
-                self.before_cancel_all -= usize::from(at < self.before_cancel_all);
+                let removed = self.mail.sent.remove(at);
+                self.bytes -= removed.body.len();
+                if at < self.before_cancel_all {
+                    self.before_cancel_all -= 1;
+                }
             }
-        } else if self.mail.cancelled.len() >= 2 * MAX_ROWS {
-            self.fail(format!("one turn may set or cancel {} names", 2 * MAX_ROWS));
+        } else if self.mail.cancelled.len() >= MAX_NAMES {
+            self.fail(format!("one turn may set or cancel {MAX_NAMES} names"));
         } else {
             self.mail.cancelled.push(name.into());
         }
@@ -102,15 +118,19 @@ impl Outbox {
     }
 
     pub(crate) fn check(&self) -> Result<&[NewMessage], String> {
-        self.failure.clone().map_or(Ok(&self.mail.sent), Err)
+        match &self.failure {
+            Some(why) => Err(why.clone()),
+            None => Ok(&self.mail.sent),
+        }
     }
 
-    /// `None` if it is empty.
+    /// Returns what is to be committed, or `None` if that is nothing.
     pub(crate) fn finish(self) -> Result<Option<Box<Mail>>, String> {
         self.check()?;
-        let (mut mail, mut earlier) = (self.mail, 0..self.before_cancel_all);
-        mail.sent.retain(|new| earlier.next().is_none() || new.name.is_none());
+        let mut mail = self.mail;
+        // `cancel_all` also cancels the timers and tasks that this turn has set before it. Its messages are still sent.
+        mail.sent.extract_if(..self.before_cancel_all, |new| new.name.is_some()).for_each(drop);
         let is_empty = mail.sent.is_empty() && mail.cancelled.is_empty() && !mail.cancels_all;
-        Ok((!is_empty).then(|| Box::new(mail)))
+        if is_empty { Ok(None) } else { Ok(Some(Box::new(mail))) }
     }
 }

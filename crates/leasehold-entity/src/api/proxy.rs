@@ -1,5 +1,6 @@
 //! The caller's side.
 
+use super::watch::Start;
 use crate::{Watch, check_name, database::SLOTS, key::CallId};
 use futures_util::FutureExt;
 use leasehold_service::{
@@ -9,7 +10,7 @@ use leasehold_service::{
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// Well within the time for which a receipt is kept.
+/// The longest time limit of a call. It is well within the time for which a receipt is kept, so that each repetition finds that.
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Calls the entities of one group, on whichever replicas they run. `P` is their [protocol](crate::Entity::Protocol).
@@ -142,11 +143,14 @@ impl<P: Protocol> EntityRef<P> {
     ) -> Result<Watch<T, P::Event>, CallError> {
         let entity = Self { id: None, ..self.clone() };
         Watch::start(move || {
-            let (entity, request) = (entity.clone(), request(Reply::none()));
+            let entity = entity.clone();
+            let request = request(Reply::none());
             async move {
                 let events = entity.subscribe().await.map_err(CallError::NotDelivered)?;
                 let header = entity.header(true);
-                Ok((events, extension::call_with_position(&entity.proxy, request, &header).await?))
+                let (reply, position) =
+                    extension::call_with_position(&entity.proxy, request, &header).await?;
+                Ok(Start { events, reply, position })
             }
             .boxed()
         })
@@ -180,7 +184,7 @@ impl<P> fmt::Debug for Entities<P> {
     }
 }
 
-/// Without the key, which may be a secret.
+/// The output omits the key, which may be a secret.
 impl<P> fmt::Debug for EntityRef<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("EntityRef").field(&self.proxy).finish()

@@ -47,7 +47,8 @@ impl Replica {
     /// Without the feature `sqlite`.
     pub async fn in_memory() -> Result<Self, BoxError> {
         let storage = Storage::connect("memory:").await?;
-        Ok(Self { service: service::Replica::in_memory_with(storage.database().clock()).await?, storage })
+        let service = service::Replica::in_memory_with(storage.database().clock()).await?;
+        Ok(Self { storage, service })
     }
 
     /// Like [`Host::serve`], but the replica keeps the group, and you get the proxy.

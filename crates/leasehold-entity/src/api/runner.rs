@@ -1,7 +1,7 @@
 //! Runs the user's code for one turn or task: from JSON to JSON. Only this file knows its types.
 
 use super::{
-    json::{check_size, encode, encode_and_read, parse},
+    json::{FIRST_CAPACITY, check_size, encode, encode_and_read, parse},
     outbox::Outbox,
 };
 use crate::{
@@ -30,19 +30,20 @@ use leasehold_service::{
 };
 use std::{any::TypeId, error::Error, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+/// How many bytes the events of one turn may have. They wait in memory until its commit.
 const MAX_EVENT_BYTES: usize = 1 << 20;
-/// Each event is sent with its key.
+/// What an event counts as beyond its JSON. Each is sent with its key, which has up to 200 bytes.
 const EVENT_OVERHEAD: usize = 256;
 
 /// What a handler has asked for.
 #[derive(Default)]
 pub(crate) struct Effects {
-    /// `Some(None)` cancels it.
+    /// The delay of the new alarm. `Some(None)` cancels the alarm.
     pub(crate) alarm: Option<Option<Duration>>,
     pub(crate) deletes: bool,
     pub(crate) erases: bool,
     pub(crate) outbox: Outbox,
-    /// A JSON array without its end.
+    /// The values for the history, as a JSON array without its closing bracket.
     recorded: Vec<u8>,
     events: Vec<Bytes>,
     event_bytes: usize,
@@ -51,16 +52,18 @@ pub(crate) struct Effects {
 
 impl Effects {
     pub(crate) fn record(&mut self, json: Result<Bytes, String>) {
-        let fitting = json.and_then(|json| {
-            check_size("list of recorded values", self.recorded.len() + json.len() + 2).map(|()| json)
-        });
-        match fitting {
-            Ok(json) => {
-                self.recorded.push(if self.recorded.is_empty() { b'[' } else { b',' });
-                self.recorded.extend_from_slice(&json);
-            }
-            Err(why) => self.failure = Some(why),
+        if let Err(why) = json.and_then(|json| self.try_record(&json)) {
+            self.failure = Some(why);
         }
+    }
+
+    fn try_record(&mut self, json: &[u8]) -> Result<(), String> {
+        // The two further bytes are the one before the value, and the closing bracket.
+        check_size("list of recorded values", self.recorded.len() + json.len() + 2)?;
+        let separator = if self.recorded.is_empty() { b'[' } else { b',' };
+        self.recorded.push(separator);
+        self.recorded.extend_from_slice(json);
+        Ok(())
     }
 
     pub(crate) fn publish(&mut self, json: serde_json::Result<Vec<u8>>) {
@@ -79,12 +82,16 @@ impl Effects {
 pub(crate) struct Setup<E: Entity> {
     pub(crate) shared: E::Shared,
     pub(crate) clock: Arc<dyn WallClock>,
-    /// `None` in a test of the handler alone, which can start any.
+    /// The registered types of tasks. `None` in a test of the handler alone, which can start any.
     pub(crate) tasks: Option<Vec<TaskEntry<E>>>,
     pub(crate) keep_history: Option<Duration>,
 }
 
 impl<E: Entity> Setup<E> {
+    pub(crate) fn can_start<T: Task>(&self) -> bool {
+        self.tasks.as_ref().is_none_or(|tasks| tasks.iter().any(|task| task.type_id == TypeId::of::<T>()))
+    }
+
     fn task(&self, kind: &str) -> Option<&TaskEntry<E>> {
         self.tasks.iter().flatten().find(|task| task.kind == kind)
     }
@@ -157,74 +164,122 @@ impl<E: Entity> Runner for RunnerOf<E> {
 
 async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
     let Input { owner, lineage, stored, value, trigger } = input;
-    let (request, reply, call_id, row) = match trigger {
+    // An alarm has none of these.
+    let mut request = None;
+    let mut reply = None;
+    let mut call_id = None;
+    let mut row = None;
+    match trigger {
         Trigger::Call(call, id) => {
-            call.request().map(|(request, reply)| (Some(request), reply, Some(id.clone()), None))?
+            let (of_call, reply_to_call) = call.request()?;
+            request = Some(of_call);
+            reply = reply_to_call;
+            call_id = Some(id.clone());
         }
-        Trigger::Row(row) if row.is_alarm() => (None, None, None, None),
-        Trigger::Row(row) => {
-            let message = read_message::<E>(row).map_err(|why| unreadable(Unreadable::Message, why))?;
-            (Some(message), None, None, Some(row))
+        Trigger::Row(due) if due.is_alarm() => {}
+        Trigger::Row(due) => {
+            request = Some(read_message::<E>(due).map_err(|why| unreadable(Unreadable::Message, why))?);
+            row = Some(due);
         }
-    };
+    }
     let mut entity: E = match (value.and_then(|value| value.downcast().ok()), &stored) {
-        (Some(value), _) => *value,
+        (Some(cached), _) => *cached,
         (None, Some(stored)) => read(stored).map_err(|why| unreadable(Unreadable::State, why))?,
         (None, None) => E::default(),
     };
     // Only this very value shows whether the handler changes it. The stored JSON may be that of an older version, and each hash
     // map has an order of its own.
-    let mut before = Vec::with_capacity(stored.as_ref().map_or(128, |stored| stored.json.len()));
-    let before = serde_json::to_writer(&mut before, &entity).ok().map(|()| before);
+    let mut before = Vec::with_capacity(stored.as_ref().map_or(FIRST_CAPACITY, |stored| stored.json.len()));
+    let is_serialized = serde_json::to_writer(&mut before, &entity).is_ok();
+    let before = if is_serialized { Some(before) } else { None };
 
-    let (setup, owner, lineage) = (setup.clone(), owner.cloned(), lineage.clone());
-    let (sender, sent_at) = (row.and_then(|row| row.sender.clone()), row.and_then(|row| row.sent_at));
-    let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, sent_at, effects: Effects::default() };
+    let mut turn = Turn::<E> {
+        setup: setup.clone(),
+        owner: owner.cloned(),
+        lineage: lineage.clone(),
+        call_id,
+        sender: row.and_then(|row| row.sender.clone()),
+        sent_at: row.and_then(|row| row.sent_at),
+        effects: Effects::default(),
+    };
     let handled = match request {
         Some(request) => entity.handle(request, &mut turn).await,
         None => entity.alarm(&mut turn).await,
     };
     handled.map_err(|error| turn_error(with_causes(&*error)))?;
     let Effects { alarm, deletes, erases, outbox, recorded, events, failure, .. } = turn.effects;
-    let mut mail = failure.map_or_else(|| outbox.finish(), Err).map_err(turn_error)?;
-    if let Some(mail) = mail.as_mut().filter(|_| erases) {
+    if let Some(why) = failure {
+        return Err(turn_error(why).into());
+    }
+    let mut mail = outbox.finish().map_err(turn_error)?;
+    if erases && let Some(mail) = &mut mail {
         let call_id = turn.call_id.as_ref().map(|id| id.stored().clone());
         mail.erasure = Some(Erasure { slot: slot_of(&turn.lineage.key), call_id, keep: KEEP_RECEIPT });
     }
 
-    let reply = match reply.map(|reply| reply.take()) {
-        None => Ok(Bytes::from_static(b"null")),
-        Some(Ok(json)) => check_size("reply", json.len()).map(|()| json).map_err(turn_error),
-        Some(Err(Reason::NoReply)) => Err(turn_error("the handler returned without sending its reply")),
-        Some(Err(Reason::LeaderLost)) => Err(Reason::NotReady),
-        Some(Err(reason)) => Err(turn_error(format_args!("its reply cannot be sent: {reason}"))),
-    }?;
-    let (state, value) = if deletes {
-        (Some(None), None)
+    let reply = match reply {
+        Some(reply) => check_reply(reply.take())?,
+        None => Bytes::from_static(b"null"),
+    };
+    let mut outcome = Outcome { state: None, value: None, alarm, mail, events, entry: None, reply };
+    if deletes {
+        outcome.state = Some(None);
     } else {
         let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
-        let (json, again) = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?.unzip();
-        (json.map(|json| Some(State { version, json })), again.map(|again| Box::new(again) as _))
-    };
-    let mut outcome = Outcome { state, value, alarm, mail, events, entry: None, reply };
+        let changed = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?;
+        if let Some((json, read_again)) = changed {
+            outcome.state = Some(Some(State { version, json }));
+            outcome.value = Some(Box::new(read_again));
+        }
+    }
     let has_effect = outcome.has_effect() || !recorded.is_empty() || matches!(trigger, Trigger::Row(_));
-    if let Some(keep) = turn.setup.keep_history.filter(|_| has_effect && !erases) {
+    if has_effect
+        && !erases
+        && let Some(keep) = turn.setup.keep_history
+    {
         outcome.entry = Some(Box::new(entry::<E>(trigger, recorded, keep)));
     }
     Ok(outcome)
 }
 
+/// Takes what a handler has sent as its reply. Returns the JSON, or why the turn fails.
+fn check_reply(sent: Result<Bytes, Reason>) -> Result<Bytes, Reason> {
+    match sent {
+        Ok(json) => {
+            check_size("reply", json.len()).map_err(turn_error)?;
+            Ok(json)
+        }
+        Err(Reason::NoReply) => Err(turn_error("the handler returned without sending its reply")),
+        Err(Reason::LeaderLost) => Err(Reason::NotReady),
+        Err(reason) => Err(turn_error(format_args!("its reply cannot be sent: {reason}"))),
+    }
+}
+
+/// The entry of a turn in the history of its key.
 fn entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration) -> NewEntry {
-    let (trigger, variant, sender) = match trigger {
-        Trigger::Call(call, _) => ("call", call.variant::<E::Protocol>(), None),
-        Trigger::Row(row) if row.is_alarm() => ("alarm", None, None),
-        Trigger::Row(row) => (row.trigger(), variant::<E::Protocol>(&row.body), row.sender.clone()),
+    let bare = |trigger| NewEntry {
+        head: Head::default(),
+        trigger,
+        variant: None,
+        sender: None,
+        trace_id: None,
+        recorded: None,
+        keep,
     };
-    let recorded = (!recorded.is_empty()).then(|| {
+    let mut entry = match trigger {
+        Trigger::Call(call, _) => NewEntry { variant: call.variant::<E::Protocol>(), ..bare("call") },
+        Trigger::Row(row) if row.is_alarm() => bare("alarm"),
+        Trigger::Row(row) => NewEntry {
+            variant: variant::<E::Protocol>(&row.body),
+            sender: row.sender.clone(),
+            ..bare(row.trigger())
+        },
+    };
+    if !recorded.is_empty() {
         recorded.push(b']');
-        recorded.into()
-    });
-    NewEntry { head: Head::default(), trigger, variant, sender, trace_id: None, recorded, keep }
+        entry.recorded = Some(recorded.into());
+    }
+    entry
 }
 
 fn read_message<E: Entity>(row: &Message) -> Result<E::Protocol, String> {

@@ -13,7 +13,8 @@ use leasehold::LeaseName;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
 
-/// How often a write from outside is tried while new terms claim its rows.
+/// How often a write from outside is tried while new terms claim its rows. An owner row that stays unwritable must not make it
+/// wait for ever.
 const TRIES: usize = 10;
 
 /// Reads, resets or deletes a [`Checkpoint`](crate::Checkpoint) without holding its lease. Created by
@@ -52,10 +53,11 @@ impl Storage {
         const STORE: &str =
             "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
             SELECT 1 FROM @owner WHERE kind = 'checkpoint' AND lease BETWEEN $1 AND $2)";
-        let (database, lease) = (self.database(), key.split(SEPARATOR).next().unwrap_or(key));
+        let database = self.database();
+        let lease = key.split(SEPARATOR).next().unwrap_or(key);
         database.query(OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
         if database.has_table("lease_store").await? {
-            // The line feed follows the separator.
+            // The line feed is the next character after the separator, so this range has all named checkpoints of the lease.
             database.query(STORE, &[lease, &format!("{lease}\n")]).await?;
         }
         Ok(())
@@ -147,7 +149,8 @@ pub(crate) async fn write_as_next_term(
             _ => 1,
         };
         let part = Part { kind: kind.into(), lease: row.into(), fence, sequence: new_sequence(), ..writes() };
-        if database.commit([part].into()).await?.is_empty() {
+        let unwritten = database.commit([part].into()).await?;
+        if unwritten.is_empty() {
             return Ok(fence);
         }
     }

@@ -92,12 +92,17 @@ impl<E: Entity> TestEntity<E> {
     /// An entity that has no row yet. Its turns get `shared` as from [`Storage::host`](crate::Storage::host).
     pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
         let clock = Arc::new(TestWallClock::starting_at(SystemWallClock.time()));
-        let (runner, lineage) = (
-            RunnerOf(Arc::new(Setup { shared, clock, tasks: None, keep_history: Some(Duration::MAX) })),
-            Lineage::new(key.as_ref().into(), Sort::Call),
-        );
-        let (events, rows, set_at, history) = Default::default();
-        Self { runner, lineage, stored: None, alarm: None, events, rows, set_at, history }
+        let setup = Setup { shared, clock, tasks: None, keep_history: Some(Duration::MAX) };
+        Self {
+            runner: RunnerOf(Arc::new(setup)),
+            lineage: Lineage::new(key.as_ref().into(), Sort::Call),
+            stored: None,
+            alarm: None,
+            events: Vec::new(),
+            rows: Vec::new(),
+            set_at: HashMap::new(),
+            history: Vec::new(),
+        }
     }
 
     /// Gives it a row with this state.
@@ -119,7 +124,8 @@ impl<E: Entity> TestEntity<E> {
         request: impl FnOnce(Reply<T>) -> E::Protocol,
     ) -> Result<T, CallError> {
         let call = KeyedCall::detached(&request(Reply::none())).map_err(CallError::NotDelivered)?;
-        decode(&self.turn(Trigger::Call(&call, &CallId::generate())).await?).map_err(CallError::Unknown)
+        let reply = self.turn(Trigger::Call(&call, &CallId::generate())).await?;
+        decode(&reply).map_err(CallError::Unknown)
     }
 
     /// Like [`ask`](Self::ask), for a request without a [`Reply`].
@@ -142,10 +148,13 @@ impl<E: Entity> TestEntity<E> {
     ) -> Result<(), CallError> {
         let json = encode("message", &{ message }, None)
             .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
-        let (sender, body) = (Some((From::KIND.into(), sender.into())), json.unwrap_or_default());
-        self.turn(Trigger::Row(&Message { sender, body, sent_at: Some(sent_at), ..Message::default() }))
-            .await
-            .map(drop)
+        let row = Message {
+            sender: Some((From::KIND.into(), sender.into())),
+            body: json.unwrap_or_default(),
+            sent_at: Some(sent_at),
+            ..Message::default()
+        };
+        self.turn(Trigger::Row(&row)).await.map(drop)
     }
 
     /// Runs [`Entity::alarm`] now, whether or not an alarm is set. It never runs by itself.
@@ -180,12 +189,14 @@ impl<E: Entity> TestEntity<E> {
         let missing = || CallError::NotDelivered(Reason::Malformed(format!("there is no {what} `{name}`")));
         let row =
             self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
-        let (body, sender) =
-            (result.unwrap_or_else(|| row.body.clone()), Some((E::KIND.into(), row.key.clone())));
-        let (task_id, sent_at) =
-            (row.task.as_ref().map(|(_, id)| id.clone()), self.set_at.get(name).copied());
-        let message =
-            Message { name: row.name.clone(), task_id, sender, body, sent_at, ..Message::default() };
+        let message = Message {
+            name: row.name.clone(),
+            task_id: row.task.as_ref().map(|(_, id)| id.clone()),
+            sender: Some((E::KIND.into(), row.key.clone())),
+            body: result.unwrap_or_else(|| row.body.clone()),
+            sent_at: self.set_at.get(name).copied(),
+            ..Message::default()
+        };
         self.turn(Trigger::Row(&message)).await.map(drop)
     }
 
@@ -203,10 +214,9 @@ impl<E: Entity> TestEntity<E> {
     /// The task of that name, if it is a `T`, and has been neither cancelled nor finished.
     #[must_use]
     pub fn task<T: Task<Entity = E>>(&self, name: &str) -> Option<T> {
-        decode(
-            &self.named(name).filter(|row| row.task.as_ref().is_some_and(|(kind, _)| *kind == T::KIND))?.body,
-        )
-        .ok()
+        let row = self.named(name)?;
+        let (kind, _) = row.task.as_ref()?;
+        if *kind == T::KIND { decode(&row.body).ok() } else { None }
     }
 
     /// The messages to entities of the type `To` that were sent since the last call of this, with their keys.
@@ -272,18 +282,30 @@ impl<E: Entity> TestEntity<E> {
                 Reason::Turn(_) => CallError::Failed(reason),
                 _ => CallError::NotDelivered(reason),
             })?;
-        self.stored = state.unwrap_or_else(|| self.stored.take());
-        // An alarm that has run is cleared, unless its turn has set it again.
-        self.alarm = alarm.unwrap_or_else(|| {
-            self.alarm.filter(|_| !matches!(trigger, Trigger::Row(row) if row.is_alarm()))
-        });
+        if let Some(state) = state {
+            self.stored = state;
+        }
+        if let Some(alarm) = alarm {
+            self.alarm = alarm;
+        } else if matches!(trigger, Trigger::Row(row) if row.is_alarm()) {
+            // An alarm that has run is cleared, unless its turn has set it again.
+            self.alarm = None;
+        }
         let mail = mail.unwrap_or_default();
         let is_handled = |name| matches!(trigger, Trigger::Row(row) if row.name.as_ref() == Some(&name));
         self.rows.retain(|row| row.name.clone().is_none_or(|name| !mail.cancels(&name) && !is_handled(name)));
         let now = self.runner.0.clock.time();
-        self.set_at.extend(mail.sent.iter().filter_map(|row| Some((row.name.clone()?, now))));
-        self.history.retain(|_| mail.erasure.is_none());
-        entry.into_iter().for_each(|entry| self.append(*entry, now));
+        for row in &mail.sent {
+            if let Some(name) = &row.name {
+                self.set_at.insert(name.clone(), now);
+            }
+        }
+        if mail.erasure.is_some() {
+            self.history.clear();
+        }
+        if let Some(entry) = entry {
+            self.append(*entry, now);
+        }
         self.rows.extend(mail.sent);
         self.events.extend(events);
         Ok(reply)

@@ -29,8 +29,15 @@ pub enum Progress<T, E> {
     TaskStarted(String),
 }
 
-/// A subscription, and then a reply with its place among the events.
-type Asking<T, E> = BoxFuture<'static, Result<(Subscription<E>, (T, Position)), CallError>>;
+/// What a watch begins with, and begins anew with after a gap: a subscription, and then a reply.
+pub(super) struct Start<T, E> {
+    pub(super) events: Subscription<E>,
+    pub(super) reply: T,
+    /// The position of the reply among the events.
+    pub(super) position: Position,
+}
+
+type Asking<T, E> = BoxFuture<'static, Result<Start<T, E>, CallError>>;
 
 /// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
 ///
@@ -78,18 +85,18 @@ type Asking<T, E> = BoxFuture<'static, Result<(Subscription<E>, (T, Position)), 
 #[must_use = "dropping it unsubscribes"]
 pub struct Watch<T, E> {
     ask: Box<dyn Fn() -> Asking<T, E> + Send>,
-    /// Kept here, so that a `recv` that is dropped again and again still gets its reply.
+    /// The request for a fresh reply. It is kept here, so that a `recv` that is dropped again and again still gets its reply.
     asking: Option<Asking<T, E>>,
     reply: Option<T>,
     events: Subscription<E>,
-    /// That of the latest reply. `None` after a gap.
+    /// The position of the latest reply. `None` after a gap.
     position: Option<Position>,
 }
 
 impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
-    pub(crate) async fn start(ask: impl Fn() -> Asking<T, E> + Send + 'static) -> Result<Self, CallError> {
+    pub(super) async fn start(ask: impl Fn() -> Asking<T, E> + Send + 'static) -> Result<Self, CallError> {
         let asking = ask();
-        let (events, (reply, position)) = asking.await?;
+        let Start { events, reply, position } = asking.await?;
         Ok(Self { ask: Box::new(ask), asking: None, reply: Some(reply), events, position: Some(position) })
     }
 
@@ -122,14 +129,17 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 let asked = self.asking.get_or_insert_with(&self.ask).await;
                 self.asking = None;
                 // The new subscription skips the backlog, with any further gaps in it.
-                let (events, (reply, position)) = asked?;
-                (self.events, self.reply, self.position) = (events, Some(reply), Some(position));
+                let Start { events, reply, position } = asked?;
+                self.events = events;
+                self.reply = Some(reply);
+                self.position = Some(position);
                 continue;
             };
             match extension::recv_with_marks(&mut self.events).await {
                 Ok(event) if position.precedes(&event) => {
                     return Ok(event.value.map_or_else(Progress::TaskStarted, Progress::Event));
                 }
+                // The reply already has the effect of this event.
                 Ok(_) => {}
                 Err(_) => self.position = None,
             }

@@ -1,14 +1,22 @@
-//! Sends the batches, one at a time, and finds out what became of those that failed.
+//! Sends the batches of changes, one at a time, and finds out what became of those that failed.
 //!
-//! After an unknown outcome, a part is *in doubt*, and its owner sends nothing but an empty part with the same previous number.
-//! If that is accepted, the part can never be written. Otherwise the owner row shows that it was.
+//! A batch has one *part* for each [`Owner`]. The database writes a part only if the owner row still has the part's previous
+//! sequence number, and then gives the row the part's own number.
+//!
+//! After an unknown outcome, a part is *in doubt*: it may have been written, or may still be. Its owner then sends nothing but an
+//! empty part with the same previous number, which *settles* the doubt:
+//!
+//! * If the empty part is accepted, the part in doubt can never be written. Its changes are sent again.
+//! * If the owner row has the number of the part in doubt, that part was written. Its changes are confirmed after one more empty part.
+//!
+//! The [`Queue`] isolates the keys of a failed batch. This file decides when a change that keeps failing is rejected.
 
 use super::{
     Owner,
     change::{Change, Rejection},
     health::Health,
     new_sequence,
-    queue::{Cause, Item, Queue},
+    queue::{Cause, IsolatedKey, Item, Queue},
 };
 use crate::{
     StorageError, TARGET,
@@ -25,24 +33,31 @@ use tokio::{
 };
 use tracing::{Instrument, field::Empty};
 
-/// A batch has up to so many changes that write.
+/// A batch has up to so many small changes that write. A large change counts as several, so this bounds a batch to about 4 MiB.
 const BATCH_CHANGES: usize = 1024;
-/// How long a shard that is being handed over waits for a change that fails.
+/// How long a shard that is being handed over waits for a change that fails. A longer wait would hold up a successor that may be
+/// able to commit.
 const LEAVE_AFTER: Duration = Duration::from_secs(2);
-/// A change that fails alone is rejected after so many failures and this time, if other keys succeed.
-const REJECT_AFTER: (u32, Duration) = (5, Duration::from_secs(5));
-/// The same, if no other key is written.
+/// Unless the database has refused its row, a change is rejected only after it has failed alone so many times. Fewer may be chance.
+const REJECT_AFTER_FAILURES: u32 = 5;
+/// Such a change must also have failed for this long while other keys succeed, because quick failures can all fall into one short fault.
+const REJECT_CAUSE_AFTER: Duration = Duration::from_secs(5);
+/// If no other key is written, nothing shows that the change is the cause. It then gets this much more time.
 const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
-/// The pause between attempts while all keys fail.
+/// The pause between attempts while all keys fail. Each key pauses only for itself, so many keys would leave the database no rest.
 const WIDESPREAD_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<Change> {
     let (sender, changes) = mpsc::unbounded_channel();
+    // After a panic, the next batcher takes the channel over.
     let changes = Arc::new(Mutex::new(changes));
     health.supervise("commits", move |check| {
-        let (database, changes) = (database.clone(), changes.clone());
+        let database = database.clone();
+        let changes = changes.clone();
         async move {
-            Batcher::new(database, Queue::new(&mut *changes.lock().await, check, BATCH_CHANGES)).run().await;
+            let mut changes = changes.lock().await;
+            let queue = Queue::new(&mut changes, check, BATCH_CHANGES);
+            Batcher::new(database, queue).run().await;
         }
     });
     sender
@@ -53,39 +68,61 @@ struct Batcher<'a> {
     queue: Queue<'a, Change>,
     /// The latest batch. Its senders are told while the database works on the next one.
     written: Vec<Change>,
+    /// The doubts, in the order in which they are to be settled.
     doubts: Vec<Doubt>,
-    /// How many doubts one request settles, and when. The row of one owner may be locked for long.
-    settle_next: (usize, Instant),
-    pauses: Backoff,
-    /// The latest failure, and where its repetitions are counted.
-    failure: (String, Option<Instruments>),
+    /// How many doubts the next request settles. A failure halves this, because the row of one owner may be locked for long.
+    settle_count: usize,
+    /// When that request may be sent.
+    settle_at: Instant,
+    settle_pauses: Backoff,
+    /// The error of the latest request that has failed.
+    last_error: String,
+    /// The instruments of the latest batch that has failed. Probes and empty parts have none, so their failures are counted here.
+    failure_instruments: Option<Instruments>,
 }
 
+/// A part whose outcome is unknown.
 struct Doubt {
     owner: Arc<Owner>,
-    /// The numbers of the part in doubt, and of the empty one.
+    /// The sequence number of the part in doubt.
     sequence: i64,
+    /// The sequence number of the empty part that settles it.
     settling: i64,
+    /// Whether the owner row has shown that the part was written.
     is_written: bool,
+    /// Whether the log has said that the outcome is still unknown.
     is_logged: bool,
 }
 
 impl<'a> Batcher<'a> {
     fn new(database: Arc<dyn Database>, queue: Queue<'a, Change>) -> Self {
-        let (doubts, settle_next, failure) = (Vec::new(), (1, Instant::now()), Default::default());
-        Self { database, queue, written: Vec::new(), doubts, settle_next, pauses: retry_pauses(), failure }
+        Self {
+            database,
+            queue,
+            written: Vec::new(),
+            doubts: Vec::new(),
+            settle_count: 1,
+            settle_at: Instant::now(),
+            settle_pauses: retry_pauses(),
+            last_error: String::new(),
+            failure_instruments: None,
+        }
     }
 
     async fn run(mut self) {
         loop {
-            if !self.doubts.is_empty() || self.queue.has_suspects() {
+            // The next steps can end changes, which must not overtake those that are written.
+            if !self.doubts.is_empty() || self.queue.has_isolated_items() {
                 self.confirm_written();
             }
             self.doubts.retain(|doubt| doubt.owner.error().is_none());
-            if !self.doubts.is_empty() && self.settle_next.1 <= Instant::now() && !self.settle().await {
-                self.await_database().await;
+            if !self.doubts.is_empty() && self.settle_at <= Instant::now() {
+                let has_answered = self.settle().await;
+                if !has_answered {
+                    self.await_database().await;
+                }
             }
-            if self.queue.has_suspects() {
+            if self.queue.has_isolated_items() {
                 self.end_hopeless(None);
             }
             let changes = self.queue.next_beside(self.written.len());
@@ -93,60 +130,53 @@ impl<'a> Batcher<'a> {
                 self.commit(changes).await;
             } else if !self.written.is_empty() {
                 self.confirm_written();
-            } else if self.queue.wait(self.doubts.first().map(|_| self.settle_next.1)).await {
+            } else {
+                let until = if self.doubts.is_empty() { None } else { Some(self.settle_at) };
+                let is_open = self.queue.wait(until).await;
+                if !is_open {
+                    return;
+                }
                 // The first change of a burst must not take a commit for itself while the other turns are ready to run.
                 tokio::task::yield_now().await;
-            } else {
-                return;
             }
         }
     }
 
-    /// Must come before any other change ends, since those of one key end in their order.
+    /// Ends the changes of the latest batch. This must come before any other change ends, since those of one key end in their order.
     fn confirm_written(&mut self) {
         self.written.drain(..).for_each(Change::confirm);
     }
 
     async fn commit(&mut self, mut changes: Vec<Change>) {
+        // The sort is stable, so the changes of one key keep their order.
         changes.sort_by(|a, b| (a.owner.order(), a.key()).cmp(&(b.owner.order(), b.key())));
-        for of_owner in changes.chunk_by(Change::has_same_owner) {
-            of_owner[0].owner.end_if_lost();
-        }
-        for change in changes.extract_if(.., |change| change.is_hopeless()) {
-            self.confirm_written();
-            change.give_up();
-        }
-        // One statement cannot change an owner row twice, so a later owner of the same lease goes after the earlier one.
-        let is_successor = |pair: &[Change]| {
-            !pair[0].has_same_owner(&pair[1])
-                && pair[0].lease() == pair[1].lease()
-                && pair[0].kind() == pair[1].kind()
-        };
-        if let Some(at) = changes.windows(2).position(is_successor) {
-            self.queue.put_back(changes.split_off(at + 1));
-        }
+        self.remove_hopeless(&mut changes);
+        self.defer_successor(&mut changes);
         if changes.is_empty() {
             return;
         }
-        let (owners, parts): (Vec<_>, Vec<_>) = changes
-            .chunk_by(Change::has_same_owner)
-            .map(|of_owner| (of_owner[0].owner.clone(), of_owner[0].owner.part(of_owner)))
-            .unzip();
-        let instruments = owners.iter().find_map(|owner| Some(&owner.served.as_ref()?.1));
-        let (parts, sent): (Arc<[Part]>, _) = (parts.into(), Instant::now());
-        let written = std::mem::take(&mut self.written);
-        let confirm = async {
-            if !written.is_empty() {
-                // The task of the connection sends the batch first.
+        // `owners` and `parts` have the same order.
+        let by_owner = || changes.chunk_by(Change::has_same_owner);
+        let owners: Vec<_> = by_owner().map(|of_owner| of_owner[0].owner.clone()).collect();
+        let instruments = owners.iter().find_map(|owner| owner.instruments());
+        let parts: Arc<[Part]> = by_owner().map(|of_owner| of_owner[0].owner.part(of_owner)).collect();
+
+        let sent = Instant::now();
+        let previous_batch = std::mem::take(&mut self.written);
+        let confirm_previous = async {
+            if !previous_batch.is_empty() {
+                // The task of the connection sends the new batch first.
                 tokio::task::yield_now().await;
-                written.into_iter().for_each(Change::confirm);
+                previous_batch.into_iter().for_each(Change::confirm);
             }
         };
-        let unwritten = match tokio::join!(biased; self.send(parts.clone(), &changes, instruments), confirm).0
-        {
+        let (answer, ()) =
+            tokio::join!(biased; self.send(parts.clone(), &changes, instruments), confirm_previous);
+        let unwritten = match answer {
             Ok(unwritten) => unwritten,
             Err(fault) => {
-                self.failure = (fault.why, instruments.cloned());
+                self.last_error = fault.why;
+                self.failure_instruments = instruments.cloned();
                 return Box::pin(self.recover(changes, &parts, sent, fault.kind)).await;
             }
         };
@@ -155,18 +185,44 @@ impl<'a> Batcher<'a> {
             owners[index].end_unless_written(&parts[index], row);
         }
         for (owner, part) in owners.iter().zip(&*parts) {
-            owner.last.store(part.sequence, SeqCst);
+            owner.last_sequence.store(part.sequence, SeqCst);
         }
         self.written = changes;
     }
 
+    /// Gives up the changes of a sorted batch whose owner has ended, or whose lineage is rejected.
+    fn remove_hopeless(&mut self, changes: &mut Vec<Change>) {
+        for of_owner in changes.chunk_by(Change::has_same_owner) {
+            of_owner[0].owner.end_if_lost();
+        }
+        for change in changes.extract_if(.., |change| change.is_hopeless()) {
+            self.confirm_written();
+            change.give_up();
+        }
+    }
+
+    /// One statement cannot change an owner row twice. So a sorted batch ends before the second owner of the same row, and the rest
+    /// goes back to the queue.
+    fn defer_successor(&mut self, changes: &mut Vec<Change>) {
+        let is_successor = |pair: &[Change]| {
+            !pair[0].has_same_owner(&pair[1])
+                && pair[0].lease() == pair[1].lease()
+                && pair[0].kind() == pair[1].kind()
+        };
+        if let Some(at) = changes.windows(2).position(is_successor) {
+            self.queue.put_back(changes.split_off(at + 1));
+        }
+    }
+
+    /// Sends one request, with its span and its metrics. Returns the index and the owner row of each part that it has not written.
     async fn send(
         &self,
         parts: Arc<[Part]>,
         changes: &[Change],
         instruments: Option<&Instruments>,
     ) -> Result<Vec<(usize, Option<OwnerRow>)>, Fault> {
-        let turns = changes.len() - parts.iter().filter(|part| part.previous.is_none()).count();
+        let claims = parts.iter().filter(|part| part.previous.is_none()).count();
+        let turns = changes.len() - claims;
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.commit",
             turns = turns as i64, shards = parts.len() as i64,
@@ -174,13 +230,17 @@ impl<'a> Batcher<'a> {
         );
         let sent = Instant::now();
         let answer = self.queue.check.wait(self.database.commit(parts)).instrument(span.clone()).await;
-        changes.iter().for_each(|change| _ = change.span.follows_from(&span));
+        for change in changes {
+            change.span.follows_from(&span);
+        }
         if let Err(fault) = &answer {
             span.record("otel.status_code", "ERROR").record("otel.status_description", &fault.why);
         }
-        // An empty request can succeed while all real ones fail.
-        if let Some(instruments) = instruments.filter(|_| answer.is_err() || !changes.is_empty()) {
-            instruments.entity_commit(turns, if answer.is_err() { "error" } else { "ok" }, sent.elapsed());
+        // The success of an empty request is not counted, because it can succeed while all real ones fail.
+        let is_counted = answer.is_err() || !changes.is_empty();
+        if is_counted && let Some(instruments) = instruments {
+            let outcome = if answer.is_err() { "error" } else { "ok" };
+            instruments.entity_commit(turns, outcome, sent.elapsed());
             if answer.as_ref().is_err_and(|fault| fault.kind == FaultKind::Full) {
                 instruments.entity_disk_full();
             }
@@ -188,48 +248,25 @@ impl<'a> Batcher<'a> {
         answer
     }
 
+    /// Finds out why a batch has failed, and gives it back to the queue.
     async fn recover(&mut self, mut changes: Vec<Change>, parts: &[Part], sent: Instant, fault: FaultKind) {
-        let (took, why, mut doubts) = (sent.elapsed(), self.failure.0.clone(), Vec::new());
+        let took = sent.elapsed();
+        let why = self.last_error.clone();
         if fault == FaultKind::Full {
             return self.reject_writes(changes, took, &why);
         }
-        for (of_owner, part) in changes.chunk_by_mut(Change::has_same_owner).zip(parts) {
-            for change in &mut *of_owner {
-                change.sent_as = part.sequence;
-                change.fails_since.get_or_insert(sent);
-            }
-            // A claim has no rows, and the next one voids it.
-            if fault == FaultKind::Unknown && part.writes() && part.previous.is_some() {
-                let owner = of_owner[0].owner.clone();
-                owner.is_in_doubt.store(true, SeqCst);
-                doubts.push(Doubt {
-                    owner,
-                    sequence: part.sequence,
-                    settling: new_sequence(),
-                    is_written: false,
-                    is_logged: false,
-                });
-            }
-        }
-        let count = doubts.len();
-        self.doubts.splice(..0, doubts);
-        self.settle_next.0 = count.max(1);
-        let cause = match fault {
-            FaultKind::Rejected | FaultKind::Blocked => Cause::Row,
-            _ if count > 0 && self.settle().await || self.probe().await.is_ok() => Cause::Unknown,
-            _ => Cause::Outage,
-        };
+        let new_doubts = self.note_failure(&mut changes, parts, sent, fault);
+        self.settle_count = new_doubts.max(1);
+        let cause = self.find_cause(fault, new_doubts).await;
         let was_widespread = self.queue.is_widespread();
-        if let Some(key) = self.queue.failed(changes, took, cause, &why) {
-            let patience = if key.is_cause { REJECT_AFTER.1 } else { REJECT_ANYWAY_AFTER };
-            let is_repeated = key.failed_alone >= REJECT_AFTER.0 && !was_widespread;
-            let change = key.first();
+        if let Some(lone_key) = self.queue.failed(changes, took, cause, &why) {
             if cause == Cause::Outage {
-                change.fails_since = None;
+                // The time of an outage does not count against the change.
+                lone_key.first().fails_since = None;
             }
-            if cause == Cause::Row
-                || is_repeated && change.fails_since.is_some_and(|since| since.elapsed() >= patience)
-            {
+            let keeps_failing = !was_widespread && has_failed_for_long(lone_key);
+            if cause == Cause::Row || keeps_failing {
+                let change = lone_key.first();
                 tracing::warn!(target: TARGET, lease = change.lease(), error = why, "the database has rejected a change");
                 // Each call that writes has a receipt.
                 let spares_calls = cause == Cause::Row && change.writes.receipt.is_none();
@@ -243,12 +280,66 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// No probe can show when a full disk has room again. So the callers are told at once, and the reads go on.
+    /// Notes a failure in its changes, and puts each part in doubt that may have been written. Returns the number of these doubts,
+    /// which go ahead of the older ones.
+    fn note_failure(
+        &mut self,
+        changes: &mut [Change],
+        parts: &[Part],
+        sent: Instant,
+        fault: FaultKind,
+    ) -> usize {
+        let mut doubts = Vec::new();
+        for (of_owner, part) in changes.chunk_by_mut(Change::has_same_owner).zip(parts) {
+            for change in &mut *of_owner {
+                change.sent_as = part.sequence;
+                change.fails_since.get_or_insert(sent);
+            }
+            // A claim needs no doubt: it has no rows, and the next claim voids it.
+            let is_claim = part.previous.is_none();
+            if fault == FaultKind::Unknown && part.writes() && !is_claim {
+                let owner = of_owner[0].owner.clone();
+                owner.is_in_doubt.store(true, SeqCst);
+                doubts.push(Doubt {
+                    owner,
+                    sequence: part.sequence,
+                    settling: new_sequence(),
+                    is_written: false,
+                    is_logged: false,
+                });
+            }
+        }
+        let count = doubts.len();
+        self.doubts.splice(..0, doubts);
+        count
+    }
+
+    /// Tells an outage from trouble with the batch, by a request without rows. If there are new doubts, that request settles them.
+    async fn find_cause(&mut self, fault: FaultKind, new_doubts: usize) -> Cause {
+        if matches!(fault, FaultKind::Rejected | FaultKind::Blocked) {
+            return Cause::Row;
+        }
+        if new_doubts > 0 {
+            let has_answered = self.settle().await;
+            if has_answered {
+                return Cause::Unknown;
+            }
+        }
+        match self.probe().await {
+            Ok(()) => Cause::Unknown,
+            Err(_) => Cause::Outage,
+        }
+    }
+
+    /// Rejects the changes of each key that writes. No probe can show when a full disk has room again, so the callers are told at
+    /// once, and the reads go on.
     fn reject_writes(&mut self, mut changes: Vec<Change>, took: Duration, why: &str) {
         for of_key in changes.chunk_by_mut(|a, b| a.has_same_owner(b) && a.key() == b.key()) {
             if of_key.iter().any(|change| change.size() > 0) {
                 let rejection = Rejection { why: why.into(), fault: FaultKind::Full, spares_calls: false };
-                of_key.iter_mut().for_each(|change| change.rejection = Some(rejection.clone()));
+                for change in of_key {
+                    change.rejection = Some(rejection.clone());
+                }
             }
         }
         self.queue.failed(changes, took, Cause::Full, why);
@@ -256,41 +347,51 @@ impl<'a> Batcher<'a> {
 
     /// Sends the empty parts of some doubts. Returns whether the database has answered.
     async fn settle(&mut self) -> bool {
-        let mut doubts: Vec<_> = self.doubts.drain(..self.settle_next.0.min(self.doubts.len())).collect();
+        let count = self.settle_count.min(self.doubts.len());
+        let mut doubts: Vec<_> = self.doubts.drain(..count).collect();
         doubts.sort_by(|a, b| a.owner.order().cmp(&b.owner.order()));
-        let part = |doubt: &Doubt| Part { sequence: doubt.settling, ..doubt.owner.part(&[]) };
-        let parts: Arc<[Part]> = doubts.iter().map(part).collect();
-        let mut unwritten = match self.send(parts.clone(), &[], self.failure.1.as_ref()).await {
+        let empty_part = |doubt: &Doubt| Part { sequence: doubt.settling, ..doubt.owner.part(&[]) };
+        let parts: Arc<[Part]> = doubts.iter().map(empty_part).collect();
+        let mut unwritten = match self.send(parts.clone(), &[], self.failure_instruments.as_ref()).await {
             Ok(unwritten) => unwritten,
             Err(fault) => {
-                if !std::mem::replace(&mut doubts[0].is_logged, true) {
+                if !doubts[0].is_logged {
+                    doubts[0].is_logged = true;
                     tracing::warn!(target: TARGET, error = fault.why, "the outcome of a commit is still unknown; its shards wait");
                 }
-                self.settle_next = (doubts.len().div_ceil(2), Instant::now() + self.pauses.next_delay());
-                self.failure.0 = fault.why;
+                self.settle_count = doubts.len().div_ceil(2);
+                self.settle_at = Instant::now() + self.settle_pauses.next_delay();
+                self.last_error = fault.why;
                 self.doubts.extend(doubts);
                 return false;
             }
         };
-        self.pauses.reset();
-        self.settle_next = (2 * doubts.len(), Instant::now());
-        let mut written = Vec::new();
+        self.settle_pauses.reset();
+        self.settle_count = 2 * doubts.len();
+        self.settle_at = Instant::now();
+        let mut written_sequences = Vec::new();
         for (index, (doubt, part)) in doubts.into_iter().zip(&*parts).enumerate() {
-            match unwritten.iter_mut().find(|(at, _)| *at == index).map(|(_, row)| row.take()) {
-                // The standbys may still lack it. The next empty part is a write, and so waits for them.
-                Some(Some(row)) if !doubt.is_written && row.is_of(part) && row.sequence == doubt.sequence => {
-                    doubt.owner.last.store(doubt.sequence, SeqCst);
+            if let Some((_, row)) = unwritten.iter_mut().find(|(at, _)| *at == index) {
+                // The empty part was not written, and the owner row shows why.
+                let row = row.take();
+                let has_part_in_doubt =
+                    row.as_ref().is_some_and(|row| row.is_of(part) && row.sequence == doubt.sequence);
+                if has_part_in_doubt && !doubt.is_written {
+                    // The standbys may still lack that part. The next empty part is a write, and so waits for them.
+                    doubt.owner.last_sequence.store(doubt.sequence, SeqCst);
                     self.doubts.insert(0, Doubt { settling: new_sequence(), is_written: true, ..doubt });
                     continue;
                 }
-                Some(row) => doubt.owner.end_unless_written(part, row),
-                None => {}
+                doubt.owner.end_unless_written(part, row);
             }
-            doubt.owner.last.store(doubt.settling, SeqCst);
+            doubt.owner.last_sequence.store(doubt.settling, SeqCst);
             doubt.owner.is_in_doubt.store(false, SeqCst);
-            written.extend(doubt.is_written.then_some(doubt.sequence));
+            if doubt.is_written {
+                written_sequences.push(doubt.sequence);
+            }
         }
-        self.queue.extract(|change| written.contains(&change.sent_as)).into_iter().for_each(Change::confirm);
+        let written = self.queue.extract(|change| written_sequences.contains(&change.sent_as));
+        written.into_iter().for_each(Change::confirm);
         true
     }
 
@@ -298,36 +399,58 @@ impl<'a> Batcher<'a> {
     async fn probe(&self) -> Result<(), Fault> {
         let part =
             Part { lease: "probe".into(), fence: 1, previous: Some(1), sequence: 2, ..Part::default() };
-        self.send([part].into(), &[], self.failure.1.as_ref()).await.map(drop)
+        self.send([part].into(), &[], self.failure_instruments.as_ref()).await.map(drop)
     }
 
     /// Sends only probes, until one succeeds. So an outage shrinks no batches, and a replica without shards knows that it lasts.
     async fn await_database(&mut self) {
-        let (began, mut pauses, mut down) = (Instant::now(), retry_pauses(), None);
-        while !self.queue.is_closed()
-            && let Err(fault) = self.probe().await
-        {
+        let began = Instant::now();
+        let mut pauses = retry_pauses();
+        // From the first failed probe until this is dropped, calls do not begin.
+        let mut down = None;
+        while !self.queue.is_closed() {
+            let Err(fault) = self.probe().await else { break };
             self.queue.check.record(Some(&fault.why));
-            down.get_or_insert_with(|| self.queue.check.down());
-            self.failure.0 = fault.why;
+            if down.is_none() {
+                down = Some(self.queue.check.down());
+            }
+            self.last_error = fault.why;
             self.end_hopeless(Some(began));
             sleep(pauses.next_delay()).await;
         }
         self.queue.check.record(None);
     }
 
-    fn end_hopeless(&mut self, outage: Option<Instant>) {
-        let is_hopeless = |change: &Change| {
-            let has_waited =
-                change.fails_since.or(outage).is_some_and(|since| since.elapsed() >= LEAVE_AFTER);
-            if let Some(rejection) = change.rejection.as_ref().filter(|_| !change.is_blocked()) {
-                change.lineage.rejection.get_or_init(|| rejection.clone());
-            } else if has_waited && change.owner.is_leaving() {
-                change.owner.end(StorageError::Database(self.failure.0.clone()));
-            }
-            change.owner.end_if_lost();
+    /// Gives up the queued changes that can no longer be committed. In an outage, a change that was never sent counts as failing
+    /// since `outage_began`.
+    fn end_hopeless(&mut self, outage_began: Option<Instant>) {
+        // One pass does both, so that a rejection reaches the later changes of its lineage, and not the earlier ones.
+        let hopeless = self.queue.extract(|change| {
+            end_lineage_or_owner(change, outage_began, &self.last_error);
             change.is_hopeless()
-        };
-        self.queue.extract(is_hopeless).into_iter().for_each(Change::give_up);
+        });
+        hopeless.into_iter().for_each(Change::give_up);
     }
+}
+
+/// Whether the first change of a key has failed alone often enough, and for long enough, to be rejected.
+fn has_failed_for_long(key: &mut IsolatedKey<Change>) -> bool {
+    let patience = if key.is_cause { REJECT_CAUSE_AFTER } else { REJECT_ANYWAY_AFTER };
+    let fails_since = key.first().fails_since;
+    key.failed_alone >= REJECT_AFTER_FAILURES && fails_since.is_some_and(|since| since.elapsed() >= patience)
+}
+
+/// Rejects the lineage of a change that is to be rejected. Ends an owner that has lost its term, or holds up a handoff.
+fn end_lineage_or_owner(change: &Change, outage_began: Option<Instant>, last_error: &str) {
+    let fails_since = change.fails_since.or(outage_began);
+    let has_waited = fails_since.is_some_and(|since| since.elapsed() >= LEAVE_AFTER);
+    // A blocked change is not rejected yet, because its part may turn out to be written.
+    if let Some(rejection) = &change.rejection
+        && !change.is_blocked()
+    {
+        change.lineage.rejection.get_or_init(|| rejection.clone());
+    } else if has_waited && change.owner.is_leaving() {
+        change.owner.end(StorageError::Database(last_error.to_owned()));
+    }
+    change.owner.end_if_lost();
 }

@@ -14,16 +14,17 @@ use std::sync::{
 use tokio::time::Instant;
 use tracing::Span;
 
-/// A change counts as at least so many bytes. In a batch, a larger one counts as several.
+/// A change counts as at least so many bytes, so that a limit of bytes also bounds the number of small changes. This is also the unit
+/// of size in a batch, where a larger change counts as several.
 pub(super) const CHANGE_BYTES: usize = 4 << 10;
 
 /// The changes of one key that build on each other. They end in their order, and if one is rejected, so are all later ones.
 pub(crate) struct Lineage {
     pub(crate) key: Arc<str>,
-    /// All its requests wait in the line of this sort, so that they keep their order.
+    /// All requests of the lineage wait in the lane of this sort, so that they keep their order.
     pub(crate) sort: Sort,
     pub(crate) rejection: OnceLock<Rejection>,
-    /// Why the latest read of its rows has failed.
+    /// Why the latest read of the key's rows has failed.
     pub(crate) read_error: Mutex<Option<String>>,
     /// How many waits of a handler there are for these changes.
     pub(crate) awaited_by: AtomicU32,
@@ -43,7 +44,7 @@ impl Rejection {
         self.fault == FaultKind::Rejected
     }
 
-    /// What callers are told. A proxy repeats a call that was not ready.
+    /// The reason that callers are told. A proxy repeats a call that was not ready.
     pub(crate) fn reason(&self) -> Reason {
         if self.fault == FaultKind::Full {
             Reason::Database(truncate_error(self.why.clone()))
@@ -57,8 +58,13 @@ impl Rejection {
 
 impl Lineage {
     pub(crate) fn new(key: Arc<str>, sort: Sort) -> Arc<Self> {
-        let (rejection, read_error, awaited_by) = Default::default();
-        Arc::new(Self { key, sort, rejection, read_error, awaited_by })
+        Arc::new(Self {
+            key,
+            sort,
+            rejection: OnceLock::new(),
+            read_error: Mutex::default(),
+            awaited_by: AtomicU32::new(0),
+        })
     }
 
     pub(crate) fn is_awaited(&self) -> bool {
@@ -69,8 +75,9 @@ impl Lineage {
 /// What one turn writes. If that is nothing, its commit only confirms that the term still owns the rows.
 #[derive(Default)]
 pub(crate) struct Writes {
-    /// `Some(None)` deletes.
+    /// The new state. `Some(None)` deletes it.
     pub(crate) state: Option<Option<State>>,
+    /// The new alarm. `Some(None)` cancels it.
     pub(crate) alarm: Option<Option<Alarm>>,
     pub(crate) receipt: Option<Receipt>,
     pub(crate) mail: Option<Arc<Mail>>,
@@ -81,10 +88,10 @@ pub(crate) struct Writes {
 
 impl Writes {
     pub(super) fn bytes(&self) -> usize {
-        let state = self.state.iter().flatten().map(|state| state.json.len()).sum::<usize>();
-        let rows =
-            self.mail.as_deref().map_or(0, Mail::bytes) + self.entry.as_deref().map_or(0, NewEntry::bytes);
-        (state + rows + self.held_bytes).max(CHANGE_BYTES)
+        let state = self.state.as_ref().and_then(Option::as_ref).map_or(0, |state| state.json.len());
+        let mail = self.mail.as_deref().map_or(0, Mail::bytes);
+        let entry = self.entry.as_deref().map_or(0, NewEntry::bytes);
+        (state + mail + entry + self.held_bytes).max(CHANGE_BYTES)
     }
 }
 
@@ -93,16 +100,24 @@ pub(super) struct Change {
     pub(super) lineage: Arc<Lineage>,
     pub(super) writes: Writes,
     pub(super) span: Span,
-    /// `None` when it has ended.
-    pending: Option<(Done, Share)>,
-    /// The sequence number of the latest part with which it has failed.
+    /// `None` when the change has ended.
+    pending: Option<Pending>,
+    /// The sequence number of the latest part with which the change has failed. 0 if it has not failed.
     pub(super) sent_as: i64,
+    /// When the first of the failed attempts was sent.
     pub(super) fails_since: Option<Instant>,
-    /// It is to be rejected, unless a part in doubt turns out to be written.
+    /// Set if the change is to be rejected, unless a part in doubt turns out to be written.
     pub(super) rejection: Option<Rejection>,
 }
 
-pub(super) type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send + Sync>;
+/// What a change holds until it ends.
+pub(super) struct Pending {
+    pub(super) done: Done,
+    pub(super) room: Share,
+}
+
+/// Tells the sender of a change how it has ended.
+type Done = Box<dyn FnOnce(Result<(), StorageError>) + Send + Sync>;
 
 impl Change {
     pub(super) fn new(
@@ -110,7 +125,7 @@ impl Change {
         lineage: Arc<Lineage>,
         writes: Writes,
         span: Span,
-        pending: (Done, Share),
+        pending: Pending,
     ) -> Self {
         Self {
             owner,
@@ -128,31 +143,40 @@ impl Change {
         Arc::ptr_eq(&self.owner, &other.owner)
     }
 
+    /// Whether the change can never be committed, because its owner has ended or its lineage is rejected.
     pub(super) fn is_hopeless(&self) -> bool {
         self.owner.error().is_some() || self.lineage.rejection.get().is_some()
     }
 
     /// Ends a change that is hopeless.
     pub(super) fn give_up(self) {
-        let why = || self.lineage.rejection.get().map(|rejection| rejection.why.clone()).unwrap_or_default();
-        let error = self.owner.error().cloned().unwrap_or_else(|| StorageError::Invalid(why()));
+        let error = match self.owner.error() {
+            Some(error) => error.clone(),
+            None => {
+                let why = self.lineage.rejection.get().map(|rejection| rejection.why.clone());
+                StorageError::Invalid(why.unwrap_or_default())
+            }
+        };
         self.finish(Err(error));
     }
 
-    /// Ends a change whose part the database has answered.
+    /// Ends a change whose part the database has answered. If that part was not written, the owner has ended by now.
     pub(super) fn confirm(self) {
-        let result = self.owner.error().cloned().map_or(Ok(()), Err);
+        let result = match self.owner.error() {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        };
         self.finish(result);
     }
 
     fn finish(mut self, result: Result<(), StorageError>) {
-        if let Some((done, _room)) = self.pending.take() {
-            let committed = self.writes.mail.as_ref().filter(|_| result.is_ok());
-            // The exporter takes the last exit from a span as its end.
-            self.span.in_scope(|| done(result));
-            if let Some(mail) = committed {
-                self.owner.backend.destinations.wake(&mail.sent);
-            }
+        // The room is given back last.
+        let Some(Pending { done, room: _room }) = self.pending.take() else { return };
+        let is_committed = result.is_ok();
+        // The exporter takes the last exit from a span as its end.
+        self.span.in_scope(|| done(result));
+        if is_committed && let Some(mail) = &self.writes.mail {
+            self.owner.backend.destinations.wake(&mail.sent);
         }
     }
 }
@@ -161,7 +185,7 @@ impl Drop for Change {
     /// Later changes must not build on one that a panic has lost. The next batcher tells its sender.
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some((done, room)) = self.pending.take()
+            && let Some(Pending { done, room }) = self.pending.take()
         {
             self.owner.end(StorageError::Database("the task that commits has panicked".into()));
             self.owner.submit(&self.lineage, Writes::default(), Some(room), Span::none(), done);

@@ -1,4 +1,7 @@
 //! What a sender knows of the kinds that it sends to: that they exist, whether they are full, and whom to wake.
+//!
+//! A sender asks only this memory. A task counts the waiting messages of each known kind every few seconds, so a burst can exceed
+//! the limits.
 
 use super::Backend;
 use crate::{
@@ -21,29 +24,33 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// A kind is full with so many waiting messages.
+/// A kind is full with so many waiting messages. Calls that send to it are then refused, so that its backlog cannot grow without end.
 const MAX_WAITING: i64 = 1_000_000;
-const COUNT_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a count is so many times as long as the count, but from 2 to 20 s.
-const COUNT_PAUSE: u32 = 20;
+/// The pause after a count is so many times as long as the count, so that counting takes about a twentieth of the time.
+const COUNT_PAUSE_FACTOR: u32 = 20;
+/// The shortest such pause. Without it, a process would count small backlogs all the time.
+const SHORTEST_COUNT_PAUSE: Duration = Duration::from_secs(2);
+/// The longest such pause. Without it, a slow database would keep senders out long after their receivers have caught up.
+const LONGEST_COUNT_PAUSE: Duration = Duration::from_secs(20);
 /// A count is believed for this long, which is several of its longest pauses. One that keeps failing must not keep senders out.
 const TRUST_COUNT_FOR: Duration = Duration::from_mins(1);
-/// How often the kinds are looked at that this process does not serve.
+/// How often the kinds are looked at that this process does not serve. That only feeds a metric, so it can be rare.
 const UNSERVED_EVERY: Duration = Duration::from_secs(30);
 
 /// A kind that this process serves.
 pub(crate) trait Receiver: Send + Sync {
     fn kind(&self) -> &str;
 
-    /// Returns false if the key is not served here.
+    /// Wakes a key that has a new message. Returns false if the key is not served here.
     fn wake(&self, key: &Arc<str>, slot: u32) -> bool;
 
     /// Tells the owners of these keys, of any group, that they have messages.
     fn hint(&self, group: &Layout, keys: Vec<Arc<str>>);
 
+    /// Reports the backlog of this kind to the metrics.
     fn report(&self, backlog: &Backlog);
 
-    /// For another kind, which has this group.
+    /// Reports how long the work of another kind has waited. `group` is the group of that kind.
     fn report_unserved(&self, group: &LeaseName, waited: Duration);
 }
 
@@ -90,13 +97,14 @@ impl Destinations {
         known.insert(kind.into(), Destination { group, count });
     }
 
-    /// Whether a receiver of these had too many waiting messages at the last count.
+    /// Whether a receiver of these messages had too many waiting messages at the last count.
     pub(crate) fn is_full(&self, sent: &[NewMessage]) -> bool {
         let known = lock(&self.known);
         let is_full = |new: &NewMessage| {
             let Some(count) = known.get(new.kind).and_then(|to| to.count.as_ref()) else { return false };
             (count.is_full || count.full_keys.contains(&*new.key)) && count.at.elapsed() < TRUST_COUNT_FOR
         };
+        // A row with a name is a timer or a task, to which the limits do not apply.
         sent.iter().any(|new| new.name.is_none() && is_full(new))
     }
 
@@ -105,19 +113,34 @@ impl Destinations {
         let messages: Vec<_> = sent.iter().filter(|new| new.name.is_none()).collect();
         let served = if messages.is_empty() { Vec::new() } else { self.served() };
         for of_kind in messages.chunk_by(|a, b| a.kind == b.kind) {
-            let is_woken = |new: &NewMessage| {
-                served.iter().any(|to| to.kind() == new.kind && to.wake(&new.key, new.slot))
-            };
-            let elsewhere: Vec<_> =
-                of_kind.iter().filter(|new| !is_woken(new)).map(|new| new.key.clone()).collect();
-            if let Some(any) = served.last().filter(|_| !elsewhere.is_empty()) {
-                let group = lock(&self.known).get(of_kind[0].kind).map(|to| to.group.clone());
-                if let Some(group) = group {
-                    any.hint(&group, elsewhere);
+            let mut elsewhere = Vec::new();
+            for message in of_kind {
+                if !wake_here(&served, message) {
+                    elsewhere.push(message.key.clone());
                 }
+            }
+            if elsewhere.is_empty() {
+                continue;
+            }
+            // Any served kind can send hints to any group.
+            let Some(hinter) = served.last() else { continue };
+            let group = lock(&self.known).get(of_kind[0].kind).map(|to| to.group.clone());
+            if let Some(group) = group {
+                hinter.hint(&group, elsewhere);
             }
         }
     }
+}
+
+/// Wakes the receiver of a message. Returns false if this process does not serve it.
+fn wake_here(served: &[Arc<dyn Receiver>], message: &NewMessage) -> bool {
+    for receiver in served.iter().filter(|receiver| receiver.kind() == message.kind) {
+        let is_woken = receiver.wake(&message.key, message.slot);
+        if is_woken {
+            return true;
+        }
+    }
+    false
 }
 
 impl Backend {
@@ -156,21 +179,24 @@ impl Backend {
         Ok(())
     }
 
+    /// Reads and remembers the group of a kind. Returns false if the database has none.
     async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
         let group = group_of(&*self.database, kind).await?;
         let group = group.and_then(|[name, count]| Layout::new(name, count.parse().ok()?).ok());
-        Ok(group.map(|group| self.destinations.set_group(kind, group)).is_some())
+        let Some(group) = group else { return Ok(false) };
+        self.destinations.set_group(kind, group);
+        Ok(true)
     }
 
     async fn count(&self, kind: Arc<str>) -> Result<(), Fault> {
         let destinations = &self.destinations;
         self.find_group(&kind).await?;
         let backlog = self.database.count(kind.clone()).await?;
-        destinations
-            .served()
-            .iter()
-            .filter(|served| served.kind() == &*kind)
-            .for_each(|served| served.report(&backlog));
+        for served in &destinations.served() {
+            if served.kind() == &*kind {
+                served.report(&backlog);
+            }
+        }
         let Backlog { admitted, full_keys, .. } = backlog;
         if let Some(to) = lock(&destinations.known).get_mut(&kind) {
             let full_keys = full_keys.into_iter().collect();
@@ -179,15 +205,18 @@ impl Backend {
         Ok(())
     }
 
-    /// No other process would report on a kind that nobody serves.
+    /// Reports on the kinds that this process does not serve. If nobody serves a kind, no other process would report on it.
     async fn report_unserved(&self) -> Result<(), Fault> {
         if self.destinations.served().is_empty() {
             return Ok(());
         }
-        let (waits, served) = (waits::of_all_kinds(&*self.database).await?, self.destinations.served());
+        let waits = waits::of_all_kinds(&*self.database).await?;
+        let served = self.destinations.served();
         for wait in waits.iter().filter(|wait| served.iter().all(|own| own.kind() != wait.kind)) {
-            if let Some((any, group)) = served.last().zip(LeaseName::from_stored(&*wait.group).ok()) {
-                any.report_unserved(&group, wait.of_turn.max(wait.of_task));
+            if let Some(reporter) = served.last()
+                && let Ok(group) = LeaseName::from_stored(&*wait.group)
+            {
+                reporter.report_unserved(&group, wait.of_turn.max(wait.of_task));
             }
         }
         Ok(())
@@ -206,29 +235,35 @@ async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() 
 
 /// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all count the same rows.
 pub(super) async fn count_backlogs(backend: Weak<Backend>) {
-    let (mut pause, mut has_failed, mut unserved_at) = (COUNT_EVERY, false, Instant::now());
+    let mut pause = SHORTEST_COUNT_PAUSE;
+    let mut has_failed = false;
+    let mut unserved_at = Instant::now();
     loop {
         sleep(pause).await;
         let Some(backend) = backend.upgrade() else { return };
-        let (destinations, began) = (&backend.destinations, Instant::now());
+        let destinations = &backend.destinations;
+        let began = Instant::now();
         let kinds: Vec<_> = lock(&destinations.known).keys().cloned().collect();
         let mut failure = None;
         if !kinds.is_empty()
             && (destinations.has_table() || backend.find_messages().await.is_ok_and(|has| has))
         {
             for kind in kinds {
-                failure = backend.count(kind).await.err().or(failure);
+                if let Err(fault) = backend.count(kind).await {
+                    failure = Some(fault);
+                }
             }
             if unserved_at <= began {
-                failure = backend.report_unserved().await.err().or(failure);
+                if let Err(fault) = backend.report_unserved().await {
+                    failure = Some(fault);
+                }
                 unserved_at = began + UNSERVED_EVERY;
             }
         }
-        if let Some(fault) = failure.as_ref().filter(|_| !has_failed) {
+        if !has_failed && let Some(fault) = &failure {
             tracing::warn!(target: TARGET, error = fault.why, "the waiting messages cannot be counted");
         }
         has_failed = failure.is_some();
-        // Otherwise a slow database would keep senders out long after their receivers have caught up.
-        pause = (began.elapsed() * COUNT_PAUSE).clamp(COUNT_EVERY, COUNT_EVERY * 10);
+        pause = (began.elapsed() * COUNT_PAUSE_FACTOR).clamp(SHORTEST_COUNT_PAUSE, LONGEST_COUNT_PAUSE);
     }
 }

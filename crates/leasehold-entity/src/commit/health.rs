@@ -1,6 +1,8 @@
 //! Notices that the database cannot be used. The replica then hands its shards to one that can use it, if there is any.
 //!
 //! A replica is unfit while it has fresh evidence: one sort of request has kept failing or hanging, or a task keeps panicking.
+//! Each sort of request reports to a [`Check`] of its own. A watchdog ticks once a second, finds the requests that hang, and lets old
+//! evidence expire.
 
 use crate::{TARGET, database::Fault, lock};
 use futures_util::FutureExt;
@@ -17,29 +19,38 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// A shorter outage moves no shard.
+/// How long requests must fail until the replica is unfit. A shorter outage moves no shard.
 const UNFIT_AFTER: Duration = Duration::from_secs(5);
+/// How long a failure counts if no other follows. Without an expiry, a request that is not sent again would leave the replica unfit.
 const FORGET_AFTER: Duration = Duration::from_secs(15);
-/// How often the log repeats that an outage lasts.
+/// How often the log repeats that an outage lasts. Each failure would be too often, because requests are retried twice a second.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
+/// The period of the watchdog. Waits are counted in ticks, because a pause of the process is then only one tick.
 const TICK: Duration = Duration::from_secs(1);
-/// After how many ticks a request counts as failing, and one that follows a failure. A pause of the process is only one tick.
-const PATIENCE: (u32, u32) = (6, 2);
+/// After how many ticks a request without an answer counts as failing. The first tick can come at once, so six are at least 5 s.
+const HANGS_AFTER_TICKS: u32 = 6;
+/// After how many ticks a request without an answer prolongs an outage that has begun. Two are at least a whole second.
+const STILL_HANGS_AFTER_TICKS: u32 = 2;
 
 pub(crate) struct Health {
+    /// The evidence of each [`Check`], by its number.
     checks: Mutex<BTreeMap<u64, Evidence>>,
     pub(crate) unfit: watch::Sender<Option<Unfit>>,
     pub(crate) runtime: Handle,
-    /// While nothing can be committed, and the committer only probes.
+    /// Whether nothing can be committed, so that the batcher only probes.
     is_down: watch::Sender<bool>,
 }
 
 /// Reports on one sort of request. Each can fail alone, so the success of another proves nothing.
-pub(crate) struct Check(Arc<Health>, u64);
+pub(crate) struct Check {
+    health: Arc<Health>,
+    number: u64,
+}
 
 struct Evidence {
+    /// The name of the sort of request, for the log.
     what: &'static str,
-    /// The ticks since the running request was sent.
+    /// The ticks since the running request was sent. `None` if no request runs.
     waited: Option<u32>,
     outage: Option<Outage>,
 }
@@ -49,14 +60,18 @@ struct Outage {
     began: Instant,
     failed_last: Instant,
     logged: Instant,
-    /// Whether all replicas must have it, so that moving shards would not help.
+    /// Whether all replicas must have this outage, so that moving shards would not help.
     is_shared: bool,
 }
 
 impl Health {
     pub(crate) fn start() -> Arc<Self> {
-        let (checks, unfit, runtime) = (Mutex::default(), watch::Sender::default(), Handle::current());
-        let health = Arc::new(Self { checks, unfit, runtime, is_down: watch::Sender::new(false) });
+        let health = Arc::new(Self {
+            checks: Mutex::default(),
+            unfit: watch::Sender::default(),
+            runtime: Handle::current(),
+            is_down: watch::Sender::new(false),
+        });
         tokio::spawn(Watchdog(Arc::downgrade(&health)).run());
         health
     }
@@ -73,7 +88,7 @@ impl Health {
     /// Waits while nothing can be committed. A call that has not begun can be told the cause, and that it has had no effect.
     pub(crate) async fn until_up(&self) {
         if self.is_down() {
-            // Boxed, because it is rare, and each active key has this future.
+            // The wait is boxed, because it is rare, and each active key has this future.
             Box::pin(async { drop(self.is_down.subscribe().wait_for(|is_down| !is_down).await) }).await;
         }
     }
@@ -82,7 +97,7 @@ impl Health {
         let mut checks = lock(&self.checks);
         let number = checks.last_key_value().map_or(0, |(last, _)| last + 1);
         checks.insert(number, Evidence { what, waited: None, outage: None });
-        Check(self.clone(), number)
+        Check { health: self.clone(), number }
     }
 
     /// Runs a task on the runtime of the storage, which may outlive the caller's. After a panic, it is started again.
@@ -93,21 +108,23 @@ impl Health {
     ) {
         let panics = self.check(what);
         self.runtime.spawn(async move {
-            while AssertUnwindSafe(task(panics.0.check(what))).catch_unwind().await.is_err() {
+            loop {
+                let check = panics.health.check(what);
+                let has_panicked = AssertUnwindSafe(task(check)).catch_unwind().await.is_err();
+                if !has_panicked {
+                    return;
+                }
                 panics.record(Some("its task has panicked"));
                 sleep(TICK).await;
             }
         });
     }
 
+    /// Publishes whether the replica is unfit, if that has changed.
     fn judge(&self, checks: &BTreeMap<u64, Evidence>) {
-        let cause = checks.values().find_map(|Evidence { what, outage, .. }| {
-            let lasting = outage
-                .as_ref()
-                .filter(|outage| !outage.is_shared && outage.failed_last - outage.began >= UNFIT_AFTER)?;
-            Some(format!("it cannot use the database of the entities ({what}: {})", lasting.why))
-        });
-        if cause.is_some() != self.unfit.borrow().is_some() {
+        let cause = checks.values().find_map(Evidence::why_unfit);
+        let was_unfit = self.unfit.borrow().is_some();
+        if cause.is_some() != was_unfit {
             if let Some(error) = &cause {
                 tracing::warn!(target: TARGET, error, "the database still fails; this replica leads only if no other can");
             }
@@ -117,18 +134,46 @@ impl Health {
 }
 
 impl Evidence {
+    fn why_unfit(&self) -> Option<String> {
+        let outage = self.outage.as_ref()?;
+        if outage.is_shared || outage.failed_last - outage.began < UNFIT_AFTER {
+            return None;
+        }
+        Some(format!("it cannot use the database of the entities ({}: {})", self.what, outage.why))
+    }
+
+    /// Lets an old failure expire, and counts a request that hangs as a failure.
+    fn on_tick(&mut self) {
+        if self.outage.as_ref().is_some_and(|outage| outage.failed_last.elapsed() > FORGET_AFTER) {
+            self.outage = None;
+        }
+        let Some(waited) = self.waited else { return };
+        let waited = waited.saturating_add(1);
+        self.waited = Some(waited);
+        match &mut self.outage {
+            Some(outage) if waited >= STILL_HANGS_AFTER_TICKS => outage.failed_last = Instant::now(),
+            None if waited >= HANGS_AFTER_TICKS => self.fail("it does not answer".into(), false),
+            _ => {}
+        }
+    }
+
     fn fail(&mut self, why: String, is_shared: bool) {
         if self.outage.is_none() {
             tracing::warn!(target: TARGET, request = self.what, error = why, "the database of the entities has failed; calls wait for it");
         }
         let now = Instant::now();
-        let (began, logged) = self.outage.as_ref().map_or((now, now), |outage| (outage.began, outage.logged));
+        let began = self.outage.as_ref().map_or(now, |outage| outage.began);
+        let logged = self.outage.as_ref().map_or(now, |outage| outage.logged);
         self.outage = Some(Outage { why, began, failed_last: now, logged, is_shared });
     }
 
     fn remind(&mut self) {
-        if let Some(outage) = self.outage.as_mut().filter(|outage| outage.logged.elapsed() >= REMIND_EVERY) {
-            let (request, error, seconds) = (self.what, &outage.why, outage.began.elapsed().as_secs());
+        if let Some(outage) = &mut self.outage
+            && outage.logged.elapsed() >= REMIND_EVERY
+        {
+            let request = self.what;
+            let error = &outage.why;
+            let seconds = outage.began.elapsed().as_secs();
             tracing::warn!(target: TARGET, request, error, seconds, "the database of the entities is still failing");
             outage.logged = Instant::now();
         }
@@ -146,24 +191,31 @@ impl Drop for Down {
 
 impl Check {
     pub(crate) fn name(&self) -> &'static str {
-        lock(&self.0.checks).get(&self.1).map_or("", |own| own.what)
+        lock(&self.health.checks).get(&self.number).map_or("", |own| own.what)
     }
 
-    /// Only for the committer.
+    /// Declares that nothing can be committed, until the result is dropped. Only the batcher may call this.
     pub(crate) fn down(&self) -> Down {
-        self.0.is_down.send_replace(true);
-        Down(self.0.clone())
+        self.health.is_down.send_replace(true);
+        Down(self.health.clone())
     }
 
-    /// Awaits an answer. While it takes too long, that counts as a failure.
+    /// Awaits an answer, which the caller records. While it takes too long, the watchdog counts that as a failure.
     pub(crate) async fn wait<T>(&self, answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
-        let set = |to| std::mem::replace(&mut lock(&self.0.checks).get_mut(&self.1)?.waited, to);
-        set(Some(0));
+        self.replace_waited(Some(0));
         let answer = answer.await;
-        if set(None) >= Some(PATIENCE.0) && answer.is_ok() {
+        let waited = self.replace_waited(None);
+        let has_hung = waited.is_some_and(|ticks| ticks >= HANGS_AFTER_TICKS);
+        if has_hung && answer.is_ok() {
             self.record(None);
         }
         answer
+    }
+
+    fn replace_waited(&self, ticks: Option<u32>) -> Option<u32> {
+        let mut checks = lock(&self.health.checks);
+        let own = checks.get_mut(&self.number)?;
+        std::mem::replace(&mut own.waited, ticks)
     }
 
     /// Awaits an answer, and records it.
@@ -173,30 +225,32 @@ impl Check {
         answer
     }
 
-    /// For a failure that no other replica can escape.
+    /// Records a failure that no other replica can escape. It is logged, but does not make this replica unfit.
     pub(crate) fn record_shared(&self, why: &str) {
-        if let Some(own) = lock(&self.0.checks).get_mut(&self.1) {
+        if let Some(own) = lock(&self.health.checks).get_mut(&self.number) {
             own.fail(why.to_owned(), true);
         }
     }
 
+    /// Records the error of a request, or with `None` its success.
     pub(crate) fn record(&self, failure: Option<&str>) {
-        let mut checks = lock(&self.0.checks);
-        let Some(own) = checks.get_mut(&self.1) else { return };
-        match failure {
-            Some(why) => own.fail(why.to_owned(), false),
-            None if own.outage.take().is_none() => return,
-            None => {
-                tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again");
-            }
+        let mut checks = lock(&self.health.checks);
+        let Some(own) = checks.get_mut(&self.number) else { return };
+        if let Some(why) = failure {
+            own.fail(why.to_owned(), false);
+        } else if own.outage.is_some() {
+            own.outage = None;
+            tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again");
+        } else {
+            return;
         }
-        self.0.judge(&checks);
+        self.health.judge(&checks);
     }
 }
 
 impl Drop for Check {
     fn drop(&mut self) {
-        lock(&self.0.checks).remove(&self.1);
+        lock(&self.health.checks).remove(&self.number);
     }
 }
 
@@ -209,17 +263,9 @@ impl Watchdog {
             sleep(TICK).await;
             let Some(health) = self.0.upgrade() else { return };
             let mut checks = lock(&health.checks);
-            for check in checks.values_mut() {
-                check.outage.take_if(|outage| outage.failed_last.elapsed() > FORGET_AFTER);
-                check.waited = check.waited.map(|ticks| ticks.saturating_add(1));
-                match &mut check.outage {
-                    Some(outage) if check.waited >= Some(PATIENCE.1) => outage.failed_last = Instant::now(),
-                    None if check.waited >= Some(PATIENCE.0) => {
-                        check.fail("it does not answer".into(), false);
-                    }
-                    _ => {}
-                }
-                check.remind();
+            for evidence in checks.values_mut() {
+                evidence.on_tick();
+                evidence.remind();
             }
             health.judge(&checks);
         }
@@ -240,7 +286,8 @@ impl Drop for Watchdog {
 #[tokio::test(start_paused = true)]
 async fn a_request_that_hangs_is_evidence_and_evidence_expires() {
     let health = Health::start();
-    let (check, is_unfit) = (health.check("reads"), || health.unfit.borrow().is_some());
+    let check = health.check("reads");
+    let is_unfit = || health.unfit.borrow().is_some();
     let hanging = async {
         sleep(9 * TICK).await;
         assert!(!is_unfit());

@@ -1,32 +1,51 @@
 //! How much one request to the database may carry.
+//!
+//! The time of a request is its latency, which any request pays, and a part that grows with its size. Only that part is limited, so a
+//! distant database keeps large batches, and a narrow link gets small ones.
 
 use super::health::Check;
 use crate::database::{Answer, Fault};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What a batch may take beyond the time of a single item. If that time is longer, it may take it once more.
+/// How long a batch may take beyond the latency. If the latency is longer than this, a batch may take twice the latency. This is what
+/// a busy kind adds to the wait of the others, and a tenth of the time after which a request fails by default.
 pub(crate) const BUDGET: Duration = Duration::from_millis(500);
 
-/// Smaller batches would spend most of their time on being sent.
+/// One batch shrinks the limit by at least this factor if it fails, and raises it to at most this multiple of its own size.
+const STEP: usize = 4;
+/// The lowest value of the [`ShortLimit`]. Smaller batches would spend most of their time on being sent.
 const SHORTEST: usize = 32;
+/// How long after a call the [`ShortLimit`] applies. A backlog without any calls gets full batches again after that.
 const EXPECT_CALLS_FOR: Duration = Duration::from_secs(1);
 
-/// Shrinks when batches fail or take too long, and grows while they are quick.
+/// The size of the next batch or page. It shrinks when requests fail or take too long, and grows while they are quick.
 pub(crate) struct Limit {
     size: usize,
-    most: usize,
+    max_size: usize,
     /// The time of the latest batch of one item, or of a quicker one since. Smaller batches would not save it.
     latency: Duration,
-    /// The size and time of a batch that took too long. A single item goes next, and shows how much of that was latency.
-    slow: Option<(usize, Duration)>,
+    /// A batch that took too long. A single item goes next, and shows how much of that time was latency.
+    slow: Option<SlowBatch>,
     /// Whether the latest page has failed. A single row is asked for next, and shows whether the size was the cause.
     has_failed: bool,
 }
 
+struct SlowBatch {
+    size: usize,
+    took: Duration,
+}
+
+/// The answer to a request for a limited number of rows.
+pub(crate) struct Limited<T> {
+    pub(crate) answer: T,
+    /// Whether the answer has reached the limit, so that there may be more rows.
+    pub(crate) is_full: bool,
+}
+
 impl Limit {
-    pub(crate) const fn new(most: usize) -> Self {
-        Self { size: most, most, latency: Duration::ZERO, slow: None, has_failed: false }
+    pub(crate) const fn new(max_size: usize) -> Self {
+        Self { size: max_size, max_size, latency: Duration::ZERO, slow: None, has_failed: false }
     }
 
     pub(crate) const fn get(&self) -> usize {
@@ -37,38 +56,41 @@ impl Limit {
         self.has_failed
     }
 
-    /// To a quarter of a batch that has failed, or further if it would still exceed the budget.
-    pub(crate) fn shrink(&mut self, failed: usize, took: Duration) {
-        self.size = (failed / ((took.as_millis() / BUDGET.as_millis()) as usize).max(4)).clamp(1, self.size);
+    /// Lowers the limit to a quarter of a batch that has failed, or further if that would still exceed the budget.
+    pub(crate) fn shrink(&mut self, failed_size: usize, took: Duration) {
+        let budgets_taken = (took.as_millis() / BUDGET.as_millis()) as usize;
+        let divisor = budgets_taken.max(STEP);
+        self.size = (failed_size / divisor).clamp(1, self.size);
     }
 
+    /// Learns from a batch that has succeeded. `is_single` says that it had only one item.
     pub(crate) fn adapt(&mut self, size: usize, is_single: bool, took: Duration) {
-        let latency = if is_single { took } else { self.latency.min(took) };
-        let budget = latency.max(BUDGET);
-        let scale = |size: usize, to: Duration, from: Duration| {
-            usize::try_from(size as u128 * to.as_micros() / from.as_micros().max(1)).unwrap_or(usize::MAX)
-        };
-        if let Some((size, took)) = self.slow.take() {
-            self.size = scale(size, budget, took.saturating_sub(latency)).clamp(1, self.size);
-        } else if took > latency + budget * 3 / 2 {
-            self.slow = Some((size, took));
+        self.latency = if is_single { took } else { self.latency.min(took) };
+        let budget = self.latency.max(BUDGET);
+        if let Some(slow) = self.slow.take() {
+            let beyond_latency = slow.took.saturating_sub(self.latency);
+            self.size = scale(slow.size, beyond_latency, budget).clamp(1, self.size);
+        } else if took > self.latency + budget * 3 / 2 {
+            // The limit aims at the budget, so only a batch that is well above it counts as slow.
+            self.slow = Some(SlowBatch { size, took });
         } else {
-            // As if none of the time were latency, because that may have been measured with one large item.
-            self.size = scale(size, latency + budget, took).min(size * 4).clamp(self.size, self.most);
+            // All of the time is taken to grow with the size, because the latency may have been measured with one large item.
+            let fitting = scale(size, took, self.latency + budget);
+            self.size = fitting.min(size * STEP).clamp(self.size, self.max_size);
         }
-        self.latency = latency;
     }
 
-    /// Asks for as many rows as the limit allows; `count` finds their number in the answer. Returns the answer, and whether
-    /// there may be more. The caller records a failure.
+    /// Asks for as many rows as the limit allows; `count` finds their number in the answer. After a failure, this asks for a single
+    /// row, and returns the error only if that fails too. The caller records that error.
     pub(crate) async fn page<'a, T>(
         &mut self,
         check: &Check,
         ask: impl Fn(u32) -> Answer<'a, T>,
         count: fn(&T) -> usize,
-    ) -> Result<(T, bool), Fault> {
+    ) -> Result<Limited<T>, Fault> {
         loop {
-            let (size, sent) = (self.get(), Instant::now());
+            let size = self.get();
+            let sent = Instant::now();
             let answer = check.wait(ask(size as u32)).await;
             self.has_failed = answer.is_err();
             match answer {
@@ -76,13 +98,19 @@ impl Limit {
                     let found = count(&answer);
                     check.record(None);
                     self.adapt(found, found <= 1, sent.elapsed());
-                    return Ok((answer, found == size));
+                    return Ok(Limited { answer, is_full: found == size });
                 }
                 Err(_) if size > 1 => self.shrink(size, sent.elapsed()),
                 Err(fault) => return Err(fault),
             }
         }
     }
+}
+
+/// The size that would take the time `wanted`, if `size` has taken `took`.
+fn scale(size: usize, took: Duration, wanted: Duration) -> usize {
+    let scaled = size as u128 * wanted.as_micros() / took.as_micros().max(1);
+    usize::try_from(scaled).unwrap_or(usize::MAX)
 }
 
 /// How large a batch may get by work that nobody waits for. A call waits for the batch under way and for its own, so while there
@@ -102,23 +130,28 @@ impl ShortLimit {
     }
 
     pub(super) fn get(&self) -> usize {
-        if self.called_at.is_some_and(|at| at.elapsed() < EXPECT_CALLS_FOR) { self.size } else { usize::MAX }
+        let expects_calls = self.called_at.is_some_and(|at| at.elapsed() < EXPECT_CALLS_FOR);
+        if expects_calls { self.size } else { usize::MAX }
     }
 
     pub(super) fn adapt(&mut self, size: usize, took: Duration, limit: &Limit) {
+        // A batch below this limit does not show how long one at the limit takes.
         if size < self.size {
             return;
         }
-        self.size = match took <= 2 * limit.latency {
-            true => (self.size + self.size / 4).min(limit.most),
-            false => (self.size - self.size / 4).max(SHORTEST),
-        };
+        let quarter = self.size / 4;
+        if took <= 2 * limit.latency {
+            self.size = (self.size + quarter).min(limit.max_size);
+        } else {
+            self.size = (self.size - quarter).max(SHORTEST);
+        }
     }
 }
 
 #[test]
 fn the_time_of_one_large_row_does_not_pass_for_latency_that_more_rows_could_share() {
-    let (mut limit, row) = (Limit::new(1024), Duration::from_millis(800));
+    let mut limit = Limit::new(1024);
+    let row = Duration::from_millis(800);
     limit.shrink(800, 10 * BUDGET);
     limit.adapt(50, true, row);
     limit.adapt(55, false, row);

@@ -1,11 +1,15 @@
 //! One term's claim on the rows of a shard, or on a checkpoint.
 //!
-//! A batch has one part for each owner. Its sequence number keeps an attempt that arrives late from overwriting later commits,
+//! The *owner row* in the database has the fence token of the term, and the sequence number of its last write. A batch has one part
+//! for each owner, which is written only if that row is as the owner has left it. The first part is the *claim*, which takes the row
+//! from an earlier term.
+//!
+//! The sequence number keeps an attempt that arrives late from overwriting later commits,
 //! which the fence token alone would allow.
 
 use super::{
     Backend, Lineage, Sort, Writes,
-    change::{CHANGE_BYTES, Change},
+    change::{CHANGE_BYTES, Change, Pending},
     health::RUNTIME_ENDED,
     queue::Item,
     room::{Party, Share},
@@ -20,10 +24,10 @@ use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicI64, Ordering::SeqCst},
 };
-use tokio::sync::{SetOnce, oneshot};
+use tokio::sync::{SetOnce, mpsc::error::SendError, oneshot};
 use tracing::Span;
 
-/// Unique and ascending in this process, so that a later claim of a term voids its earlier one.
+/// Returns a sequence number. They are unique and ascending in this process, so that a later claim of a term voids its earlier one.
 pub(crate) fn new_sequence() -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(1);
     NEXT.fetch_add(1, SeqCst)
@@ -35,18 +39,24 @@ pub(crate) struct Owner {
     pub(crate) term: Term,
     /// The name of its owner row: that of the lease, unless it is a named checkpoint.
     pub(crate) row: Arc<str>,
-    /// Unique and ascending in this process.
+    /// Tells the owners of this process apart. A later owner has a higher number.
     pub(crate) number: u64,
-    /// Set for a shard.
-    pub(super) served: Option<(Outlet, Instruments)>,
-    /// The sequence number of its last part that wrote. 0 if there is none.
-    pub(super) last: AtomicI64,
+    /// `None` for a checkpoint.
+    served: Option<Served>,
+    /// The sequence number of the owner's last part that wrote. 0 if there is none.
+    pub(super) last_sequence: AtomicI64,
     /// Whether a later part may have been written, or may still be.
     pub(super) is_in_doubt: AtomicBool,
-    /// Why it can commit no more.
+    /// Why the owner can commit no more.
     error: SetOnce<StorageError>,
     /// Whether its owner row is gone.
     lacks_row: AtomicBool,
+}
+
+/// What the owner of a shard has, and that of a checkpoint lacks.
+pub(crate) struct Served {
+    pub(crate) outlet: Outlet,
+    pub(crate) instruments: Instruments,
 }
 
 impl Owner {
@@ -55,11 +65,20 @@ impl Owner {
         kind: Arc<str>,
         term: Term,
         row: Arc<str>,
-        served: Option<(Outlet, Instruments)>,
+        served: Option<Served>,
     ) -> Arc<Self> {
-        let (last, is_in_doubt, error, lacks_row) = Default::default();
-        let (backend, number) = (backend.clone(), new_sequence().unsigned_abs());
-        Arc::new(Self { backend, kind, term, row, number, served, last, is_in_doubt, error, lacks_row })
+        Arc::new(Self {
+            backend: backend.clone(),
+            kind,
+            term,
+            row,
+            number: new_sequence().unsigned_abs(),
+            served,
+            last_sequence: AtomicI64::new(0),
+            is_in_doubt: AtomicBool::new(false),
+            error: SetOnce::new(),
+            lacks_row: AtomicBool::new(false),
+        })
     }
 
     /// A lineage for what concerns only the owner row, or a checkpoint.
@@ -69,10 +88,12 @@ impl Owner {
 
     /// Waits for room for a change of about so many bytes.
     pub(crate) async fn room(&self, sort: Sort, bytes: usize) -> Share {
-        self.backend.uncommitted.take(Party::new(self.number, sort, bytes), bytes.max(CHANGE_BYTES)).await
+        let party = Party::new(self.number, sort, bytes);
+        self.backend.uncommitted.take(party, bytes.max(CHANGE_BYTES)).await
     }
 
-    /// Must succeed before the first read. A write of a former owner is then either seen by that read, or refused.
+    /// Claims the owner row. This must succeed before the first read. A write of a former owner is then either seen by that
+    /// read, or refused.
     pub(crate) async fn claim(self: &Arc<Self>) -> Result<(), StorageError> {
         // The first part of an owner is its claim.
         self.confirm(&self.lineage()).await
@@ -104,8 +125,10 @@ impl Owner {
         result.await.unwrap_or_else(|_| Err(runtime_ended()))
     }
 
+    /// Queues a change, and calls `done` when it has ended. A change without `room` is let in beyond the limit.
+    ///
     /// An error is [`StorageError::Invalid`] if the change was rejected. After any other, its outcome is unknown, and the owner has
-    /// [ended](Self::ended). A change without `room` is let in beyond the limit.
+    /// [ended](Self::ended).
     pub(crate) fn submit(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
@@ -118,28 +141,34 @@ impl Owner {
         let charge = || self.backend.uncommitted.charge(Party::new(self.number, lineage.sort, bytes), bytes);
         let mut room = room.unwrap_or_else(charge);
         room.resize(bytes);
-        let change = Change::new(self.clone(), lineage.clone(), writes, span, (Box::new(done), room));
-        if let Err(unsent) = self.backend.changes.send(change) {
+        let pending = Pending { done: Box::new(done), room };
+        let change = Change::new(self.clone(), lineage.clone(), writes, span, pending);
+        if let Err(SendError(unsent)) = self.backend.changes.send(change) {
             self.end(runtime_ended());
-            unsent.0.give_up();
+            unsent.give_up();
         }
     }
 
+    /// Fails if the owner has ended, or its term is over.
     pub(crate) fn check(&self) -> Result<(), StorageError> {
-        self.error().map_or(Ok(()), |error| Err(error.clone()))?;
-        Ok(self.term.check().map(drop)?)
+        if let Some(error) = self.error() {
+            return Err(error.clone());
+        }
+        self.term.check()?;
+        Ok(())
     }
 
     pub(super) fn error(&self) -> Option<&StorageError> {
         self.error.get()
     }
 
-    /// The first error counts.
+    /// Ends the owner. Only the first error counts.
     pub(super) fn end(&self, error: StorageError) {
         let _ = self.error.set(error);
     }
 
-    /// Waits for the error after which it can commit no more. All errors but rejections come here, so no caller has to pass one on.
+    /// Waits for the error after which the owner can commit no more. All errors but rejections come here, so no caller has to
+    /// pass one on.
     pub(crate) async fn ended(&self) -> StorageError {
         self.error.wait().await.clone()
     }
@@ -148,8 +177,13 @@ impl Owner {
         self.lacks_row.load(SeqCst)
     }
 
+    pub(super) fn instruments(&self) -> Option<&Instruments> {
+        self.served.as_ref().map(|served| &served.instruments)
+    }
+
+    /// Whether the owner's shard is being handed over or stopped.
     pub(super) fn is_leaving(&self) -> bool {
-        self.served.as_ref().is_some_and(|(outlet, _)| outlet.is_closed())
+        self.served.as_ref().is_some_and(|served| served.outlet.is_closed())
     }
 
     pub(super) fn end_if_lost(&self) {
@@ -158,41 +192,77 @@ impl Owner {
         }
     }
 
-    /// The order of the leases in a batch keeps processes from a deadlock.
+    /// The position of the owner in a batch. All processes lock owner rows in this order, which keeps them from a deadlock.
     pub(super) fn order(&self) -> (&str, &str, u64) {
         (&self.row, &self.kind, self.number)
     }
 
-    /// `changes` are this owner's, sorted by key.
+    /// Merges changes into the owner's next part. They must be this owner's, and sorted by key.
     pub(super) fn part(&self, changes: &[Change]) -> Part {
-        let (mut states, mut alarms, mut receipts, mut mail) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut states = Vec::new();
+        let mut alarms = Vec::new();
+        let mut receipts = Vec::new();
+        let mut mail = Vec::new();
         let mut entries = Vec::new();
         for of_key in changes.chunk_by(|a, b| a.key() == b.key()) {
-            let (key, writes) = (&of_key[0].lineage.key, of_key.iter().map(|change| &change.writes));
-            states.extend(writes.clone().rev().find_map(|last| Some((key.clone(), last.state.clone()?))));
-            alarms.extend(writes.clone().rev().find_map(|last| Some((key.clone(), last.alarm?))));
-            mail.extend(writes.clone().filter_map(|each| Some((key.clone(), each.mail.clone()?))));
-            let erases = |each: &Writes| each.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
-            let erased = writes.clone().rposition(erases).unwrap_or(0);
-            entries.extend(
-                writes.clone().skip(erased).filter_map(|each| Some((key.clone(), each.entry.clone()?))),
-            );
-            receipts.extend(writes.filter_map(|each| Some((key.clone(), each.receipt.clone()?))));
+            let key = &of_key[0].lineage.key;
+            let writes = || of_key.iter().map(|change| &change.writes);
+            // Only the last state and the last alarm of a key are written.
+            if let Some(state) = writes().rev().find_map(|turn| turn.state.clone()) {
+                states.push((key.clone(), state));
+            }
+            if let Some(alarm) = writes().rev().find_map(|turn| turn.alarm) {
+                alarms.push((key.clone(), alarm));
+            }
+            // The database appends entries last, so it would not erase those of the turns before an erasure.
+            let erases = |turn: &Writes| turn.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
+            let first_kept_entry = writes().rposition(erases).unwrap_or(0);
+            for (index, turn) in writes().enumerate() {
+                if let Some(of_turn) = &turn.mail {
+                    mail.push((key.clone(), of_turn.clone()));
+                }
+                if index >= first_kept_entry
+                    && let Some(entry) = &turn.entry
+                {
+                    entries.push((key.clone(), entry.clone()));
+                }
+                if let Some(receipt) = &turn.receipt {
+                    receipts.push((key.clone(), receipt.clone()));
+                }
+            }
         }
-        let previous = Some(self.last.load(SeqCst)).filter(|last| *last > 0);
+        let last_sequence = self.last_sequence.load(SeqCst);
+        let previous = if last_sequence > 0 { Some(last_sequence) } else { None };
         let only_reads = states.is_empty()
             && alarms.is_empty()
             && receipts.is_empty()
             && mail.is_empty()
             && entries.is_empty();
-        let sequence = previous.filter(|_| only_reads).unwrap_or_else(new_sequence);
-        let (kind, lease, fence) =
-            (self.kind.clone(), self.row.clone(), self.term.fence().get().cast_signed());
-        Part { kind, lease, fence, previous, sequence, states, alarms, receipts, mail, entries }
+        let sequence = match previous {
+            // A part that keeps the number only checks the owner row.
+            Some(previous) if only_reads => previous,
+            _ => new_sequence(),
+        };
+        Part {
+            kind: self.kind.clone(),
+            lease: self.row.clone(),
+            fence: self.stored_fence(),
+            previous,
+            sequence,
+            states,
+            alarms,
+            receipts,
+            mail,
+            entries,
+        }
     }
 
-    /// Decides on a part that the latest attempt has not written.
+    /// The fence token of the term, as the owner row has it.
+    pub(crate) fn stored_fence(&self) -> i64 {
+        self.term.fence().get().cast_signed()
+    }
+
+    /// Takes a part that the latest attempt has not written. Ends the owner, unless `row` shows that an earlier attempt has.
     pub(super) fn end_unless_written(&self, part: &Part, row: Option<OwnerRow>) {
         if let Err(error) = self.check_unwritten(part, row) {
             self.end(error);
@@ -217,17 +287,20 @@ impl Owner {
         };
         let is_own = row.is_of(part);
         if is_own && row.sequence == part.sequence {
+            // An earlier attempt has written the part.
             Ok(())
         } else if is_own && row.sequence > part.previous.unwrap_or(part.sequence) {
             Err(StorageError::Unclaimed(format!(
                 "this term of {lease} has claimed its rows again; use the later claim"
             )))
         } else if !is_own && row.fence >= part.fence {
+            // Another term has claimed the row.
             let highest = Fence::new(row.fence.unsigned_abs()).unwrap_or(Fence::MAX);
             let stale = Stale { presented: self.term.fence(), highest }.logged(&part.kind);
             self.term.outranked(stale);
             Err(stale.into())
         } else {
+            // The row is older than this owner has left it.
             Err(self.lost_commits())
         }
     }
@@ -244,14 +317,16 @@ impl Owner {
         lineage: &Arc<Lineage>,
         tables: Vec<(Table, usize)>,
     ) -> Result<Vec<Option<Record>>, StorageError> {
-        // Reads have a connection of their own. After a failover, it may still lead to the former server.
-        let committed = (self.term.fence().get().cast_signed(), self.last.load(SeqCst));
+        // Reads have a connection of their own. After a failover, it may still lead to the former server. So the owner row is read
+        // too, and must be at least as new as the last commit.
+        let committed = (self.stored_fence(), self.last_sequence.load(SeqCst));
         let read =
             |(of, allowance)| Read { kind: self.kind.clone(), key: lineage.key.clone(), of, allowance };
         let owner_row = Read::whole(self.kind.clone(), self.row.clone(), Table::Owner);
-        let mut found =
-            self.backend.read(lineage, tables.into_iter().map(read).chain([owner_row]).collect()).await;
-        match found.pop().flatten() {
+        let reads = tables.into_iter().map(read).chain([owner_row]).collect();
+        let mut found = self.backend.read(lineage, reads).await;
+        let found_owner_row = found.pop().flatten();
+        match found_owner_row {
             Some(Record::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(found),
             // A commit finds out whether the row is gone, or only this connection lacks it.
             None => self.claim().await?,

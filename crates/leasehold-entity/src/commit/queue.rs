@@ -1,8 +1,31 @@
-//! Decides which commits or reads go into the next batch. Those of one key and sort keep their order.
+//! Decides which items go into the next batch. The batcher has one queue for changes, and the reader has one for reads.
 //!
-//! Kinds take turns, and so do the sorts of work of a kind, and the shards within a sort. The keys of a batch that has failed are
-//! *suspects*. They go in batches of their own, which alternate with the others, and get smaller with each failure, until the cause
-//! stands alone.
+//! The user of a queue has one batch in flight. It takes the [next](Queue::next) batch, sends it, and reports that it has
+//! [succeeded](Queue::succeeded) or [failed](Queue::failed). The items of one key and [`Sort`] always keep their order.
+//!
+//! ```text
+//! channel ──► arrived ──────────────────────────► batch ──► succeeded
+//!                │                                 ▲ ▲ │
+//!                └──► lanes ───────────────────────┘ │ │ failed
+//!                       │ its key is isolated,       │ ▼
+//!                       └─ or it is blocked ───► isolated keys
+//! ```
+//!
+//! **Without a backlog**, the items go out in the order of their arrival.
+//!
+//! **With a backlog**, they wait in [`Lanes`]. Kinds take turns, and so do the sorts of work of a kind, and the shards within a sort.
+//! So no backlog makes the others wait until it is gone. [`Limit`] and [`ShortLimit`] say when a batch is full.
+//!
+//! **A batch fails as a whole**, and the database does not say which key is the cause. So all keys of that batch are *isolated*:
+//!
+//! 1. Their items, also the later ones, go into batches of their own. These alternate with the ordinary batches, so other keys go on.
+//! 2. Each failure splits the batch further, until an item fails alone.
+//! 3. A key that fails alone pauses for longer each time. If the database has refused its row, or other keys succeed between its
+//!    failures, it is known as a *cause*. The queue retries for ever; its user decides when to give an item up.
+//! 4. A key leaves the isolation when it has no items left. One that has failed alone stays for a while, unless it succeeds.
+
+#[cfg(test)]
+mod tests;
 
 use super::{
     Sort,
@@ -17,24 +40,41 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The pause of a suspect doubles with each time that it fails alone.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
-/// A key whose failures are slow pauses up to three times as long as they take, but no longer than this.
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
-/// How long a key that has failed alone stays a suspect.
+/// The pause of a key after a failure. It is short, because most keys of a failed batch are not the cause.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// That pause doubles each time that the key fails alone, up to this. Other requests to the database are retried at the same pace.
+const LONGEST_BACKOFF: Duration = Duration::from_millis(500);
+/// A key whose failures are slow pauses up to so many times as long as they take. It then costs the others a quarter of the time.
+const SLOW_PAUSE_FACTOR: u32 = 3;
+/// The bound of that pause: three times the 5 s after which a request times out by default.
+const LONGEST_SLOW_PAUSE: Duration = Duration::from_secs(15);
+/// How long a key that has failed alone stays isolated without items, so that its next item does not fail an ordinary batch.
 const REMEMBER_FOR: Duration = Duration::from_mins(1);
-/// If so many keys fail alone, and none succeeds, the cause is the database.
-const WIDESPREAD: usize = 3;
-/// A smaller half would not be worth a request of its own.
-const LEAST_HALF: usize = 16;
+/// Into how many batches a failed one is split. With quarters, five rounds find one item among the 1,024 of a full batch.
+const SPLIT_INTO: usize = 4;
+/// The log warns when a key has failed alone so many times. A single failure may be chance.
+const WARN_AFTER_FAILURES: u32 = 3;
+/// If so many keys fail alone, and none succeeds, the database is blamed. One or two keys may just have bad rows.
+const WIDESPREAD_KEYS: usize = 3;
+/// A batch is not halved below so many items. A smaller half would not be worth a request of its own.
+const SMALLEST_HALF: usize = 16;
 
+/// A change or a read of one key.
 pub(crate) trait Item {
     fn kind(&self) -> &Arc<str>;
+
+    /// The name of the owner row, which stands for the shard.
     fn lease(&self) -> &str;
+
     fn key(&self) -> &Arc<str>;
+
     fn sort(&self) -> Sort;
-    /// Zero if it concerns only the owner row. Its success then says nothing about the rows of keys.
+
+    /// How much of a batch's limit the item uses. An item that concerns only the owner row has the size 0, and its success says
+    /// nothing about the rows of keys.
     fn size(&self) -> usize;
+
+    /// Whether the item must not be sent now. It then waits with the isolated keys, even if it has never failed.
     fn is_blocked(&self) -> bool {
         false
     }
@@ -49,56 +89,75 @@ pub(crate) enum Cause {
     Row,
     /// The disk is full, for all keys and all replicas.
     Full,
+    /// The database answers an empty request. The batch may be too large, have a bad row, or have had bad luck.
     Unknown,
 }
 
 pub(crate) struct Queue<'a, T> {
+    /// The channel is borrowed, so that it outlasts a panic of the queue's task.
     arrivals: &'a mut UnboundedReceiver<T>,
+    /// Takes the successes and failures as evidence for the health of the replica.
     pub(crate) check: Check,
+    /// The items that have left the channel, and are in no lane yet.
     arrived: Vec<T>,
-    /// By kind, sort and lease.
+    /// The backlog, by kind, then by sort, then by lease.
     waiting: Lanes<Lanes<Lanes<VecDeque<T>>>>,
-    /// By kind and key.
-    suspects: LinkedHashMap<(Arc<str>, Arc<str>), Suspect<T>>,
-    /// The kind of the latest batch of suspects, and whether they are next.
-    turn: (Option<Arc<str>>, bool),
+    /// The isolated keys. A key that has just been tried is at the end.
+    isolated: LinkedHashMap<KeyName, IsolatedKey<T>>,
+    /// Whether the isolated keys have the first choice of the next batch.
+    are_isolated_next: bool,
+    /// The kind of the latest batch of isolated keys.
+    last_isolated_kind: Option<Arc<str>>,
     limit: Limit,
     short_limit: ShortLimit,
+    /// How many batches with rows of keys have succeeded. A key compares this to learn whether any has since its own failure.
     successes: u64,
+    /// How many batches have failed. This is also the number of the latest failure.
     failures: u64,
-    /// How many items of the latest failure may go together.
-    piece: usize,
+    /// How many items a batch may have if it has a key of the latest failure.
+    max_retry_items: usize,
 }
 
-pub(crate) struct Suspect<T> {
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct KeyName {
+    kind: Arc<str>,
+    key: Arc<str>,
+}
+
+/// A key whose items stay out of the ordinary batches.
+pub(crate) struct IsolatedKey<T> {
     items: VecDeque<T>,
     pauses_until: Instant,
-    /// The counts of the queue at its latest failure. `failures` is 0 if there was none since its latest success.
-    successes: u64,
-    failures: u64,
-    /// How many items may go together with its own, if a row of its latest batch was refused. Other failures may have passed.
-    piece: usize,
+    /// The number of the latest failure that the key was part of. `None` if it has succeeded since, or has never failed.
+    last_failure: Option<u64>,
+    /// The queue's count of successes at the key's latest failure.
+    successes_at_failure: u64,
+    /// How many items a batch with this key may have, once another batch has failed after the key's own. Only a refused row
+    /// leaves such a limit, because any other trouble may have passed by then.
+    max_batch_items: usize,
+    /// How often the key has failed in a batch of one item, since a request for its rows last succeeded.
     pub(crate) failed_alone: u32,
-    /// Whether it has failed alone before and after the success of another key.
+    /// Whether the key is known to cause failures: the database has refused its row, or it has failed alone both before and after
+    /// the success of another key.
     pub(crate) is_cause: bool,
 }
 
 impl<'a, T: Item> Queue<'a, T> {
-    pub(crate) fn new(arrivals: &'a mut UnboundedReceiver<T>, check: Check, most: usize) -> Self {
-        let (arrived, waiting, suspects, turn) = Default::default();
-        let (limit, short_limit) = (Limit::new(most), ShortLimit::new());
+    /// `max_size` bounds the sum of the [sizes](Item::size) in a batch. A batch ends with the item that reaches the bound.
+    pub(crate) fn new(arrivals: &'a mut UnboundedReceiver<T>, check: Check, max_size: usize) -> Self {
         Self {
             arrivals,
             check,
-            arrived,
-            waiting,
-            suspects,
-            turn,
-            limit,
-            short_limit,
+            arrived: Vec::new(),
+            waiting: Lanes::default(),
+            isolated: LinkedHashMap::default(),
+            are_isolated_next: false,
+            last_isolated_kind: None,
+            limit: Limit::new(max_size),
+            short_limit: ShortLimit::new(),
             successes: 0,
             failures: 0,
-            piece: 0,
+            max_retry_items: 0,
         }
     }
 
@@ -106,83 +165,109 @@ impl<'a, T: Item> Queue<'a, T> {
         self.arrivals.is_closed()
     }
 
-    pub(crate) fn has_suspects(&self) -> bool {
-        self.suspects.values().any(|suspect| !suspect.items.is_empty())
+    pub(crate) fn has_isolated_items(&self) -> bool {
+        self.isolated.values().any(|key| !key.items.is_empty())
     }
 
-    /// Waits until there may be another batch, or at most `until`. Returns false if there will be none.
+    /// Waits until an item arrives, an isolated key may be ready, or `until` has come. Returns false if the channel is closed.
     pub(crate) async fn wait(&mut self, until: Option<Instant>) -> bool {
-        let pauses = self.suspects.values().filter_map(|suspect| {
-            let soon = Instant::now() + PAUSE.1;
-            Some(if suspect.items.front()?.is_blocked() { soon } else { suspect.pauses_until.min(soon) })
-        });
-        let (until, arrival) =
-            (pauses.chain(until).min(), self.arrivals.recv_many(&mut self.arrived, usize::MAX));
-        match until {
-            Some(until) => timeout_at(until, arrival).await != Ok(0),
+        let looks = self.isolated.values().filter_map(IsolatedKey::next_look);
+        let deadline = looks.chain(until).min();
+        // Only a closed channel yields 0 items.
+        let arrival = self.arrivals.recv_many(&mut self.arrived, usize::MAX);
+        match deadline {
+            Some(deadline) => timeout_at(deadline, arrival).await != Ok(0),
             None => arrival.await > 0,
         }
     }
 
-    fn receive(&mut self) {
-        let count = self.arrivals.len();
-        self.arrived.reserve(count);
-        self.arrived.extend((0..count).map_while(|_| self.arrivals.try_recv().ok()));
-    }
-
-    fn enter_lanes(&mut self) {
-        for item in self.arrived.drain(..) {
-            self.waiting.lane(item.kind()).lane(item.sort().name()).lane(item.lease()).push_back(item);
-        }
-    }
-
-    /// It is empty if nothing can be sent now.
+    /// Takes the next batch. It is empty if nothing can be sent now.
     pub(crate) fn next(&mut self) -> Vec<T> {
+        // With so many answered items, no batch is halved.
         self.next_beside(usize::MAX)
     }
 
-    /// Like [`next`](Self::next), while `answered` items go back to their senders, who may send again. The batch has at most half
-    /// of all these items. Otherwise the senders and the database would take turns, and each would idle while the other works.
+    /// Like [`next`](Self::next), while `answered` items of the previous batch go back to their senders, who may send again.
     pub(crate) fn next_beside(&mut self, answered: usize) -> Vec<T> {
         self.receive();
-        let is_remembered =
-            |key: &Suspect<T>| key.failed_alone > 0 && key.pauses_until.elapsed() < REMEMBER_FOR;
-        self.suspects.retain(|_, key| !key.items.is_empty() || is_remembered(key));
+        self.isolated.retain(|_, key| key.stays_isolated());
         let calls = self.arrived.iter().filter(|item| item.sort() == Sort::Call).count();
         if calls > 0 {
             self.short_limit.note_call();
         }
-        if self.suspects.is_empty()
-            && self.waiting.0.is_empty()
-            && total_size(&self.arrived) <= self.limit.get()
-            && self.arrived.len() - calls <= self.short_limit.get().max(calls)
-        {
-            let count = self.arrived.len();
-            let half = count.saturating_add(answered).div_ceil(2).max(LEAST_HALF);
-            let rest = self.arrived.split_off(half.min(count));
-            return std::mem::replace(&mut self.arrived, rest);
+        if self.can_skip_lanes(calls) {
+            return self.next_arrived(answered);
         }
         self.enter_lanes();
-        let mut batch = if self.turn.1 { self.next_suspects() } else { Vec::new() };
-        self.turn.1 = false;
-        if batch.is_empty() {
-            batch = self.next_waiting();
-            self.turn.1 = !batch.is_empty();
+
+        // Isolated and ordinary batches alternate. If one side has nothing to send, the other goes again.
+        if self.are_isolated_next {
+            self.are_isolated_next = false;
+            let batch = self.next_isolated();
+            if !batch.is_empty() {
+                return batch;
+            }
         }
-        if batch.is_empty() { self.next_suspects() } else { batch }
+        let batch = self.next_waiting();
+        if batch.is_empty() {
+            return self.next_isolated();
+        }
+        self.are_isolated_next = true;
+        batch
     }
 
+    /// Moves the items that are in the channel now to `arrived`.
+    fn receive(&mut self) {
+        let count = self.arrivals.len();
+        self.arrived.reserve(count);
+        for _ in 0..count {
+            let Ok(item) = self.arrivals.try_recv() else { break };
+            self.arrived.push(item);
+        }
+    }
+
+    /// Whether there is nothing to choose: no other item waits, and all that have arrived fit into one batch. `calls` of them are calls.
+    fn can_skip_lanes(&self, calls: usize) -> bool {
+        let others = self.arrived.len() - calls;
+        self.isolated.is_empty()
+            && self.waiting.is_empty()
+            && total_size(&self.arrived) <= self.limit.get()
+            && others <= self.short_limit.get().max(calls)
+    }
+
+    /// Takes the oldest arrivals, up to half of the items in circulation. If one batch had them all, the senders and the database
+    /// would take turns, and each would idle while the other works.
+    fn next_arrived(&mut self, answered: usize) -> Vec<T> {
+        let count = self.arrived.len();
+        let in_circulation = count.saturating_add(answered);
+        let half = in_circulation.div_ceil(2).max(SMALLEST_HALF);
+        let rest = self.arrived.split_off(half.min(count));
+        std::mem::replace(&mut self.arrived, rest)
+    }
+
+    fn enter_lanes(&mut self) {
+        for item in self.arrived.drain(..) {
+            let of_kind = self.waiting.lane(item.kind());
+            let of_sort = of_kind.lane(item.sort().name());
+            let of_lease = of_sort.lane(item.lease());
+            of_lease.push_back(item);
+        }
+    }
+
+    /// Takes an ordinary batch from the lanes.
     fn next_waiting(&mut self) -> Vec<T> {
-        let (mut batch, mut size, short) = (Vec::new(), 0, self.short_limit.get());
-        let lanes = self.waiting.all().filter_map(|kind| kind.0.get_mut(Sort::Call.name()));
-        let mut calls: usize = lanes.flat_map(|(_, leases)| leases.all()).map(|items| items.len()).sum();
-        while size < self.limit.get()
-            && (size < short || calls > 0)
-            && let Some(item) = self.waiting.pop(|kind| kind.pop(|sort| sort.pop(VecDeque::pop_front)))
-        {
-            calls -= usize::from(item.sort() == Sort::Call);
-            if item.is_blocked() || !self.suspects.is_empty() && self.suspects.contains_key(&name_of(&item)) {
-                self.suspect(name_of(&item)).items.push_back(item);
+        let mut batch = Vec::new();
+        let mut size = 0;
+        let short_size = self.short_limit.get();
+        let mut waiting_calls = self.count_waiting_calls();
+        // A batch grows beyond the short limit only to take in the calls that still wait.
+        while size < self.limit.get() && (size < short_size || waiting_calls > 0) {
+            let Some(item) = self.pop_waiting() else { break };
+            if item.sort() == Sort::Call {
+                waiting_calls -= 1;
+            }
+            if item.is_blocked() || self.is_isolated(&item) {
+                self.isolate(&item).items.push_back(item);
             } else {
                 size += item.size();
                 batch.push(item);
@@ -191,279 +276,326 @@ impl<'a, T: Item> Queue<'a, T> {
         batch
     }
 
-    fn next_suspects(&mut self) -> Vec<T> {
+    fn count_waiting_calls(&mut self) -> usize {
+        let calls_by_kind = self.waiting.all().filter_map(|of_kind| of_kind.get(Sort::Call.name()));
+        calls_by_kind.flat_map(Lanes::all).map(|of_lease| of_lease.len()).sum()
+    }
+
+    /// Takes the first item of the kind, the sort and the lease whose turn it is.
+    fn pop_waiting(&mut self) -> Option<T> {
+        self.waiting.pop(|of_kind| of_kind.pop(|of_sort| of_sort.pop(VecDeque::pop_front)))
+    }
+
+    /// Takes a batch from the isolated keys that are ready. They are all of one kind, so that a failing kind fails no other.
+    fn next_isolated(&mut self) -> Vec<T> {
         let now = Instant::now();
-        let is_ready = |key: &Suspect<T>| {
-            key.pauses_until <= now && key.items.front().is_some_and(|item| !item.is_blocked())
-        };
-        let kinds = self.suspects.iter().filter(|(_, key)| is_ready(key)).map(|((kind, _), _)| kind);
-        let Some(kind) = kinds.min_by_key(|kind| (Some(*kind) <= self.turn.0.as_ref(), *kind)).cloned()
-        else {
-            return Vec::new();
-        };
-        let (mut batch, mut size, mut most) = (Vec::new(), 0, usize::MAX);
-        'keys: for (_, key) in self.suspects.iter_mut().filter(|(name, _)| name.0 == kind) {
-            while is_ready(key) {
-                let piece = if key.failures == self.failures.max(1) { self.piece } else { key.piece };
-                let own = key.items[0].size();
-                (size, most) = (size + own, most.min(if key.is_cause && own > 0 { 1 } else { piece }));
-                if !batch.is_empty() && (batch.len() >= most || size > self.limit.get()) {
+        let Some(kind) = self.next_isolated_kind(now) else { return Vec::new() };
+        let mut batch = Vec::new();
+        let mut size = 0;
+        // The strictest key of a batch decides how many items it may have.
+        let mut max_items = usize::MAX;
+        'keys: for (_, key) in self.isolated.iter_mut().filter(|(name, _)| name.kind == kind) {
+            while key.is_ready(now) {
+                let item_size = key.items[0].size();
+                let allowed = if key.is_cause && item_size > 0 {
+                    // A key that is known to cause failures goes alone, so that it cannot fail the others.
+                    1
+                } else if key.last_failure == Some(self.failures) {
+                    self.max_retry_items
+                } else {
+                    key.max_batch_items
+                };
+                max_items = max_items.min(allowed);
+                size += item_size;
+                let fits = batch.len() < max_items && size <= self.limit.get();
+                // The first item goes in any case, or a large one would never be sent.
+                if !fits && !batch.is_empty() {
                     break 'keys;
                 }
-                batch.extend(key.items.pop_front());
+                if let Some(item) = key.items.pop_front() {
+                    batch.push(item);
+                }
             }
         }
-        self.turn.0 = Some(kind);
+        self.last_isolated_kind = Some(kind);
         batch
     }
 
-    fn suspect(&mut self, name: (Arc<str>, Arc<str>)) -> &mut Suspect<T> {
-        if !self.suspects.contains_key(&name) {
-            let (items, pauses_until) = (VecDeque::new(), Instant::now());
-            let new = Suspect {
-                items,
-                pauses_until,
-                successes: 0,
-                failures: 0,
-                piece: usize::MAX,
-                failed_alone: 0,
-                is_cause: false,
-            };
-            self.suspects.insert(name.clone(), new);
-        }
-        &mut self.suspects[&name]
+    /// The kinds with a key that is ready take turns, in the order of their names.
+    fn next_isolated_kind(&self, now: Instant) -> Option<Arc<str>> {
+        let ready = self.isolated.iter().filter(|(_, key)| key.is_ready(now));
+        let kinds = ready.map(|(name, _)| &name.kind);
+        let has_had_turn =
+            |kind: &Arc<str>| self.last_isolated_kind.as_ref().is_some_and(|last| kind <= last);
+        kinds.min_by_key(|kind| (has_had_turn(kind), *kind)).cloned()
     }
 
-    /// Takes back items of the latest batch. Their keys go to the end of the suspects.
+    fn is_isolated(&self, item: &T) -> bool {
+        // The first test saves building a name for each item while nothing fails.
+        !self.isolated.is_empty() && self.isolated.contains_key(&KeyName::of(item))
+    }
+
+    /// Isolates the key of an item, unless it is isolated already. The item itself is not added.
+    fn isolate(&mut self, item: &T) -> &mut IsolatedKey<T> {
+        let name = KeyName::of(item);
+        if !self.isolated.contains_key(&name) {
+            self.isolated.insert(name.clone(), IsolatedKey::new());
+        }
+        &mut self.isolated[&name]
+    }
+
+    /// Takes back items of the latest batch, and isolates their keys. The items go ahead of the later items of their keys, and the
+    /// keys go behind the other isolated keys.
     pub(crate) fn put_back(&mut self, items: Vec<T>) {
         for item in &items {
-            self.suspect(name_of(item));
-            self.suspects.to_back(&name_of(item));
+            self.isolate(item);
+            self.isolated.to_back(&KeyName::of(item));
         }
         for item in items.into_iter().rev() {
-            self.suspect(name_of(&item)).items.push_front(item);
+            self.isolate(&item).items.push_front(item);
         }
     }
 
-    /// Removes the items that are `wanted`. Those of one key are looked at in their order.
+    /// Removes the items that are `wanted`, wherever they wait. Those of one key are looked at in their order.
     pub(crate) fn extract(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Vec<T> {
         self.receive();
         self.enter_lanes();
-        let lanes = self.waiting.all().flat_map(Lanes::all).flat_map(Lanes::all);
+        // The isolated items of a key are older than its items in the lanes.
+        let of_isolated_keys = self.isolated.values_mut().map(|key| &mut key.items);
+        let of_lanes = self.waiting.all().flat_map(Lanes::all).flat_map(Lanes::all);
         let mut found = Vec::new();
-        for items in self.suspects.values_mut().map(|key| &mut key.items).chain(lanes) {
-            let mut all = Vec::from(std::mem::take(items));
-            found.extend(all.extract_if(.., |item| wanted(item)));
-            *items = all.into();
+        for items in of_isolated_keys.chain(of_lanes) {
+            let mut kept = Vec::from(std::mem::take(items));
+            found.extend(kept.extract_if(.., |item| wanted(item)));
+            *items = kept.into();
         }
         found
     }
 
+    /// Adapts the limits to the time that a batch took, and clears its keys of their failures.
     pub(crate) fn succeeded(&mut self, batch: &[T], took: Duration) {
-        let mut sized = batch.iter().filter(|item| item.size() > 0).peekable();
-        if sized.peek().is_some() {
+        // It only matters whether there are none, one or several.
+        let items_with_rows = batch.iter().filter(|item| item.size() > 0).take(2).count();
+        if items_with_rows > 0 {
+            let size = total_size(batch);
+            let is_single = items_with_rows == 1;
             self.successes += 1;
             self.check.record(None);
-            self.limit.adapt(total_size(batch), sized.nth(1).is_none(), took);
-            self.short_limit.adapt(total_size(batch), took, &self.limit);
+            self.limit.adapt(size, is_single, took);
+            self.short_limit.adapt(size, took, &self.limit);
         }
-        for item in if self.suspects.is_empty() { &[] } else { batch } {
-            let Some(key) = self.suspects.to_back(&name_of(item)) else { continue };
-            (key.failures, key.piece) = (0, usize::MAX);
+        if self.isolated.is_empty() {
+            return;
+        }
+        for item in batch {
+            // The key goes to the end, so that the other isolated keys get their turn.
+            let Some(key) = self.isolated.to_back(&KeyName::of(item)) else { continue };
+            key.last_failure = None;
+            key.max_batch_items = usize::MAX;
             if item.size() > 0 {
-                (key.failed_alone, key.is_cause) = (0, false);
+                key.failed_alone = 0;
+                key.is_cause = false;
             }
         }
     }
 
-    /// Takes back a batch. If it had only one item, returns its key.
+    /// Takes back a batch that has failed, and isolates its keys. If it had only one item, returns the key of that item, so that the
+    /// caller can decide to give it up.
     pub(crate) fn failed(
         &mut self,
         batch: Vec<T>,
         took: Duration,
         cause: Cause,
         why: &str,
-    ) -> Option<&mut Suspect<T>> {
-        let has_failed = |item| self.suspects.get(&name_of(item)).is_some_and(|key| key.failures > 0);
-        // Once, the batch is not blamed for an outage, or for a failure that costs little.
-        let is_excused = cause == Cause::Full
-            || !batch.iter().any(has_failed)
-                && (cause == Cause::Outage || cause == Cause::Unknown && took < BUDGET);
-        let alone = (batch.len() == 1).then(|| name_of(&batch[0]));
-        if !is_excused && cause != Cause::Row && alone.is_none() && total_size(&batch) > 0 {
-            self.limit.shrink(total_size(&batch), took);
+    ) -> Option<&mut IsolatedKey<T>> {
+        let is_excused = self.is_excused(&batch, took, cause);
+        let lone_key = match &batch[..] {
+            [item] => Some(KeyName::of(item)),
+            _ => None,
+        };
+        // The size is not the cause if a row was refused, or if the batch cannot get smaller.
+        let size = total_size(&batch);
+        if !is_excused && cause != Cause::Row && lone_key.is_none() && size > 0 {
+            self.limit.shrink(size, took);
         }
         self.failures += 1;
-        // Suspects go kind by kind, which splits a mixed batch already.
+        // Isolated keys go kind by kind, which splits a mixed batch already.
         let is_mixed = batch.iter().any(|item| item.kind() != batch[0].kind());
-        self.piece = if is_excused || is_mixed { batch.len() } else { batch.len().div_ceil(4) };
-        let (now, successes, failures) = (Instant::now(), self.successes, self.failures);
-        let piece = if cause == Cause::Row { self.piece } else { usize::MAX };
-        for item in &batch {
-            let key = self.suspect(name_of(item));
-            key.piece = piece;
-            let mut pause = PAUSE.0.saturating_mul(1 << key.failed_alone.min(16)).min(PAUSE.1);
-            if alone.is_some() {
-                pause = pause.max(took * key.failed_alone.min(3)).min(LONGEST_PAUSE);
-                key.is_cause |= cause == Cause::Row || key.failed_alone > 0 && key.successes < successes;
+        self.max_retry_items =
+            if is_excused || is_mixed { batch.len() } else { batch.len().div_ceil(SPLIT_INTO) };
+        self.pause_keys(&batch, took, cause, why);
+        self.put_back(batch);
+        self.report_failure(cause, why);
+        self.isolated.get_mut(&lone_key?)
+    }
+
+    /// Whether a failure is not held against the batch. It is then retried whole, and the limit stays.
+    fn is_excused(&self, batch: &[T], took: Duration, cause: Cause) -> bool {
+        let has_failed_before =
+            |item| self.isolated.get(&KeyName::of(item)).is_some_and(|key| key.last_failure.is_some());
+        let is_first_failure = || !batch.iter().any(has_failed_before);
+        match cause {
+            Cause::Full => true,
+            Cause::Row => false,
+            // An outage is excused only once, or a batch that causes it would be sent whole for ever.
+            Cause::Outage => is_first_failure(),
+            // After a quick failure, a second attempt costs little.
+            Cause::Unknown => is_first_failure() && took < BUDGET,
+        }
+    }
+
+    /// Notes the latest failure in each key of its batch, and sets the pause of that key.
+    fn pause_keys(&mut self, batch: &[T], took: Duration, cause: Cause, why: &str) {
+        let now = Instant::now();
+        let successes = self.successes;
+        let failure = self.failures;
+        let max_batch_items = if cause == Cause::Row { self.max_retry_items } else { usize::MAX };
+        for item in batch {
+            let key = self.isolate(item);
+            let mut pause = key.backoff();
+            if batch.len() == 1 {
+                let slow_pause = took * key.failed_alone.min(SLOW_PAUSE_FACTOR);
+                pause = pause.max(slow_pause).min(LONGEST_SLOW_PAUSE);
+                let have_others_succeeded = key.failed_alone > 0 && key.successes_at_failure < successes;
+                if cause == Cause::Row || have_others_succeeded {
+                    key.is_cause = true;
+                }
                 key.failed_alone = key.failed_alone.saturating_add(1);
-                if key.failed_alone == 3 && cause == Cause::Unknown {
+                if key.failed_alone == WARN_AFTER_FAILURES && cause == Cause::Unknown {
                     tracing::warn!(target: TARGET, lease = item.lease(), error = why, "the requests for one key keep failing");
                 }
             }
-            (key.pauses_until, key.successes, key.failures) = (now + pause, successes, failures);
+            key.pauses_until = now + pause;
+            key.last_failure = Some(failure);
+            key.successes_at_failure = successes;
+            key.max_batch_items = max_batch_items;
         }
-        self.put_back(batch);
-        if cause == Cause::Full {
-            self.check.record_shared(why);
-        } else if cause != Cause::Row {
-            self.check.record((cause == Cause::Outage || self.is_widespread()).then_some(why));
-        }
-        self.suspects.get_mut(&alone?)
     }
 
+    /// Tells the health check what a failure shows about the database. Trouble with single keys must not make the replica unfit.
+    fn report_failure(&self, cause: Cause, why: &str) {
+        match cause {
+            Cause::Full => self.check.record_shared(why),
+            Cause::Row => {}
+            Cause::Outage => self.check.record(Some(why)),
+            Cause::Unknown if self.is_widespread() => self.check.record(Some(why)),
+            Cause::Unknown => self.check.record(None),
+        }
+    }
+
+    /// Whether several keys have failed alone since the latest success, and are not known as causes.
     pub(crate) fn is_widespread(&self) -> bool {
-        let counts =
-            |key: &&Suspect<T>| key.failed_alone > 0 && !key.is_cause && key.successes == self.successes;
-        self.suspects.values().filter(counts).nth(WIDESPREAD - 1).is_some()
+        let is_unexplained = |key: &&IsolatedKey<T>| {
+            key.failed_alone > 0 && !key.is_cause && key.successes_at_failure == self.successes
+        };
+        self.isolated.values().filter(is_unexplained).take(WIDESPREAD_KEYS).count() == WIDESPREAD_KEYS
     }
 }
 
-impl<T> Suspect<T> {
+impl KeyName {
+    fn of(item: &impl Item) -> Self {
+        Self { kind: item.kind().clone(), key: item.key().clone() }
+    }
+}
+
+impl<T: Item> IsolatedKey<T> {
+    fn new() -> Self {
+        Self {
+            items: VecDeque::new(),
+            pauses_until: Instant::now(),
+            last_failure: None,
+            successes_at_failure: 0,
+            max_batch_items: usize::MAX,
+            failed_alone: 0,
+            is_cause: false,
+        }
+    }
+
+    /// The oldest item of the key. After [`Queue::failed`], that is the one which has failed.
     pub(crate) fn first(&mut self) -> &mut T {
         &mut self.items[0]
     }
-}
 
-fn name_of(item: &impl Item) -> (Arc<str>, Arc<str>) {
-    (item.kind().clone(), item.key().clone())
+    fn is_ready(&self, now: Instant) -> bool {
+        self.pauses_until <= now && self.items.front().is_some_and(|item| !item.is_blocked())
+    }
+
+    fn stays_isolated(&self) -> bool {
+        if !self.items.is_empty() {
+            return true;
+        }
+        self.failed_alone > 0 && self.pauses_until.elapsed() < REMEMBER_FOR
+    }
+
+    /// When the queue's user is to look at this key again, if it has items. That is soon even in a long pause, because nothing
+    /// announces that an item has become hopeless, or is no longer blocked.
+    fn next_look(&self) -> Option<Instant> {
+        let soon = Instant::now() + LONGEST_BACKOFF;
+        let first = self.items.front()?;
+        if first.is_blocked() { Some(soon) } else { Some(self.pauses_until.min(soon)) }
+    }
+
+    fn backoff(&self) -> Duration {
+        // The bound only keeps the shift from overflowing.
+        let doublings = self.failed_alone.min(16);
+        FIRST_PAUSE.saturating_mul(1 << doublings).min(LONGEST_BACKOFF)
+    }
 }
 
 fn total_size(items: &[impl Item]) -> usize {
     items.iter().map(Item::size).sum()
 }
 
-/// Deficit round robin: after an item of size n, a lane passes n − 1 turns.
+/// Named lanes that take turns, by deficit round robin: after an item of size n, a lane passes n − 1 turns. So each lane gets the
+/// same share of the size, whether its items are large or small. The content of a lane is its items, or further lanes.
 #[derive(Default)]
-struct Lanes<L>(LinkedHashMap<Box<str>, (usize, L)>);
-
-impl<L: Default> Lanes<L> {
-    fn lane(&mut self, name: &str) -> &mut L {
-        if !self.0.contains_key(name) {
-            self.0.insert(name.into(), Default::default());
-        }
-        &mut self.0[name].1
-    }
-
-    fn all(&mut self) -> impl Iterator<Item = &mut L> {
-        self.0.values_mut().map(|(_, lane)| lane)
-    }
-
-    fn pop<T: Item>(&mut self, pop: impl Fn(&mut L) -> Option<T>) -> Option<T> {
-        loop {
-            let (name, (debt, mut lane)) = self.0.pop_front()?;
-            if debt > 0 {
-                self.0.insert(name, (debt - 1, lane));
-            } else if let Some(item) = pop(&mut lane) {
-                self.0.insert(name, (item.size().saturating_sub(1), lane));
-                return Some(item);
-            }
-        }
-    }
+struct Lanes<C> {
+    /// The first lane has the next turn.
+    by_name: LinkedHashMap<Box<str>, Lane<C>>,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::commit::health::Health;
-    use tokio::{sync::mpsc::unbounded_channel, time::sleep};
+#[derive(Default)]
+struct Lane<C> {
+    turns_to_pass: usize,
+    content: C,
+}
 
-    struct Write(Arc<str>, Arc<str>, usize);
-
-    impl Item for Write {
-        fn kind(&self) -> &Arc<str> {
-            &self.0
-        }
-
-        fn lease(&self) -> &str {
-            &self.0
-        }
-
-        fn key(&self) -> &Arc<str> {
-            &self.1
-        }
-
-        fn sort(&self) -> Sort {
-            Sort::Call
-        }
-
-        fn size(&self) -> usize {
-            self.2
-        }
+impl<C: Default> Lanes<C> {
+    /// An empty lane still counts, until [`pop`](Self::pop) finds it empty.
+    fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
     }
 
-    /// When the last write of each kind ends, in seconds. A request takes `latency`, and `each` per unit, or fails after 5 s.
-    async fn serve(latency: u64, each: u64, writes: &[(&str, usize, usize)]) -> Vec<u64> {
-        let ((sender, mut arrivals), began) = (unbounded_channel(), Instant::now());
-        let (mut queue, mut ends) =
-            (Queue::new(&mut arrivals, Health::start().check(""), 1024), vec![0; writes.len()]);
-        for &(kind, count, size) in writes {
-            (0..count).for_each(|key| sender.send(Write(kind.into(), key.to_string().into(), size)).unwrap());
+    /// The content of a lane, which is added at the end if it is new.
+    fn lane(&mut self, name: &str) -> &mut C {
+        if !self.by_name.contains_key(name) {
+            self.by_name.insert(name.into(), Lane::default());
         }
+        &mut self.by_name[name].content
+    }
+
+    fn get(&mut self, name: &str) -> Option<&mut C> {
+        self.by_name.get_mut(name).map(|lane| &mut lane.content)
+    }
+
+    fn all(&mut self) -> impl Iterator<Item = &mut C> {
+        self.by_name.values_mut().map(|lane| &mut lane.content)
+    }
+
+    /// Takes an item from the lane whose turn it is, by calling `take` on its content. That lane goes to the end.
+    fn pop<T: Item>(&mut self, take: impl Fn(&mut C) -> Option<T>) -> Option<T> {
         loop {
-            let batch = queue.next();
-            let took = Duration::from_millis(latency + each * total_size(&batch) as u64).min(10 * BUDGET);
-            if batch.is_empty() && !queue.has_suspects() {
-                return ends;
-            }
-            sleep(took).await;
-            if took == 10 * BUDGET {
-                queue.failed(batch, took, Cause::Unknown, "");
+            let (name, mut lane) = self.by_name.pop_front()?;
+            if lane.turns_to_pass > 0 {
+                lane.turns_to_pass -= 1;
+                self.by_name.insert(name, lane);
                 continue;
             }
-            queue.succeeded(&batch, took);
-            for write in batch {
-                ends[writes.iter().position(|of| *of.0 == *write.0).unwrap()] = began.elapsed().as_secs();
-            }
+            // An empty lane is not put back.
+            let Some(item) = take(&mut lane.content) else { continue };
+            lane.turns_to_pass = item.size().saturating_sub(1);
+            self.by_name.insert(name, lane);
+            return Some(item);
         }
-    }
-
-    #[tokio::test]
-    async fn callers_that_wait_for_their_answers_settle_into_two_equal_batches() {
-        let (sender, mut arrivals) = unbounded_channel();
-        let mut queue = Queue::new(&mut arrivals, Health::start().check(""), 1024);
-        (0..63).for_each(|key| sender.send(Write("".into(), key.to_string().into(), 1)).unwrap());
-        let mut answered = vec![Write("".into(), "63".into(), 1)];
-        for first in [0, 32, 0, 32] {
-            let batch = queue.next_beside(answered.len());
-            assert!(batch.iter().map(|write| write.1.parse()).eq((first..first + 32).map(Ok)));
-            std::mem::replace(&mut answered, batch).into_iter().for_each(|write| sender.send(write).unwrap());
-        }
-    }
-
-    /// The refused rows keep coming back, as locked timers do.
-    #[tokio::test(start_paused = true)]
-    async fn a_key_among_many_whose_rows_are_refused_gets_through_after_few_batches() {
-        let (sender, mut arrivals) = unbounded_channel();
-        let mut queue = Queue::new(&mut arrivals, Health::start().check(""), 1024);
-        (0..=100).for_each(|key| sender.send(Write("".into(), key.to_string().into(), 1)).unwrap());
-        for _ in 0..200 {
-            sleep(PAUSE.0).await;
-            let batch = queue.next();
-            if matches!(&batch[..], [alone] if &*alone.1 == "70") {
-                return;
-            }
-            queue.failed(batch, PAUSE.0, Cause::Row, "");
-        }
-        panic!("it was never tried alone");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn large_writes_over_a_slow_link_share_it_and_latency_alone_keeps_batches_large() {
-        // 200 s of large writes, and 1.6 s of small ones.
-        let ends = serve(1, 16, &[("large", 200, 62), ("small", 100, 1)]).await;
-        assert!(ends[0] <= 210 && ends[1] <= 18, "{ends:?}");
-        // Eight batches, and one that measures the latency.
-        assert_eq!(serve(2000, 0, &[("small", 8192, 1)]).await, [18]);
     }
 }

@@ -1,4 +1,7 @@
 //! Reads the rows of many keys in one request.
+//!
+//! A [`Queue`] chooses the batches, and isolates a key whose read fails. A read changes nothing, so it is simply repeated until it
+//! succeeds, or nobody waits for it any more.
 
 use super::{
     Backend, Lineage, Sort,
@@ -9,24 +12,42 @@ use crate::{
     database::{Database, Read, Record, retry_pauses},
     lock,
 };
+use leasehold::store::backoff::Backoff;
 use std::sync::Arc;
 use tokio::{
     sync::{Mutex, mpsc, oneshot},
     time::{Instant, sleep},
 };
 
-/// For how many keys one request reads.
+/// For how many keys one request reads at most. All of them wait for the whole answer.
 const READ_KEYS: usize = 256;
 
-/// The rows of one key, and then the owner row of its lease.
-pub(super) struct Reading(Vec<Read>, oneshot::Sender<Vec<Option<Record>>>, Arc<Lineage>);
+/// What one key wants to read.
+pub(super) struct Reading {
+    /// The rows of the key, and then the owner row of its lease. This is never empty.
+    reads: Vec<Read>,
+    /// Gets one answer for each of these.
+    reply: oneshot::Sender<Vec<Option<Record>>>,
+    lineage: Arc<Lineage>,
+}
+
+impl Reading {
+    fn is_abandoned(&self) -> bool {
+        self.reply.is_closed()
+    }
+}
 
 pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<Reading> {
     let (sender, readings) = mpsc::unbounded_channel();
     let readings = Arc::new(Mutex::new(readings));
     health.supervise("reads", move |check| {
-        let (database, readings) = (database.clone(), readings.clone());
-        async move { read_all(&*database, Queue::new(&mut *readings.lock().await, check, READ_KEYS)).await }
+        let database = database.clone();
+        let readings = readings.clone();
+        async move {
+            let mut readings = readings.lock().await;
+            let queue = Queue::new(&mut readings, check, READ_KEYS);
+            read_all(&*database, queue).await;
+        }
     });
     sender
 }
@@ -39,10 +60,11 @@ impl Backend {
         }
         let mut pauses = None;
         loop {
-            let (sender, found) = oneshot::channel();
-            let _ = self.readings.send(Reading(reads.clone(), sender, lineage.clone()));
+            let (reply, found) = oneshot::channel();
+            let _ = self.readings.send(Reading { reads: reads.clone(), reply, lineage: lineage.clone() });
             match found.await {
                 Ok(found) => return found,
+                // The task that reads has panicked or ended.
                 Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
             }
         }
@@ -51,66 +73,84 @@ impl Backend {
 
 impl Item for Reading {
     fn kind(&self) -> &Arc<str> {
-        &self.0[0].kind
+        &self.reads[0].kind
     }
 
     fn lease(&self) -> &str {
-        &self.0[self.0.len() - 1].key
+        &self.reads[self.reads.len() - 1].key
     }
 
     fn key(&self) -> &Arc<str> {
-        &self.0[0].key
+        &self.reads[0].key
     }
 
     fn sort(&self) -> Sort {
-        self.2.sort
+        self.lineage.sort
     }
 
     fn size(&self) -> usize {
-        usize::from(self.0.len() > 1)
+        usize::from(self.reads.len() > 1)
     }
 }
 
 async fn read_all(database: &dyn Database, mut queue: Queue<'_, Reading>) {
-    let is_dropped = |reading: &Reading| reading.1.is_closed();
     loop {
-        if queue.has_suspects() {
-            queue.extract(is_dropped);
+        if queue.has_isolated_items() {
+            queue.extract(Reading::is_abandoned);
         }
         let mut batch = queue.next();
-        if batch.is_empty() && !queue.wait(None).await {
-            return;
-        }
-        batch.retain(|reading| !is_dropped(reading));
         if batch.is_empty() {
+            let is_open = queue.wait(None).await;
+            if !is_open {
+                return;
+            }
             continue;
         }
-        let (all, sent) = (batch.iter().flat_map(|reading| &reading.0).cloned().collect(), Instant::now());
-        let (found, took) = (queue.check.wait(database.read(all)).await, sent.elapsed());
-        match found.map(Vec::into_iter) {
-            Ok(mut found) => {
-                queue.succeeded(&batch, took);
-                for Reading(reads, reader, lineage) in batch {
-                    *lock(&lineage.read_error) = None;
-                    let _ = reader.send(found.by_ref().take(reads.len()).collect());
-                }
-            }
-            Err(fault) => {
-                for Reading(.., lineage) in &batch {
-                    *lock(&lineage.read_error) = Some(fault.why.clone());
-                }
-                let is_down = queue.check.wait(database.read(Vec::new())).await.is_err();
-                queue.failed(batch, took, if is_down { Cause::Outage } else { Cause::Unknown }, &fault.why);
-                // An outage shrinks no batches, and a replica without shards knows that it lasts.
-                let mut pauses = retry_pauses();
-                while is_down
-                    && !queue.is_closed()
-                    && queue.check.run(database.read(Vec::new())).await.is_err()
-                {
-                    queue.extract(is_dropped);
-                    sleep(pauses.next_delay()).await;
-                }
+        batch.retain(|reading| !reading.is_abandoned());
+        if !batch.is_empty() {
+            read_batch(database, &mut queue, batch).await;
+        }
+    }
+}
+
+async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, Reading>, batch: Vec<Reading>) {
+    let reads = batch.iter().flat_map(|reading| &reading.reads).cloned().collect();
+    let sent = Instant::now();
+    let answer = queue.check.wait(database.read(reads)).await;
+    let took = sent.elapsed();
+    match answer {
+        Ok(records) => {
+            queue.succeeded(&batch, took);
+            let mut records = records.into_iter();
+            for Reading { reads, reply, lineage } in batch {
+                *lock(&lineage.read_error) = None;
+                let of_key = records.by_ref().take(reads.len()).collect();
+                let _ = reply.send(of_key);
             }
         }
+        Err(fault) => {
+            for reading in &batch {
+                *lock(&reading.lineage.read_error) = Some(fault.why.clone());
+            }
+            let is_down = queue.check.wait(database.read(Vec::new())).await.is_err();
+            let cause = if is_down { Cause::Outage } else { Cause::Unknown };
+            queue.failed(batch, took, cause, &fault.why);
+            let pauses = retry_pauses();
+            if is_down {
+                await_database(database, queue, pauses).await;
+            }
+        }
+    }
+}
+
+/// Sends only empty reads, until one succeeds. So an outage shrinks no batches, and a replica without shards knows that it lasts.
+async fn await_database(database: &dyn Database, queue: &mut Queue<'_, Reading>, mut pauses: Backoff) {
+    while !queue.is_closed() {
+        let has_answered = queue.check.run(database.read(Vec::new())).await.is_ok();
+        if has_answered {
+            return;
+        }
+        queue.extract(Reading::is_abandoned);
+        sleep(pauses.next_delay()).await;
     }
 }

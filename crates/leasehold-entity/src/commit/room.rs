@@ -1,7 +1,10 @@
 //! A limit of bytes that is taken before the bytes exist, and shared by the rule of I21.
 //!
+//! A [`Room`] has the limit, and hands out a [`Share`] for each request. Each request is made for a [`Party`].
+//!
 //! A party may take more while it holds less than is free. So one alone gets half, and any number of them leave some. What is given
-//! back goes to the waiting party that holds the least. The requests of one party are served in their order.
+//! back goes to the waiting party that holds the least. The requests of one party are served in their order. The size of a request
+//! does not decide whether it is granted, so the last one can exceed the limit.
 
 use super::Sort;
 use crate::lock;
@@ -14,16 +17,17 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Larger requests are a party of their own, so that small ones do not wait behind them.
+/// Requests for more bytes than this are a party of their own, so that small ones do not wait behind them.
 pub(crate) const LARGE: usize = 128 << 10;
 
 pub(crate) struct Room {
     size: usize,
-    /// Changed only with the ledger.
+    /// The bytes of all shares. This changes only under the lock of `accounts`, but can be read without it.
     held: AtomicUsize,
-    ledger: Mutex<Ledger>,
+    accounts: Mutex<Accounts>,
 }
 
+/// The requests that share an account: the small or the large ones of one owner, for one sort of work.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Party {
     owner: u64,
@@ -39,11 +43,19 @@ pub(crate) struct Share {
 }
 
 #[derive(Default)]
-struct Ledger {
+struct Accounts {
     parties: HashMap<Party, Account>,
-    /// The parties that wait, by their claim and by the number of their first request.
-    next: BTreeMap<(usize, u64), Party>,
+    /// The parties that wait. The first one is served next.
+    waiting: BTreeMap<Rank, Party>,
+    /// How many requests were made that can wait. This numbers them.
     requests: u64,
+}
+
+/// The order of the waiting parties: the lowest usage first, and then the oldest request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    usage: usize,
+    first_request: u64,
 }
 
 #[derive(Default)]
@@ -64,24 +76,32 @@ impl Party {
         Self { owner, sort, is_large: bytes > LARGE }
     }
 
-    /// What counts against it. Only a small request gets in for nothing, even if all is taken.
-    const fn claim(self, held: usize) -> usize {
-        held + self.is_large as usize
+    /// What counts against the party if it holds so many bytes. A usage of 0 gets in even if all is taken, so a large party never has it.
+    const fn usage(self, held: usize) -> usize {
+        if self.is_large { held + 1 } else { held }
     }
 }
 
-impl Ledger {
-    fn change<T>(&mut self, party: Party, change: impl FnOnce(&mut Account) -> T) -> T {
-        let rank = |account: &Account| Some((party.claim(account.held), account.line.front()?.number));
+impl Account {
+    /// `None` if no request of the party waits.
+    fn rank(&self, party: Party) -> Option<Rank> {
+        let first = self.line.front()?;
+        Some(Rank { usage: party.usage(self.held), first_request: first.number })
+    }
+}
+
+impl Accounts {
+    /// Changes the account of a party, and keeps its rank up to date. An account that holds and wants nothing is removed.
+    fn update<T>(&mut self, party: Party, change: impl FnOnce(&mut Account) -> T) -> T {
         let account = self.parties.entry(party).or_default();
-        if let Some(before) = rank(account) {
-            self.next.remove(&before);
+        if let Some(before) = account.rank(party) {
+            self.waiting.remove(&before);
         }
         let result = change(account);
-        match rank(account) {
-            Some(after) => drop(self.next.insert(after, party)),
-            None if account.held == 0 => drop(self.parties.remove(&party)),
-            None => {}
+        if let Some(after) = account.rank(party) {
+            self.waiting.insert(after, party);
+        } else if account.held == 0 {
+            self.parties.remove(&party);
         }
         result
     }
@@ -89,15 +109,16 @@ impl Ledger {
 
 impl Room {
     pub(crate) fn new(size: usize) -> Arc<Self> {
-        Arc::new(Self { size, held: AtomicUsize::new(0), ledger: Mutex::default() })
+        Arc::new(Self { size, held: AtomicUsize::new(0), accounts: Mutex::default() })
     }
 
     pub(crate) fn held(&self) -> usize {
         self.held.load(Relaxed)
     }
 
-    fn allows(&self, claim: usize) -> bool {
-        claim == 0 || claim < self.size.saturating_sub(self.held())
+    /// Whether a party with this usage may take more.
+    fn allows(&self, usage: usize) -> bool {
+        usage == 0 || usage < self.size.saturating_sub(self.held())
     }
 
     fn grant(self: &Arc<Self>, account: &mut Account, party: Party, bytes: usize) -> Share {
@@ -106,18 +127,21 @@ impl Room {
         Share { room: self.clone(), party, bytes }
     }
 
-    fn grant_if_due(self: &Arc<Self>, account: &mut Account, party: Party, bytes: usize) -> Option<Share> {
-        (account.line.is_empty() && self.allows(party.claim(account.held)))
-            .then(|| self.grant(account, party, bytes))
+    fn grant_at_once(self: &Arc<Self>, account: &mut Account, party: Party, bytes: usize) -> Option<Share> {
+        if account.line.is_empty() && self.allows(party.usage(account.held)) {
+            Some(self.grant(account, party, bytes))
+        } else {
+            None
+        }
     }
 
     /// Counts bytes that cannot wait, even beyond the limit.
     pub(crate) fn charge(self: &Arc<Self>, party: Party, bytes: usize) -> Share {
-        lock(&self.ledger).change(party, |account| self.grant(account, party, bytes))
+        lock(&self.accounts).update(party, |account| self.grant(account, party, bytes))
     }
 
     pub(crate) fn try_take(self: &Arc<Self>, party: Party, bytes: usize) -> Option<Share> {
-        lock(&self.ledger).change(party, |account| self.grant_if_due(account, party, bytes))
+        lock(&self.accounts).update(party, |account| self.grant_at_once(account, party, bytes))
     }
 
     pub(crate) async fn take(self: &Arc<Self>, party: Party, bytes: usize) -> Share {
@@ -132,18 +156,20 @@ impl Room {
         party: Party,
         bytes: usize,
     ) -> Result<Share, oneshot::Receiver<Share>> {
-        let mut ledger = lock(&self.ledger);
-        ledger.requests += 1;
-        let number = ledger.requests;
-        ledger.change(party, |account| {
-            self.grant_if_due(account, party, bytes).ok_or_else(|| {
-                if account.line.len() == account.line.capacity() {
-                    account.line.retain(|request| !request.grant.is_closed());
-                }
-                let (grant, granted) = oneshot::channel();
-                account.line.push_back(Request { number, bytes, grant });
-                granted
-            })
+        let mut accounts = lock(&self.accounts);
+        accounts.requests += 1;
+        let number = accounts.requests;
+        accounts.update(party, |account| {
+            if let Some(share) = self.grant_at_once(account, party, bytes) {
+                return Ok(share);
+            }
+            // Abandoned requests are removed before the line would grow.
+            if account.line.len() == account.line.capacity() {
+                account.line.retain(|request| !request.grant.is_closed());
+            }
+            let (grant, granted) = oneshot::channel();
+            account.line.push_back(Request { number, bytes, grant });
+            Err(granted)
         })
     }
 }
@@ -156,36 +182,48 @@ impl Share {
     /// Whether the room has been overdrawn since this was granted, and its party has other shares to go on with.
     pub(crate) fn is_overdrawn(&self) -> bool {
         let has_others = || {
-            lock(&self.room.ledger).parties.get(&self.party).is_some_and(|account| account.held > self.bytes)
+            lock(&self.room.accounts)
+                .parties
+                .get(&self.party)
+                .is_some_and(|account| account.held > self.bytes)
         };
         self.room.held() > self.room.size && has_others()
     }
 
-    /// Whether others of its party wait.
+    /// Whether other requests of the share's party wait.
     pub(crate) fn is_wanted(&self) -> bool {
-        lock(&self.room.ledger).parties.get(&self.party).is_some_and(|account| !account.line.is_empty())
+        lock(&self.room.accounts).parties.get(&self.party).is_some_and(|account| !account.line.is_empty())
     }
 
-    /// To the true size, even beyond the limit.
+    /// Sets the share to its true size, even beyond the limit. What it gives back goes to the requests that wait.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        let (before, room) = (std::mem::replace(&mut self.bytes, bytes), &self.room);
+        let before = self.bytes;
         if before == bytes {
             return;
         }
-        let (mut ledger, mut granted) = (lock(&room.ledger), Vec::new());
-        ledger.change(self.party, |account| account.held = account.held - before + bytes);
+        self.bytes = bytes;
+        let room = &self.room;
+        let mut accounts = lock(&room.accounts);
+        accounts.update(self.party, |account| account.held = account.held - before + bytes);
         room.held.store(room.held() - before + bytes, Relaxed);
-        while let Some((&(claim, _), &party)) = ledger.next.first_key_value()
-            && room.allows(claim)
+
+        let mut granted = Vec::new();
+        while let Some((&rank, &party)) = accounts.waiting.first_key_value()
+            && room.allows(rank.usage)
         {
-            granted.extend(ledger.change(party, |account| {
-                let request = account.line.pop_front().filter(|request| !request.grant.is_closed())?;
-                Some((request.grant, room.grant(account, party, request.bytes)))
-            }));
+            accounts.update(party, |account| {
+                let Some(request) = account.line.pop_front() else { return };
+                if !request.grant.is_closed() {
+                    let share = room.grant(account, party, request.bytes);
+                    granted.push((request.grant, share));
+                }
+            });
         }
-        // A share that nobody takes needs the lock to come back.
-        drop(ledger);
-        granted.into_iter().for_each(|(grant, share)| drop(grant.send(share)));
+        // A share that nobody takes is dropped, and needs the lock for that.
+        drop(accounts);
+        for (grant, share) in granted {
+            drop(grant.send(share));
+        }
     }
 }
 
@@ -215,13 +253,14 @@ mod tests {
         assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [4, 2, 1, 1, 1, 1]);
         assert!(room.try_take(Party::new(9, Sort::Call, LARGE + 1), LARGE + 1).is_none());
         drop(held);
-        assert_eq!((room.held(), lock(&room.ledger).parties.len()), (0, 0));
+        assert_eq!((room.held(), lock(&room.accounts).parties.len()), (0, 0));
     }
 
     #[test]
     fn what_is_given_back_goes_to_the_party_that_holds_the_least_and_passes_over_those_who_have_left() {
         let room = Room::new(16);
-        let (mut rich, _poor) = (take_all(&room, party(0)), take_all(&room, party(1)));
+        let mut rich = take_all(&room, party(0));
+        let _poor = take_all(&room, party(1));
         let [mut of_rich, mut gone, mut of_poor] =
             [0, 1, 1].map(|owner| Box::pin(room.take(party(owner), 1)));
         assert!(

@@ -8,9 +8,11 @@ use crate::{
 use std::{sync::Weak, time::Duration};
 use tokio::time::{Instant, sleep};
 
+/// The pause between sweeps. It is short, because an idle replica learns from them whether its database works.
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a sweep that was refused. Each attempt leaves an error in the server's log, or waits for a lock.
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(15);
+/// How many rows one request deletes at most, so that no commit waits long behind it.
 const SWEEP_ROWS: usize = 5000;
 /// How often the log repeats that a job is refused. That can be meant to last, as for a history that may only grow.
 const REMIND_EVERY: Duration = Duration::from_hours(1);
@@ -49,6 +51,7 @@ impl Upkeep {
             }
             Err(fault) => fault,
         };
+        // The check records the outcome of this empty request, and not that of the job.
         let is_reachable = self.check.run(database.query("SELECT ''", &[])).await.is_ok();
         if is_reachable && self.warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
             tracing::warn!(target: TARGET, job, error = fault.why, "a job of upkeep has failed; calls go on");
@@ -63,14 +66,18 @@ pub(super) async fn sweep(backend: Weak<Backend>, swept: Swept, check: Check) {
     let mut upkeep = Upkeep::new(check);
     let mut limit = Limit::new(SWEEP_ROWS);
     loop {
-        sleep(if upkeep.warned_at.is_some() { SWEEP_AGAIN_AFTER } else { SWEEP_EVERY }).await;
+        let is_refused = upkeep.warned_at.is_some();
+        sleep(if is_refused { SWEEP_AGAIN_AFTER } else { SWEEP_EVERY }).await;
         let Some(backend) = backend.upgrade() else { return };
         let database = &*backend.database;
         loop {
             let sent = Instant::now();
-            let page =
-                limit.page(&upkeep.check, |most| database.sweep(swept, most), |rows| *rows as usize).await;
-            let Some((_, true)) = upkeep.report(database, page).await else { break };
+            let delete = |max_rows| database.sweep(swept, max_rows);
+            let answer = limit.page(&upkeep.check, delete, |deleted| *deleted as usize).await;
+            let Some(page) = upkeep.report(database, answer).await else { break };
+            if !page.is_full {
+                break;
+            }
             // Commits get at least half of the time.
             sleep(sent.elapsed()).await;
         }

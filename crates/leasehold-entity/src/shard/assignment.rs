@@ -1,6 +1,6 @@
 //! Which group serves a kind. A group that has lost its kind keeps its leases, so that its callers are told why they fail.
 
-use super::{Kind, lease_store::Rows};
+use super::{Kind, lease_store::Scope};
 use crate::{
     StorageError, TARGET,
     commit::{Backend, health::Check, upkeep::Upkeep},
@@ -14,6 +14,7 @@ use leasehold_service::Reason;
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
+/// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only after this time.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// The name and the count of the group that has the kind, if that is not `own`.
@@ -29,7 +30,8 @@ pub(crate) async fn other_group(
 impl Kind {
     /// Asks the database whether the kind belongs to another group or store, and returns what callers are then told.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
-        self.check_store(other_group(&self.backend, &self.name, &self.layout).await?).await
+        let group = other_group(&self.backend, &self.name, &self.layout).await?;
+        self.check_store(group).await
     }
 
     async fn check_store(&self, other_group: Option<[String; 2]>) -> Result<Option<Reason>, StorageError> {
@@ -40,20 +42,24 @@ impl Kind {
                 self.name
             )))
         } else {
-            match self.lease_store.bind(Rows::Kind(&self.name)).await {
+            match self.lease_store.bind(Scope::Kind(&self.name)).await {
                 Err(StorageError::Config(why)) => Some(Reason::Database(truncate_error(why))),
-                bound => bound.map(|()| None)?,
+                Err(error) => return Err(error),
+                Ok(()) => None,
             }
         };
         let before = std::mem::replace(&mut *lock(&self.retirement), retirement.clone());
-        if let Some(error) = retirement.as_ref().filter(|_| before.is_none()) {
+        if before.is_none()
+            && let Some(error) = &retirement
+        {
             tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities");
         }
         Ok(retirement)
     }
 }
 
-/// Also without calls, because subscribers must learn that their events go elsewhere, or were undone by a restore.
+/// Checks the assignment regularly. That is needed even without calls, because subscribers must learn that their events go elsewhere,
+/// or were undone by a restore.
 pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
     let mut upkeep = Upkeep::new(check);
     loop {
@@ -73,9 +79,7 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
                 None => {}
             }
         }
-        join_all(
-            shards.iter().filter(|shard| shard.outlet.has_subscribers()).map(|shard| shard.verify_commits()),
-        )
-        .await;
+        let subscribed = shards.iter().filter(|shard| shard.outlet.has_subscribers());
+        join_all(subscribed.map(|shard| shard.verify_commits())).await;
     }
 }

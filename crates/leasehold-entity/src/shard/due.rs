@@ -1,10 +1,27 @@
-//! Decides which keys of a kind read a page of their due work.
+//! Decides which keys of a kind read their due work next: their messages, timers, tasks and alarms.
 //!
-//! A key is *woken* by a commit of this process, by a hint of another, by a free place for a task, or by a search. It waits in the
-//! line of that sort for room, and is then *open* until its page is committed. After that it goes to the end of the line, if it has
-//! more. Waking proves nothing, and may be lost: the page is what counts, and the searches find the rest.
+//! That work waits in the database, and there can be more than fits into memory. So a key reads it one *page* at a time, and only when
+//! it has got [`Room`] for that page and for its state. This file keeps the keys that wait for their turn to do so.
+//!
+//! ```text
+//!         wake            room is granted          the ticket is dropped
+//! absent ──────► waiting ─────────────────► open ─────────────────────────► absent
+//!                   ▲                         │
+//!                   └─────────────────────────┘ the same, if it was woken while open
+//! ```
+//!
+//! 1. A key is *woken* by a commit of this process, by a hint of another, by a free place for a task, or by a search. It joins the end
+//!    of the [`Line`] for that [`Sort`] of work. A key that is woken for several sorts waits in several lines, with one [`Wanted`].
+//! 2. [`dispatch`] serves all lines side by side. It takes room for the first key of a line, removes that key from its lines, and
+//!    hands a [`Ticket`] to the shard of the key.
+//! 3. The key is *open* while the ticket lives: it reads its page, runs the turns, and waits for their commits. An open key is in no
+//!    line, because a second page would have the same rows again. If it is woken, that is only noted.
+//! 4. When the ticket is dropped, a key that was woken meanwhile goes to the end of its lines. A key that has more than one page wakes
+//!    itself, so keys with backlogs take turns.
+//!
+//! Waking proves nothing, and may be lost, as when a line is full. The page is what counts, and the searches find the rest.
 
-use super::{Kind, Place, search::Source};
+use super::{Keys, Kind, Place};
 use crate::{
     commit::{
         Sort,
@@ -19,31 +36,54 @@ use std::{
     collections::{HashMap, hash_map::Entry},
     sync::{Arc, Mutex, Weak},
 };
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce, futures::Notified};
 
-/// The bytes that a read may bring while their size is unknown. For more, the key takes more room, and reads again.
+/// The bytes that a read may bring while their size is unknown. It is small, so that many keys fit into the room. For more, the key
+/// takes more room, and reads again.
 pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
-/// How many keys of a line wait for the database at once. More would only lengthen its queues.
-const AT_DATABASE: usize = 512;
-/// Of each line.
+/// How many open keys of a line wait for the database at once. More would only lengthen its queues.
+const MAX_AT_DATABASE: usize = 512;
+/// How many keys may wait in the small line of a sort. A waiting key takes no room, so only this bounds the memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
+/// The sorts of stored work. Calls do not wait here.
 const SORTS: [Sort; 4] = [Sort::Announced, Sort::Mailbox, Sort::Timer, Sort::Alarm];
-/// Each sort has one for small pages and states, and one for large ones.
+/// Each sort has a small and a large [`Line`].
 const LINES: usize = 2 * SORTS.len();
 
-/// The room of a key with work: for its task and its handler, and for its state as it is stored, as a value, and as it is written.
+/// The room that a key with work needs, without its page.
 pub(crate) const fn weight(state_bytes: usize) -> usize {
-    (8 << 10) + 3 * state_bytes
+    /// An estimate for the key's tokio task and the future of its handler.
+    const TASK_BYTES: usize = 8 << 10;
+    /// A state is in memory as it is stored, as a value, and as it is written.
+    const STATE_COPIES: usize = 3;
+    TASK_BYTES + STATE_COPIES * state_bytes
+}
+
+/// Where a search looks for due work. Each source has a search of its own, because each can fail alone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The messages and the timers.
+    Messages,
+    Tasks,
+    Alarms,
+}
+
+impl Source {
+    pub(super) const ALL: [Self; 3] = [Self::Messages, Self::Tasks, Self::Alarms];
 }
 
 /// What a key is to read, and what its earlier page has shown.
 #[derive(Default)]
 pub(crate) struct Wanted {
-    /// Its messages, timers and tasks.
+    /// Whether the key is to read its messages, timers and tasks.
     pub(crate) rows: bool,
+    /// Whether the key is to read its alarm.
     pub(crate) alarm: bool,
+    /// The places that the key has got. It reads one task for each.
     pub(crate) places: Vec<Place>,
+    /// The size of the key's state. 0 if that is unknown.
     pub(crate) state_bytes: usize,
+    /// The [allowance](Self::allowance) that the earlier page has asked for. 0 if there was none.
     pub(crate) page_bytes: usize,
     /// How many turns the pages just before this one have had.
     pub(crate) turns: u32,
@@ -70,19 +110,26 @@ impl Wanted {
         tasks
     }
 
-    /// For its messages, its timers and each type of its tasks.
+    /// The bytes that each part of the page may have. The parts are the messages, the timers, and the tasks of each type.
     pub(crate) fn allowance(&self) -> usize {
         self.page_bytes.max(FIRST_ALLOWANCE)
     }
 
     pub(crate) fn room_for_page(&self) -> usize {
-        if self.rows { self.allowance() * (2 + self.tasks().len()) } else { 0 }
+        if !self.rows {
+            return 0;
+        }
+        // Messages and timers are two parts.
+        let parts = 2 + self.tasks().len();
+        self.allowance() * parts
     }
 
+    /// The room that the key must get before it is opened.
     fn room(&self) -> usize {
         weight(self.state_bytes.max(FIRST_ALLOWANCE)) + self.room_for_page()
     }
 
+    /// Merges a further wake-up, so that one page serves both.
     fn add(&mut self, other: Self) {
         self.rows |= other.rows;
         self.alarm |= other.alarm;
@@ -93,61 +140,107 @@ impl Wanted {
     }
 }
 
+/// The keys of a kind that wait or are open.
 #[derive(Default)]
-pub(crate) struct Due {
-    /// No [`Place`] may be dropped under this lock, because the next one wakes a key.
-    lines: Mutex<Lines>,
+pub(crate) struct DueKeys {
+    /// No [`Place`] may be dropped under this lock. A free place goes to the next key and wakes it, which takes this lock again.
+    state: Mutex<State>,
+    /// Tells the dispatcher that a key has joined a line, by [`Line::index`].
     has_joined: [Notify; LINES],
+    /// Tells the searches that a key has left its lines, so that they may bring more.
     pub(super) has_advanced: Notify,
-    pub(super) search_soon: [Notify; Source::ALL.len()],
+    /// Ends the pause of a search early, by [`Source`].
+    search_requests: [Notify; Source::ALL.len()],
     /// Set when the kind is gone.
-    pub(super) is_closed: SetOnce<()>,
+    is_closed: SetOnce<()>,
 }
 
 #[derive(Default)]
-struct Lines {
+struct State {
+    /// Each key that waits or is open.
     keys: HashMap<Arc<str>, Woken>,
+    /// The keys that wait, in their order, by [`Line::index`].
     lines: [LinkedHashSet<Arc<str>>; LINES],
 }
 
+/// A key that waits or is open.
 #[derive(Default)]
 struct Woken {
+    /// What the key's next page is to read.
     wanted: Wanted,
-    /// The sorts in whose lines it waits, or will when it is no longer open.
+    /// In the lines of which sorts the key waits, or will wait when it is no longer open. The index is that of [`SORTS`].
     sorts: [bool; SORTS.len()],
     open: Option<Open>,
 }
 
+/// What the page of an open key reads, as in [`Wanted`].
 #[derive(Clone, Copy)]
 struct Open {
     rows: bool,
     alarm: bool,
 }
 
-fn number_of(sort: Sort) -> usize {
+/// The name of a line. Each line is a [`Party`] of its own in the room, so neither another sort nor a key that needs much room holds
+/// up the keys of a line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Line {
+    sort: Sort,
+    /// Whether its keys needed more than [`LARGE`] bytes when they joined.
+    is_large: bool,
+}
+
+impl Line {
+    fn all() -> impl Iterator<Item = Self> {
+        (0..LINES).map(|index| Self { sort: SORTS[index / 2], is_large: index % 2 == 1 })
+    }
+
+    const fn small(sort: Sort) -> Self {
+        Self { sort, is_large: false }
+    }
+
+    fn of(sort: Sort, wanted: &Wanted) -> Self {
+        Self { sort, is_large: wanted.room() > LARGE }
+    }
+
+    fn index(self) -> usize {
+        2 * index_of(self.sort) + usize::from(self.is_large)
+    }
+}
+
+fn index_of(sort: Sort) -> usize {
     SORTS.iter().position(|known| *known == sort).unwrap_or_default()
 }
 
-fn line_of(sort: usize, wanted: &Wanted) -> usize {
-    2 * sort + usize::from(wanted.room() > LARGE)
+impl Woken {
+    fn is_woken_for(&self, sort: Sort) -> bool {
+        self.sorts[index_of(sort)]
+    }
+
+    /// Whether the key is open with a page that has the work of this sort.
+    fn is_open_for(&self, sort: Sort) -> bool {
+        self.open.is_some_and(|open| if sort == Sort::Alarm { open.alarm } else { open.rows })
+    }
 }
 
-/// A key is open while this lives.
+/// The right of a key to read one page. The key is open while this lives.
 pub(crate) struct Ticket {
     pub(crate) key: Arc<str>,
+    /// The sort of the line in which the key has come first.
     pub(crate) sort: Sort,
     pub(crate) wanted: Wanted,
+    /// One of the [`MAX_AT_DATABASE`] permits of that line, until the key steps aside.
     at_database: Mutex<Option<OwnedSemaphorePermit>>,
-    due: Arc<Due>,
+    due: Arc<DueKeys>,
 }
 
 impl Ticket {
-    /// The key waits for something other than the database, so that the next one may begin. It keeps its room.
+    /// Lets the next key of the line begin, because this one waits for something other than the database. It stays open, and keeps
+    /// its room.
     pub(crate) fn step_aside(&self) {
-        lock(&self.at_database).take();
+        *lock(&self.at_database) = None;
     }
 
-    /// Another page is to follow, behind those of the keys that wait.
+    /// Asks for another page after this one, behind those of the keys that wait.
     pub(crate) fn again(&self, sort: Sort, wanted: Wanted) {
         self.due.wake(sort, self.key.clone(), wanted);
     }
@@ -155,110 +248,159 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let Lines { keys, lines } = &mut *lock(&self.due.lines);
-        let Entry::Occupied(mut woken) = keys.entry(self.key.clone()) else { return };
-        if !woken.get().sorts.contains(&true) {
-            return drop(woken.remove());
-        }
-        let Woken { wanted, sorts, open } = woken.get_mut();
-        *open = None;
-        for line in (0..SORTS.len()).filter(|sort| sorts[*sort]).map(|sort| line_of(sort, wanted)) {
-            lines[line].insert(self.key.clone());
-            self.due.has_joined[line].notify_one();
-        }
+        self.due.end_page(&self.key);
     }
 }
 
-impl Due {
+/// The way of a key: from a wake-up, through its lines, to the end of its page.
+impl DueKeys {
     pub(crate) fn wake(&self, sort: Sort, key: Arc<str>, wanted: Wanted) {
-        self.enter(&mut lock(&self.lines), number_of(sort), key, wanted);
+        self.enter(&mut lock(&self.state), sort, key, wanted);
     }
 
     pub(super) fn wake_all(&self, sort: Sort, keys: Vec<impl Into<Arc<str>>>, wanted: fn() -> Wanted) {
-        let lines = &mut lock(&self.lines);
-        keys.into_iter().for_each(|key| self.enter(lines, number_of(sort), key.into(), wanted()));
+        let mut state = lock(&self.state);
+        for key in keys {
+            self.enter(&mut state, sort, key.into(), wanted());
+        }
     }
 
-    fn enter(&self, Lines { keys, lines }: &mut Lines, sort: usize, key: Arc<str>, wanted: Wanted) {
-        // A search finds the key later. It would not find its places.
-        if lines[2 * sort].len() >= MAX_WAITING && wanted.places.is_empty() && !keys.contains_key(&key) {
+    fn enter(&self, State { keys, lines }: &mut State, sort: Sort, key: Arc<str>, wanted: Wanted) {
+        // A full line turns a new key away, and a search finds it later. A key with places gets in, because they would be lost.
+        let is_full = lines[Line::small(sort).index()].len() >= MAX_WAITING;
+        if is_full && wanted.places.is_empty() && !keys.contains_key(&key) {
             return;
         }
         let woken = keys.entry(key.clone()).or_default();
         woken.wanted.add(wanted);
-        if !std::mem::replace(&mut woken.sorts[sort], true) && woken.open.is_none() {
-            let line = line_of(sort, &woken.wanted);
-            lines[line].insert(key);
-            self.has_joined[line].notify_one();
+        if woken.is_woken_for(sort) {
+            // The key keeps its position.
+            return;
+        }
+        woken.sorts[index_of(sort)] = true;
+        if woken.open.is_none() {
+            self.join(lines, Line::of(sort, &woken.wanted), key);
         }
     }
 
-    /// How many small ones of a sort wait. The large ones have been open before, and so are no news to a search.
-    pub(super) fn waiting(&self, sort: Sort) -> usize {
-        lock(&self.lines).lines[2 * number_of(sort)].len()
+    fn join(&self, lines: &mut [LinkedHashSet<Arc<str>>; LINES], line: Line, key: Arc<str>) {
+        lines[line.index()].insert(key);
+        self.has_joined[line.index()].notify_one();
     }
 
-    /// The keys that a search for this sort need not find.
-    pub(super) fn known(&self, sort: Sort) -> Vec<String> {
-        let is_read = |open: Open| if sort == Sort::Alarm { open.alarm } else { open.rows };
-        let is_known = |woken: &Woken| woken.sorts[number_of(sort)] || woken.open.is_some_and(is_read);
-        lock(&self.lines)
-            .keys
-            .iter()
-            .filter(|(_, woken)| is_known(woken))
-            .map(|(key, _)| key.to_string())
-            .collect()
+    /// The room that the first key of a line needs. `None` if the line is empty.
+    fn room_for_first(&self, line: Line) -> Option<usize> {
+        let state = lock(&self.state);
+        let first = state.lines[line.index()].front()?;
+        Some(state.keys.get(first)?.wanted.room())
     }
 
-    /// Removes the keys whose rows are being handled. The search has probably seen those.
-    pub(super) fn remove_open(&self, found: &mut Vec<String>) {
-        let lines = lock(&self.lines);
-        found
-            .retain(|key| !lines.keys.get(&**key).and_then(|woken| woken.open).is_some_and(|open| open.rows));
-    }
-
-    fn room_for_first(&self, line: usize) -> Option<usize> {
-        let Lines { keys, lines } = &*lock(&self.lines);
-        Some(keys.get(lines[line].front()?)?.wanted.room())
-    }
-
-    fn open_first(self: &Arc<Self>, line: usize, permit: Option<OwnedSemaphorePermit>) -> Option<Ticket> {
-        let Lines { keys, lines } = &mut *lock(&self.lines);
-        let key = lines[line].pop_front()?;
+    /// Opens the first key of a line. Its page serves all sorts for which it was woken, so it leaves its other lines too.
+    fn open_first(self: &Arc<Self>, line: Line, permit: Option<OwnedSemaphorePermit>) -> Option<Ticket> {
+        let State { keys, lines } = &mut *lock(&self.state);
+        let key = lines[line.index()].pop_front()?;
         let woken = keys.get_mut(&key)?;
+        // The entry begins anew, and collects the wake-ups that come while the key is open.
         let Woken { wanted, sorts, .. } = std::mem::take(woken);
         woken.open = Some(Open { rows: wanted.rows, alarm: wanted.alarm });
-        for other in (0..LINES).filter(|other| sorts[other / 2] && *other != line) {
-            lines[other].remove(&key);
+        for other in Line::all() {
+            if other != line && sorts[index_of(other.sort)] {
+                lines[other.index()].remove(&key);
+            }
         }
         self.has_advanced.notify_waiters();
-        Some(Ticket { key, sort: SORTS[line / 2], wanted, at_database: permit.into(), due: self.clone() })
+        Some(Ticket { key, sort: line.sort, wanted, at_database: Mutex::new(permit), due: self.clone() })
+    }
+
+    /// Forgets an open key, or puts it at the end of the lines for which it was woken meanwhile.
+    fn end_page(&self, key: &Arc<str>) {
+        let State { keys, lines } = &mut *lock(&self.state);
+        let Entry::Occupied(mut entry) = keys.entry(key.clone()) else { return };
+        let was_woken = entry.get().sorts.contains(&true);
+        if !was_woken {
+            entry.remove();
+            return;
+        }
+        let woken = entry.get_mut();
+        woken.open = None;
+        for sort in SORTS {
+            if woken.is_woken_for(sort) {
+                self.join(lines, Line::of(sort, &woken.wanted), key.clone());
+            }
+        }
+    }
+
+    /// Ends the dispatcher.
+    pub(super) fn close(&self) {
+        let _ = self.is_closed.set(());
     }
 }
 
-/// Opens the keys that wait. It is a task, because tickets end under the locks that this needs.
-pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<Due>, room: Arc<Room>) {
+/// What the searches need to know.
+impl DueKeys {
+    /// Asks a search to end its pause, because there is reason to expect work.
+    pub(super) fn request_search(&self, source: Source) {
+        self.search_requests[source as usize].notify_one();
+    }
+
+    pub(super) fn search_requested(&self, source: Source) -> Notified<'_> {
+        self.search_requests[source as usize].notified()
+    }
+
+    /// How many keys wait in the small line of a sort. A key that a search brings joins that line, because its size is unknown.
+    pub(super) fn waiting(&self, sort: Sort) -> usize {
+        lock(&self.state).lines[Line::small(sort).index()].len()
+    }
+
+    /// The keys that a search for this sort need not find, because they are woken or open for it.
+    pub(super) fn known(&self, sort: Sort) -> Vec<String> {
+        let state = lock(&self.state);
+        let known =
+            state.keys.iter().filter(|(_, woken)| woken.is_woken_for(sort) || woken.is_open_for(sort));
+        known.map(|(key, _)| key.to_string()).collect()
+    }
+
+    /// Removes from a search's result the keys that are open for this sort. It has probably seen the rows that they are handling.
+    pub(super) fn remove_open(&self, sort: Sort, found: &mut Vec<String>) {
+        let state = lock(&self.state);
+        let is_open = |key: &str| state.keys.get(key).is_some_and(|woken| woken.is_open_for(sort));
+        found.retain(|key| !is_open(key));
+    }
+}
+
+/// Opens the keys that wait, until the kind is gone. This is a task of its own, and not a step of a ticket's end, because tickets
+/// are dropped under locks that opening a key needs.
+pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<DueKeys>, room: Arc<Room>) {
     tokio::select! {
         biased;
         _ = due.is_closed.wait() => {}
-        _ = join_all((0..LINES).map(|line| serve_line(line, &kind, &due, &room))) => {}
+        _ = join_all(Line::all().map(|line| serve_line(line, &kind, &due, &room))) => {}
     }
 }
 
-async fn serve_line(line: usize, kind: &Weak<Kind>, due: &Arc<Due>, room: &Arc<Room>) {
-    let at_database = Arc::new(Semaphore::new(AT_DATABASE));
+async fn serve_line(line: Line, kind: &Weak<Kind>, due: &Arc<DueKeys>, room: &Arc<Room>) {
+    /// A line has the keys of all shards, so its party belongs to none of their owners, whose numbers begin at 1.
+    const NO_OWNER: u64 = 0;
+    let at_database = Arc::new(Semaphore::new(MAX_AT_DATABASE));
     loop {
         let Some(bytes) = due.room_for_first(line) else {
-            due.has_joined[line].notified().await;
+            due.has_joined[line.index()].notified().await;
             continue;
         };
         let permit = at_database.clone().acquire_owned().await.ok();
-        let share = room.take(Party::new(0, SORTS[line / 2], bytes), bytes).await;
-        if let Some(ticket) = due.open_first(line, permit)
-            && let Some(keys) =
-                kind.upgrade().and_then(|kind| kind.open_shard(slot_of(&ticket.key))?.keys.upgrade())
-        {
+        let share = room.take(Party::new(NO_OWNER, line.sort, bytes), bytes).await;
+        // During these waits, another line may have opened that key. The next one then gets the share.
+        let Some(ticket) = due.open_first(line, permit) else { continue };
+        // If the shard is no longer served here, the ticket is dropped, and the search of the next owner finds the work.
+        if let Some(keys) = keys_of_shard(kind, &ticket.key) {
             keys.open(ticket, share);
         }
     }
+}
+
+/// The keys of the shard to which `key` belongs, if turns can begin in that shard here.
+fn keys_of_shard(kind: &Weak<Kind>, key: &str) -> Option<Arc<dyn Keys>> {
+    let kind = kind.upgrade()?;
+    let shard = kind.serving_shard(slot_of(key))?;
+    shard.keys.upgrade()
 }

@@ -2,11 +2,10 @@
 
 use super::{
     Probation, Shard, Wanted, assignment,
-    due::{self, Due},
+    due::{self, DueKeys, Source},
     lease_store::LeaseStore,
     places::Places,
-    search::{self, Source},
-    task_runs,
+    search, task_runs,
 };
 use crate::{
     commit::{Backend, Receiver, Sort, room::Room},
@@ -40,17 +39,26 @@ pub(crate) struct Settings {
     pub(crate) keep_history: Option<Duration>,
     pub(crate) max_failures: u32,
     pub(crate) max_running_tasks: usize,
-    /// How many are registered.
+    /// How many types of tasks are registered.
     pub(crate) task_types: usize,
     pub(crate) replacing: Option<String>,
     pub(crate) has_keys_in_spans: bool,
 }
 
 impl Settings {
-    /// For all keys in memory, idle or not.
+    /// The limit of bytes for all keys in memory, idle or not.
     pub(crate) const fn memory(&self) -> usize {
         self.max_cached_bytes.saturating_add(SPARE_BYTES)
     }
+}
+
+/// What a kind uses, and shares with the other kinds of its process.
+pub(crate) struct Services<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) hints: Hints,
+    pub(crate) backend: Arc<Backend>,
+    pub(crate) probation: Probation,
+    pub(crate) lease_store: Arc<LeaseStore>,
 }
 
 /// One kind of entity. It lives as long as this replica is in the group.
@@ -60,15 +68,15 @@ pub(crate) struct Kind {
     pub(crate) settings: Settings,
     pub(crate) layout: Layout,
     pub(crate) instruments: Instruments,
-    /// For the states and pages of the keys with work.
+    /// The room for the states and pages of the keys with work.
     pub(crate) room: Arc<Room>,
-    pub(crate) due: Arc<Due>,
+    pub(crate) due: Arc<DueKeys>,
     pub(crate) places: Arc<Places>,
     pub(super) replica: ReplicaId,
     hints: Hints,
     _listening: Listening,
     pub(super) probation: Probation,
-    /// Those that have claimed their rows.
+    /// The shards that have claimed their rows, by their index.
     pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
     pub(super) lease_store: Arc<LeaseStore>,
     /// Terms wait for this, because a group is joined before it gets its kind.
@@ -81,18 +89,18 @@ pub(crate) struct Kind {
 impl Kind {
     /// The `announced` entries end with the kind.
     pub(crate) fn new(
-        (backend, probation, lease_store): (Arc<Backend>, Probation, Arc<LeaseStore>),
+        services: Services<'_>,
         settings: Settings,
         layout: Layout,
-        (node, hints): (&Node, Hints),
         announced: [RosterEntry; 2],
     ) -> Arc<Self> {
-        let due = Arc::<Due>::default();
+        let Services { node, hints, backend, probation, lease_store } = services;
+        let due = Arc::<DueKeys>::default();
         let hinted = due.clone();
         let wake = move |keys, has_more| {
             hinted.wake_all(Sort::Announced, keys, Wanted::rows);
             if has_more {
-                hinted.search_soon[Source::Messages as usize].notify_one();
+                hinted.request_search(Source::Messages);
             }
         };
         Arc::new(Self {
@@ -119,14 +127,20 @@ impl Kind {
     /// Lets terms claim their rows, and starts the tasks that end with the kind.
     pub(crate) fn start(self: &Arc<Self>) {
         let _ = self.is_assigned.set(());
-        let (health, kind) = (&self.backend.health, Arc::downgrade(self));
+        let health = &self.backend.health;
+        let kind = Arc::downgrade(self);
         health.supervise("the check of the group", move |check| assignment::follow(kind.clone(), check));
-        let (kind, due, room) = (Arc::downgrade(self), self.due.clone(), self.room.clone());
+
+        let kind = Arc::downgrade(self);
+        let due = self.due.clone();
+        let room = self.room.clone();
         health.supervise("the mailboxes", move |_| due::dispatch(kind.clone(), due.clone(), room.clone()));
+
         for source in Source::ALL {
-            let (kind, due) = (Arc::downgrade(self), self.due.clone());
-            health
-                .supervise(source.name(), move |check| search::run(source, kind.clone(), due.clone(), check));
+            let kind = Arc::downgrade(self);
+            let due = self.due.clone();
+            let run = move |check| search::run(source, kind.clone(), due.clone(), check);
+            health.supervise(search::name(source), run);
         }
         if self.settings.task_types > 0 {
             let kind = Arc::downgrade(self);
@@ -136,14 +150,14 @@ impl Kind {
     }
 
     /// The shard of a slot, if turns can begin in it here.
-    pub(super) fn open_shard(&self, slot: u32) -> Option<Arc<Shard>> {
+    pub(super) fn serving_shard(&self, slot: u32) -> Option<Arc<Shard>> {
         let shard = lock(&self.shards).get(&(slot % self.layout.count()))?.upgrade()?;
-        shard.refusal().is_none().then_some(shard)
+        if shard.refusal().is_none() { Some(shard) } else { None }
     }
 
     /// A key may be a secret, so spans have it only by choice.
     pub(crate) fn key_for_span<'a>(&self, key: &'a str) -> Option<&'a str> {
-        self.settings.has_keys_in_spans.then_some(key)
+        if self.settings.has_keys_in_spans { Some(key) } else { None }
     }
 
     /// Makes `span` a child of the one that has sent the row, or else links it to that.
@@ -166,7 +180,9 @@ impl Receiver for Kind {
     }
 
     fn wake(&self, key: &Arc<str>, slot: u32) -> bool {
-        self.open_shard(slot).map(|_| self.due.wake(Sort::Announced, key.clone(), Wanted::rows())).is_some()
+        let Some(_shard) = self.serving_shard(slot) else { return false };
+        self.due.wake(Sort::Announced, key.clone(), Wanted::rows());
+        true
     }
 
     fn hint(&self, group: &Layout, keys: Vec<Arc<str>>) {
@@ -189,7 +205,7 @@ impl Receiver for Kind {
 
 impl Drop for Kind {
     fn drop(&mut self) {
-        let _ = self.due.is_closed.set(());
+        self.due.close();
         self.report(&Backlog::default());
         if self.settings.task_types > 0 {
             self.instruments.entity_tasks(self.layout.name(), [0; 3], Duration::ZERO);

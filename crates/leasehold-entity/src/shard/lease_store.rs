@@ -25,11 +25,17 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 const ROSTER: &str = "leasehold/store-id";
+/// How long the store keeps an id. It is long, so that a restart of all replicas finds the id without a contest.
 const ID_TTL: Duration = Duration::from_hours(24);
+/// How many times an id is announced within its ttl. A failed announcement is not retried, so many may fail.
+const ANNOUNCEMENTS_PER_TTL: u32 = 24;
+/// How often a process looks for contests. A contest lasts at least three times as long, so a running replica objects in time.
 const OBJECT_EVERY: Duration = Duration::from_secs(1);
-/// How often a contested row is read, and the pause before each. So a slow database or store gives the others more time.
-const CONTEST: (u32, Duration) = (12, Duration::from_millis(250));
-/// How often a check begins again because the row has changed.
+/// How often a contested row is read. The reads are counted, and not the time, so a slow database or store gives the others more time.
+const CONTEST_READS: u32 = 12;
+/// The pause before each of these reads. Together they take 3 s.
+const CONTEST_PAUSE: Duration = Duration::from_millis(250);
+/// How often the row is read before a check gives up. Each change of the row, also by the check itself, needs another round.
 const ROUNDS: usize = 4;
 
 // A row that came with a copy of the database does not count.
@@ -48,19 +54,19 @@ const OBJECT: &str = "UPDATE @lease_store @indexed_by(lease_store_contested)
 pub(crate) struct LeaseStore {
     database: Arc<dyn Database>,
     store: StoreHandle,
-    /// Its ids that this process has met. It has several if processes have chosen one at the same time.
+    /// The ids of the store that this process has met. A store has several if processes have chosen one at the same time.
     ids: Mutex<BTreeSet<AttemptId>>,
     lacks_table: AtomicBool,
 }
 
-/// All entities of a kind, or one checkpoint.
+/// The rows that belong to one store: all entities of a kind, or the checkpoints of one lease.
 #[derive(Clone, Copy)]
-pub(crate) enum Rows<'a> {
+pub(crate) enum Scope<'a> {
     Kind(&'a str),
     Checkpoint(&'a LeaseName),
 }
 
-impl<'a> Rows<'a> {
+impl<'a> Scope<'a> {
     fn key(self) -> [&'a str; 2] {
         match self {
             Self::Kind(kind) => [kind, ""],
@@ -69,13 +75,14 @@ impl<'a> Rows<'a> {
     }
 }
 
+/// A row of the table `lease_store`.
 struct Binding {
     id: AttemptId,
     address: String,
     objections: String,
 }
 
-/// Those that use one database in this process.
+/// The stores of leases that use one database in this process.
 #[derive(Default)]
 pub(crate) struct LeaseStores(Mutex<Vec<Weak<LeaseStore>>>);
 
@@ -85,70 +92,77 @@ impl LeaseStores {
         all.retain(|known| known.strong_count() > 0);
         let known =
             all.iter().filter_map(Weak::upgrade).find(|known| Arc::ptr_eq(known.store.shared(), store));
-        known.unwrap_or_else(|| {
-            let (database, store) = (backend.database.clone(), StoreHandle::new(store.clone()));
-            let new =
-                Arc::new(LeaseStore { database, store, ids: Mutex::default(), lacks_table: false.into() });
-            all.push(Arc::downgrade(&new));
-            let weak = Arc::downgrade(&new);
-            backend.health.supervise("the search for contests", move |check| defend(weak.clone(), check));
-            new
-        })
+        if let Some(known) = known {
+            return known;
+        }
+        let new = Arc::new(LeaseStore {
+            database: backend.database.clone(),
+            store: StoreHandle::new(store.clone()),
+            ids: Mutex::default(),
+            lacks_table: false.into(),
+        });
+        all.push(Arc::downgrade(&new));
+        let weak = Arc::downgrade(&new);
+        backend.health.supervise("the search for contests", move |check| defend(weak.clone(), check));
+        new
     }
 }
 
 impl LeaseStore {
     /// Fails with [`StorageError::Config`] if the rows belong to another store.
-    pub(crate) async fn check(&self, rows: Rows<'_>) -> Result<(), StorageError> {
-        self.decide(rows, false).await
+    pub(crate) async fn check(&self, scope: Scope<'_>) -> Result<(), StorageError> {
+        self.decide(scope, false).await
     }
 
     /// Like [`check`](Self::check), and takes rows that belong to no store.
-    pub(crate) async fn bind(&self, rows: Rows<'_>) -> Result<(), StorageError> {
-        self.decide(rows, true).await
+    pub(crate) async fn bind(&self, scope: Scope<'_>) -> Result<(), StorageError> {
+        self.decide(scope, true).await
     }
 
-    async fn decide(&self, rows: Rows<'_>, binds: bool) -> Result<(), StorageError> {
+    async fn decide(&self, scope: Scope<'_>, binds: bool) -> Result<(), StorageError> {
         for _ in 0..ROUNDS {
-            match self.find(rows).await? {
+            match self.find(scope).await? {
                 Some(binding) if self.is_own(&binding).await? => return Ok(()),
-                Some(binding) => self.contest(rows, binding).await?,
-                None if binds && !self.lacks_table.load(Relaxed) => self.put(rows, None).await?,
+                Some(binding) => self.contest(scope, binding).await?,
+                None if binds && !self.lacks_table.load(Relaxed) => self.put(scope, None).await?,
                 None => return Ok(()),
             }
         }
         Err(StorageError::Database(format!("{} keeps changing", self.database.table("lease_store"))))
     }
 
-    /// Returns when the binding is to be read again.
-    async fn contest(&self, rows: Rows<'_>, binding: Binding) -> Result<(), StorageError> {
-        self.database.query(SET_CONTESTED, &rows.key()).await?;
+    /// Marks the binding as contested, and waits for objections. Succeeds if the binding is to be read again.
+    async fn contest(&self, scope: Scope<'_>, binding: Binding) -> Result<(), StorageError> {
+        self.database.query(SET_CONTESTED, &scope.key()).await?;
         let mut has_replicas = false;
-        for _ in 0..CONTEST.0 {
-            sleep(CONTEST.1).await;
-            match self.find(rows).await? {
-                Some(later) if later.id == binding.id && !self.is_own(&later).await? => {
-                    has_replicas = later.objections != binding.objections;
-                }
-                _ => return Ok(()),
+        for _ in 0..CONTEST_READS {
+            sleep(CONTEST_PAUSE).await;
+            let Some(later) = self.find(scope).await? else { return Ok(()) };
+            if later.id != binding.id {
+                return Ok(());
             }
+            // A replica that objects also announces the id again, which shows whether its store is this one.
+            if self.is_own(&later).await? {
+                return Ok(());
+            }
+            has_replicas = later.objections != binding.objections;
         }
         if has_replicas || binding.address != self.store.address() {
-            return Err(self.refusal(rows, &binding, has_replicas));
+            return Err(self.refusal(scope, &binding, has_replicas));
         }
         tracing::info!(target: TARGET, store = binding.address, "the store of the leases is taken to have lost its data");
-        self.put(rows, Some(binding.id)).await
+        self.put(scope, Some(binding.id)).await
     }
 
-    fn refusal(&self, rows: Rows<'_>, theirs: &Binding, has_replicas: bool) -> StorageError {
+    fn refusal(&self, scope: Scope<'_>, theirs: &Binding, has_replicas: bool) -> StorageError {
         let quote = |text: &str| text.replace('\'', "''");
-        let (what, condition) = match rows {
-            Rows::Kind(kind) => {
-                (format!("the entities of the kind `{kind}`"), format!("kind = '{}'", quote(kind)))
-            }
-            Rows::Checkpoint(lease) => {
-                (format!("the checkpoint of {lease}"), format!("lease = '{}'", quote(lease.as_str())))
-            }
+        let what = match scope {
+            Scope::Kind(kind) => format!("the entities of the kind `{kind}`"),
+            Scope::Checkpoint(lease) => format!("the checkpoint of {lease}"),
+        };
+        let condition = match scope {
+            Scope::Kind(kind) => format!("kind = '{}'", quote(kind)),
+            Scope::Checkpoint(lease) => format!("lease = '{}'", quote(lease.as_str())),
         };
         StorageError::Config(format!(
             "{} keeps {what} for {}another store of leases, at {}, and this process uses the one at {}: correct the address of \
@@ -174,8 +188,8 @@ impl LeaseStore {
         if has_table { self.database.query(sql, values).await } else { Ok(Vec::new()) }
     }
 
-    async fn find(&self, rows: Rows<'_>) -> Result<Option<Binding>, StorageError> {
-        let row = self.select(FIND, &rows.key()).await?.pop();
+    async fn find(&self, scope: Scope<'_>) -> Result<Option<Binding>, StorageError> {
+        let row = self.select(FIND, &scope.key()).await?.pop();
         let read = |row: Vec<String>| {
             let [id, address, objections] = row.try_into().ok()?;
             Some(Binding { id: AttemptId::from_hex(&id)?, address, objections })
@@ -186,7 +200,7 @@ impl LeaseStore {
     }
 
     /// Gives the rows to this store, if they still belong to `former`.
-    async fn put(&self, rows: Rows<'_>, former: Option<AttemptId>) -> Result<(), StorageError> {
+    async fn put(&self, scope: Scope<'_>, former: Option<AttemptId>) -> Result<(), StorageError> {
         let known = lock(&self.ids).first().copied();
         let id = match known {
             Some(id) => id,
@@ -199,14 +213,17 @@ impl LeaseStore {
                     ids.insert(id);
                     id
                 };
-                self.announce().await.map(|()| id)?
+                self.announce().await?;
+                id
             }
         };
-        let ([kind, lease], former) = (rows.key(), former.map(|id| id.to_hex()).unwrap_or_default());
+        let [kind, lease] = scope.key();
+        let former = former.map(|id| id.to_hex()).unwrap_or_default();
         self.database.query(PUT, &[kind, lease, &id.to_hex(), self.store.address(), &former]).await?;
         Ok(())
     }
 
+    /// Whether a binding names this store. If the store has an id that is new to this process, the process adopts it.
     async fn is_own(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
         if lock(&self.ids).contains(id) {
             return Ok(true);
@@ -214,7 +231,8 @@ impl LeaseStore {
         if !self.stored_ids().await?.contains(id) {
             return Ok(false);
         }
-        if lock(&self.ids).insert(*id) {
+        let is_new = lock(&self.ids).insert(*id);
+        if is_new {
             self.announce().await?;
             if address != self.store.address() {
                 self.database.query(SET_ADDRESS, &[&id.to_hex(), self.store.address()]).await?;
@@ -255,10 +273,10 @@ async fn defend(weak: Weak<LeaseStore>, check: Check) {
         if lock(&own.ids).is_empty() {
             continue;
         }
-        let mut contested =
-            upkeep.run(&*own.database, own.select(CONTESTED, &[])).await.unwrap_or_default().concat();
+        let rows = upkeep.run(&*own.database, own.select(CONTESTED, &[])).await;
+        let mut contested = rows.unwrap_or_default().concat();
         contested.retain(|id| AttemptId::from_hex(id).is_some_and(|id| lock(&own.ids).contains(&id)));
-        if !contested.is_empty() || announced.elapsed() >= own.id_ttl() / 24 {
+        if !contested.is_empty() || announced.elapsed() >= own.id_ttl() / ANNOUNCEMENTS_PER_TTL {
             announced = Instant::now();
             // A store that hangs must not delay the objection.
             let own = own.clone();

@@ -1,11 +1,19 @@
 //! Finds the due work of this process's shards, and wakes its keys. Their pages check it again.
+//!
+//! Commits and hints wake most keys sooner. The searches find the rest: what has become due with time, what SQL has sent, what a former
+//! owner has left, and each wake-up that was lost. Each [`Source`] has a task that searches, and then pauses. If its answer was
+//! full, it only waits until the lines have room for more.
 
 use super::{
     Kind, Shard, Wanted,
-    due::{Due, MAX_WAITING},
+    due::{DueKeys, MAX_WAITING, Source},
 };
 use crate::{
-    commit::{Sort, health::Check, limit::Limit},
+    commit::{
+        Sort,
+        health::Check,
+        limit::{Limit, Limited},
+    },
     database::{
         AlarmSearch, Answer,
         messages::{Found, MessageSearch, Position, TaskSearch},
@@ -17,77 +25,77 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// How many keys of each sort one search finds. It pauses while so many of them wait.
+/// How many keys of each sort one search finds. It pauses while so many of them wait, because more would only lengthen the line.
 const SEARCH_KEYS: usize = 256;
-/// The pause of a search is a tenth of the time since it has last found something, within these bounds.
+/// A search pauses for this many times as long as it took, and for this fraction of the time since it has last found something. So it
+/// gets about a tenth of the time, and slows down as its kind gets idle.
+const PAUSE_RATIO: u32 = 10;
+/// The shortest pause of the searches for messages and tasks, even if they are asked for. It keeps them from spinning.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
+/// The longest pause of a search. This is how late work can be found that nothing announces.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Each has a search of its own, because each can fail alone.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    /// With the timers.
-    Messages,
-    Tasks,
-    Alarms,
-}
-
-impl Source {
-    pub(super) const ALL: [Self; 3] = [Self::Messages, Self::Tasks, Self::Alarms];
-
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Messages => "the search for messages",
-            Self::Tasks => "the search for tasks",
-            Self::Alarms => "the search for alarms",
-        }
+/// The name of a search in the log.
+pub(super) const fn name(source: Source) -> &'static str {
+    match source {
+        Source::Messages => "the search for messages",
+        Source::Tasks => "the search for tasks",
+        Source::Alarms => "the search for alarms",
     }
 }
 
-pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<Due>, check: Check) {
+pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, check: Check) {
     let mut search =
         Search { limit: Limit::new(SEARCH_KEYS), after: Position::default(), found_at: None, check };
-    let shortest = if source == Source::Alarms { LONGEST_PAUSE } else { SHORTEST_PAUSE };
-    // Of the searches since the last pause.
+    // The time of the searches since the last pause.
     let mut took = Duration::ZERO;
     loop {
-        let (Some(kind), began) = (kind.upgrade(), Instant::now()) else { return };
+        let Some(kind) = kind.upgrade() else { return };
+        let began = Instant::now();
         let unfinished = search.next(source, &kind).await.unwrap_or_default();
         drop(kind);
         took += began.elapsed();
         if unfinished.is_empty() {
-            // Commits and hints do most of the work, so searches get a tenth of the time unless they are asked for.
-            let (idle, took) =
-                (search.found_at.map_or(Duration::MAX, |at| at.elapsed()), std::mem::take(&mut took));
-            let least = took.clamp(shortest, LONGEST_PAUSE);
-            let pause = (idle / 10).max(took * 10).clamp(least, LONGEST_PAUSE);
-            let _ = tokio::join!(sleep(least), timeout(pause, due.search_soon[source as usize].notified()));
-            continue;
+            let idle = search.found_at.map_or(Duration::MAX, |at| at.elapsed());
+            pause(source, &due, took, idle).await;
+            took = Duration::ZERO;
+        } else {
+            // The wait is limited, because another sort may have work by then.
+            let _ = timeout(LONGEST_PAUSE, until_line_is_short(&due, &unfinished)).await;
         }
-        let has_room = async {
-            loop {
-                let has_advanced = due.has_advanced.notified();
-                if unfinished.iter().any(|sort| due.waiting(*sort) < SEARCH_KEYS) {
-                    return;
-                }
-                has_advanced.await;
-            }
-        };
-        // Not for ever, because another sort may have work by then.
-        let _ = timeout(LONGEST_PAUSE, has_room).await;
+    }
+}
+
+/// Pauses after searches that `took` so long, and have found nothing for the time `idle`. A request for a search shortens the pause.
+async fn pause(source: Source, due: &DueKeys, took: Duration, idle: Duration) {
+    let shortest = if source == Source::Alarms { LONGEST_PAUSE } else { SHORTEST_PAUSE };
+    let if_requested = took.clamp(shortest, LONGEST_PAUSE);
+    let otherwise = (idle / PAUSE_RATIO).max(took * PAUSE_RATIO).clamp(if_requested, LONGEST_PAUSE);
+    let _ = tokio::join!(sleep(if_requested), timeout(otherwise, due.search_requested(source)));
+}
+
+/// Waits until fewer keys wait for one of these sorts than a search finds.
+async fn until_line_is_short(due: &DueKeys, sorts: &[Sort]) {
+    loop {
+        let has_advanced = due.has_advanced.notified();
+        if sorts.iter().any(|sort| due.waiting(*sort) < SEARCH_KEYS) {
+            return;
+        }
+        has_advanced.await;
     }
 }
 
 struct Search {
     limit: Limit,
-    /// The mailboxes are visited in a circle, so that neither a long nor a blocked one hides others.
+    /// The last mailbox that was visited. They are visited in a circle, so that neither a long nor a blocked one hides others.
     after: Position,
+    /// When the search has last found something.
     found_at: Option<Instant>,
     check: Check,
 }
 
 impl Search {
-    /// Returns the sorts of which more may be due.
+    /// Searches once. Returns the sorts of which more may be due, or `None` if the search was skipped or has failed.
     async fn next(&mut self, source: Source, kind: &Kind) -> Option<Vec<Sort>> {
         // The tasks of a shard that is being handed over cannot start, and would be found again and again.
         let is_served = |shard: &&Arc<Shard>| {
@@ -113,74 +121,103 @@ impl Search {
         unfinished
     }
 
-    /// A replica whose search fails cannot serve its shards, so that is evidence against it.
+    /// Asks within the limit, and records a failure. A replica whose search fails cannot serve its shards, so that is evidence
+    /// against it.
     async fn page<'a, T>(
         limit: &mut Limit,
         check: &Check,
         ask: impl Fn(u32) -> Answer<'a, T>,
         count: fn(&T) -> usize,
-    ) -> Option<(T, bool)> {
-        let page = limit.page(check, ask, count).await;
-        page.inspect_err(|fault| check.record(Some(&fault.why))).ok()
+    ) -> Option<Limited<T>> {
+        match limit.page(check, ask, count).await {
+            Ok(page) => Some(page),
+            Err(fault) => {
+                check.record(Some(&fault.why));
+                None
+            }
+        }
     }
 
     async fn alarms(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<Sort>> {
         let ask = |limit| {
-            let (count, shards, except) = (kind.layout.count(), shards.clone(), kind.due.known(Sort::Alarm));
-            kind.backend.database.due(AlarmSearch { kind: kind.name.clone(), count, shards, except, limit })
+            kind.backend.database.due(AlarmSearch {
+                kind: kind.name.clone(),
+                count: kind.layout.count(),
+                shards: shards.clone(),
+                except: kind.due.known(Sort::Alarm),
+                limit,
+            })
         };
-        let (due, is_full) = Self::page(&mut self.limit, &self.check, ask, Vec::len).await?;
-        let keys = due.into_iter().filter_map(|(key, slot)| kind.open_shard(slot).map(|_| key)).collect();
+        let Limited { answer: alarms, is_full } =
+            Self::page(&mut self.limit, &self.check, ask, Vec::len).await?;
+        let served = alarms.into_iter().filter(|(_, slot)| kind.serving_shard(*slot).is_some());
+        let keys = served.map(|(key, _)| key).collect();
         kind.due.wake_all(Sort::Alarm, keys, Wanted::alarm);
-        Some(is_full.then_some(Sort::Alarm).into_iter().collect())
+        Some(if is_full { vec![Sort::Alarm] } else { Vec::new() })
     }
 
     async fn tasks(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<Sort>> {
         let ask = |limit| {
-            let (count, shards, except) = (kind.layout.count(), shards.clone(), kind.places.known());
             kind.backend.database.due_tasks(TaskSearch {
                 kind: kind.name.clone(),
-                count,
-                shards,
-                except,
+                count: kind.layout.count(),
+                shards: shards.clone(),
+                except: kind.places.known(),
                 limit,
             })
         };
-        let (due, is_full) = Self::page(&mut self.limit, &self.check, ask, Vec::len).await?;
-        self.found_at = (!due.is_empty()).then(Instant::now).or(self.found_at);
-        let has_joined = kind.places.add_found(due);
-        Some((is_full && has_joined).then_some(Sort::Announced).into_iter().collect())
+        let Limited { answer: tasks, is_full } =
+            Self::page(&mut self.limit, &self.check, ask, Vec::len).await?;
+        if !tasks.is_empty() {
+            self.found_at = Some(Instant::now());
+        }
+        let has_joined = kind.places.add_found(tasks);
+        // A key that gets a place is woken as `Announced`.
+        Some(if is_full && has_joined { vec![Sort::Announced] } else { Vec::new() })
     }
 
     async fn messages(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<Sort>> {
         let ask = |limit| {
-            let (count, shards, after) = (kind.layout.count(), shards.clone(), self.after.clone());
-            let except = kind.due.known(Sort::Timer);
             kind.backend.database.search(MessageSearch {
                 kind: kind.name.clone(),
-                count,
-                shards,
-                after,
-                except,
+                count: kind.layout.count(),
+                shards: shards.clone(),
+                after: self.after.clone(),
+                except: kind.due.known(Sort::Timer),
                 limit,
             })
         };
-        let (size, count) = (self.limit.get(), |found: &Found| found.mailboxes.len().max(found.timers.len()));
-        let (Found { mailboxes, timers }, _) = Self::page(&mut self.limit, &self.check, ask, count).await?;
-        let is_round = mailboxes.len() < size.min(self.limit.get());
-        let unfinished =
-            [(!is_round).then_some(Sort::Mailbox), (timers.len() >= size).then_some(Sort::Timer)];
-        // No mailbox is passed over for lack of room.
+        let first_limit = self.limit.get();
+        let count = |found: &Found| found.mailboxes.len().max(found.timers.len());
+        let Found { mailboxes, timers } = Self::page(&mut self.limit, &self.check, ask, count).await?.answer;
+        // The limit can change within the search, so the smaller value counts.
+        let is_circle_complete = mailboxes.len() < first_limit.min(self.limit.get());
+        let mut unfinished = Vec::new();
+        if !is_circle_complete {
+            unfinished.push(Sort::Mailbox);
+        }
+        if timers.len() >= first_limit {
+            unfinished.push(Sort::Timer);
+        }
+        // If the line cannot take all these keys, the next search begins at the same position. So no mailbox is passed over.
         if kind.due.waiting(Sort::Mailbox) + mailboxes.len() <= MAX_WAITING {
-            self.after =
-                mailboxes.last().filter(|_| !is_round).map(|(last, _)| last.clone()).unwrap_or_default();
+            self.after = match mailboxes.last() {
+                Some((last, _)) if !is_circle_complete => last.clone(),
+                _ => Position::default(),
+            };
         }
-        let due = mailboxes.into_iter().filter_map(|((_, key), is_due)| is_due.then_some(key)).collect();
-        for (sort, mut found) in [(Sort::Mailbox, due), (Sort::Timer, timers)] {
-            kind.due.remove_open(&mut found);
-            self.found_at = (!found.is_empty()).then(Instant::now).or(self.found_at);
-            kind.due.wake_all(sort, found, Wanted::rows);
+        let due_mailboxes = mailboxes.into_iter().filter(|(_, is_due)| *is_due);
+        let keys = due_mailboxes.map(|((_slot, key), _)| key).collect();
+        self.wake(kind, Sort::Mailbox, keys);
+        self.wake(kind, Sort::Timer, timers);
+        Some(unfinished)
+    }
+
+    fn wake(&mut self, kind: &Kind, sort: Sort, mut keys: Vec<String>) {
+        kind.due.remove_open(sort, &mut keys);
+        if !keys.is_empty() {
+            self.found_at = Some(Instant::now());
         }
-        Some(unfinished.into_iter().flatten().collect())
+        kind.due.wake_all(sort, keys, Wanted::rows);
     }
 }

@@ -9,12 +9,14 @@ use serde_json::json;
 use std::{collections::HashSet, sync::Weak, time::Duration};
 use tokio::time::sleep;
 
+/// How often the running tasks are listed. A run whose row an operator has removed goes on for up to this time.
 const LIST_EVERY: Duration = Duration::from_secs(2);
-/// The waiting tasks are counted with one of so many lists.
+/// The waiting tasks are counted only with one of so many lists, because a count reads up to 10,000 rows.
 const LISTS_OF_A_COUNT: u32 = 3;
 
 pub(super) async fn follow(kind: Weak<Kind>) {
-    let (mut is_listed, mut has_failed) = (false, false);
+    let mut is_listed = false;
+    let mut has_failed = false;
     for round in (0..LISTS_OF_A_COUNT).cycle() {
         sleep(LIST_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
@@ -29,7 +31,7 @@ pub(super) async fn follow(kind: Weak<Kind>) {
             kind.list_runs(&mut is_listed).await
         };
         let failure = followed.await.err();
-        if let Some(fault) = failure.as_ref().filter(|_| !has_failed) {
+        if !has_failed && let Some(fault) = &failure {
             tracing::warn!(target: TARGET, error = fault.why, "the running tasks cannot be listed");
         }
         has_failed = failure.is_some();
@@ -49,7 +51,11 @@ impl Kind {
         if !rows.is_empty() {
             let removed = self.backend.database.query(REMOVED, &[&json!(rows).to_string()]).await?;
             let removed: HashSet<i64> = Columns::read_all(removed, Columns::get).into_iter().collect();
-            self.places.visit(|running| removed.contains(&running.row).then(|| (running.cancel)()));
+            self.places.visit(|running| {
+                if removed.contains(&running.row) {
+                    (running.cancel)();
+                }
+            });
         }
         Ok(())
     }
@@ -63,8 +69,9 @@ impl Kind {
         let led = self.led_shards();
         let shards: Vec<_> =
             led.into_iter().filter(|shard| shard.refusal().is_none()).map(|shard| shard.index).collect();
-        let lists = [json!(shards), json!(self.running_rows())].map(|list| list.to_string());
-        let values = [&*self.name, &self.layout.count().to_string(), &lists[0], &lists[1]];
+        let shard_list = json!(shards).to_string();
+        let running_list = json!(self.running_rows()).to_string();
+        let values = [&*self.name, &self.layout.count().to_string(), &shard_list, &running_list];
         let counted = if shards.is_empty() {
             Vec::new()
         } else {
@@ -73,22 +80,24 @@ impl Kind {
         let (waiting, millis) =
             Columns::read_all(counted, |row| (row.get(), row.get())).pop().unwrap_or_default();
         let are_slow = self.places.visit(|running| running.began.elapsed() > running.timeout / 2);
-        let counts =
-            [are_slow.len() as u64, are_slow.iter().filter(|is_slow| **is_slow).count() as u64, waiting];
+        let running = are_slow.len() as u64;
+        let slow = are_slow.iter().filter(|is_slow| **is_slow).count() as u64;
+        let counts = [running, slow, waiting];
         self.instruments.entity_tasks(self.layout.name(), counts, Duration::from_millis(millis));
         Ok(())
     }
 
-    /// Writes nothing while no task runs.
+    /// Stores the list of this replica's running tasks. Nothing is written while no task runs.
     async fn list_runs(&self, is_listed: &mut bool) -> Result<(), Fault> {
         const PUT: &str = "INSERT INTO @task_run VALUES ($1, $2, $3, @now)
             ON CONFLICT (kind, replica) DO UPDATE SET runs = excluded.runs, seen_at = excluded.seen_at";
-        // Also the lists of replicas that are gone.
+        // This also removes the lists of replicas that are gone.
         const REMOVE: &str = "DELETE FROM @task_run WHERE kind = $1 AND (replica = $2 OR @millis(seen_at) < @millis(@now) - 3600000)";
         let runs = self.places.visit(|Running { row, failures, began, .. }| {
             (*row, *failures, began.elapsed().as_millis() as u64)
         });
-        let (database, replica) = (&self.backend.database, self.replica.as_str());
+        let database = &self.backend.database;
+        let replica = self.replica.as_str();
         if runs.is_empty() && *is_listed {
             database.query(REMOVE, &[&self.name, replica]).await?;
             *is_listed = false;
