@@ -16,7 +16,7 @@ mod task_runs;
 pub(crate) use assignment::other_group;
 pub(crate) use due::{FIRST_ALLOWANCE, Ticket, Wanted, weight};
 pub(crate) use kind::{Kind, Services, Settings};
-pub(crate) use places::{Place, Running};
+pub(crate) use places::{Running, TaskPlace};
 pub(crate) use probation::{CrashCounts, MAX_CRASHES, Probation, Step, Suspect, Suspects};
 pub(crate) use search::LONGEST_PAUSE;
 

@@ -13,7 +13,7 @@ use crate::{
     commit::{Lineage, Rejection, Sort, Writes},
     database::messages::{Mail, Message, Update, trace_text},
     lock,
-    shard::{Place, Running, Shard, Suspect, Wanted},
+    shard::{Running, Shard, Suspect, TaskPlace, Wanted},
 };
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable};
@@ -47,7 +47,7 @@ pub(super) fn start(
     keys: &Arc<Keys>,
     key: &Arc<str>,
     row: Message,
-    mut place: Place,
+    mut place: TaskPlace,
     suspect: Option<Suspect>,
 ) {
     let shard = &keys.shard;

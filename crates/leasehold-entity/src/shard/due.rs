@@ -21,7 +21,7 @@
 //!
 //! Waking proves nothing, and may be lost, as when a line is full. The page is what counts, and the searches find the rest.
 
-use super::{Keys, Kind, Place};
+use super::{Keys, Kind, TaskPlace};
 use crate::{
     commit::{
         Sort,
@@ -80,7 +80,7 @@ pub(crate) struct Wanted {
     /// Whether the key is to read its alarm.
     pub(crate) alarm: bool,
     /// The places that the key has got. It reads one task for each.
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<TaskPlace>,
     /// The size of the key's state. 0 if that is unknown.
     pub(crate) state_bytes: usize,
     /// The [allowance](Self::allowance) that the earlier page has asked for. 0 if there was none.
@@ -143,7 +143,7 @@ impl Wanted {
 /// The keys of a kind that wait or are open.
 #[derive(Default)]
 pub(crate) struct DueKeys {
-    /// No [`Place`] may be dropped under this lock. A free place goes to the next key and wakes it, which takes this lock again.
+    /// No [`TaskPlace`] may be dropped under this lock. A free place goes to the next key and wakes it, which takes this lock again.
     state: Mutex<State>,
     /// Tells the dispatcher that a key has joined a line, by [`Line::index`].
     has_joined: [Notify; LINES],

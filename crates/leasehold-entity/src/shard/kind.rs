@@ -4,7 +4,7 @@ use super::{
     Probation, Shard, Wanted, assignment,
     due::{self, DueKeys, Source},
     lease_store::LeaseStore,
-    places::Places,
+    places::TaskPlaces,
     search, task_runs,
 };
 use crate::{
@@ -71,7 +71,7 @@ pub(crate) struct Kind {
     /// The room for the states and pages of the keys with work.
     pub(crate) room: Arc<Room>,
     pub(crate) due: Arc<DueKeys>,
-    pub(crate) places: Arc<Places>,
+    pub(crate) places: Arc<TaskPlaces>,
     pub(super) replica: ReplicaId,
     hints: Hints,
     _listening: Listening,
@@ -108,7 +108,7 @@ impl Kind {
             instruments: Instruments::of(node),
             replica: node.replica().clone(),
             room: Room::new(settings.memory()),
-            places: Places::new(settings.max_running_tasks, settings.task_types, &due),
+            places: TaskPlaces::new(settings.max_running_tasks, settings.task_types, &due),
             _listening: hints.listen(layout.name(), wake),
             shards: Mutex::default(),
             is_assigned: SetOnce::new(),

@@ -23,19 +23,19 @@ const MAX_WAITING: usize = 1024;
 /// New tasks fill only half of a line, so that the search can always bring in the oldest.
 const MAX_WAITING_FOR_NEW: usize = MAX_WAITING / 2;
 
-pub(crate) struct Places {
+pub(crate) struct TaskPlaces {
     allocation: Mutex<Allocation>,
     due: Weak<DueKeys>,
 }
 
 /// The right to run one task. It is kept for its key until a task occupies it, and is free when it is dropped.
-pub(crate) struct Place {
+pub(crate) struct TaskPlace {
     /// The type of the task. The empty text stands for any.
     pub(crate) task: Arc<str>,
     key: Arc<str>,
     /// The row of the task that occupies the place.
     row: Option<i64>,
-    places: Arc<Places>,
+    places: Arc<TaskPlaces>,
 }
 
 /// Who holds the places, and who waits for one.
@@ -155,7 +155,7 @@ impl Allocation {
     }
 }
 
-impl Places {
+impl TaskPlaces {
     pub(super) fn new(count: usize, registered_types: usize, due: &Arc<DueKeys>) -> Arc<Self> {
         let allocation = Allocation { free: count, registered_types, types: HashMap::new(), grants: 0 };
         Arc::new(Self { allocation: allocation.into(), due: Arc::downgrade(due) })
@@ -170,7 +170,7 @@ impl Places {
         let granted: Vec<_> = std::iter::from_fn(|| allocation.grant()).collect();
         drop(allocation);
         for (task, key) in granted {
-            let places = vec![Place { task, key: key.clone(), row: None, places: self.clone() }];
+            let places = vec![TaskPlace { task, key: key.clone(), row: None, places: self.clone() }];
             due.wake(Sort::Announced, key, Wanted { places, ..Wanted::rows() });
         }
         result
@@ -249,7 +249,7 @@ impl Places {
     }
 }
 
-impl Place {
+impl TaskPlace {
     pub(crate) fn occupy(&mut self, running: Running) {
         self.row = Some(running.row);
         let mut allocation = lock(&self.places.allocation);
@@ -261,7 +261,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TaskPlace {
     fn drop(&mut self) {
         self.places.change(|allocation| allocation.give_back(&self.task, &self.key, self.row));
     }

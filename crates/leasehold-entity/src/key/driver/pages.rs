@@ -17,7 +17,7 @@ use crate::{
         row::{Precaution, Verdict},
         task_run,
     },
-    shard::{Place, Suspect, Suspects, Ticket, Wanted},
+    shard::{Suspect, Suspects, TaskPlace, Ticket, Wanted},
 };
 use leasehold::store::AttemptId;
 use leasehold_service::Reason;
@@ -31,7 +31,7 @@ const UNCOMMITTED_ROWS: u32 = 2 * PAGE_ROWS;
 pub(super) struct OpenPage {
     pub(super) ticket: Arc<Ticket>,
     /// Those of tasks that the allowance has left out.
-    places: Vec<Place>,
+    places: Vec<TaskPlace>,
     suspects: Suspects,
     /// Of the term, just before the read.
     age: Duration,
