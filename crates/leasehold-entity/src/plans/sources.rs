@@ -1,6 +1,6 @@
 //! Finds the statements in the Rust source of this crate.
 
-use super::one_line;
+use super::{one_line, tables};
 use crate::database::expand;
 use std::{
     fs,
@@ -11,7 +11,7 @@ use std::{
 const SIGNS_OF_SQL: [&str; 8] =
     ["SELECT ", "INSERT ", "UPDATE ", "DELETE ", "WHERE ", " AND ", " NULL", " > "];
 
-/// A text with one of these has no plan that matters.
+/// A text with one of these has no plan that matters, unless it also names a large table.
 const EXEMPT: &[&str] = &[
     // It reads the catalog.
     "to_reg",
@@ -90,13 +90,19 @@ pub(super) fn statements(skipped: &[&str], prefix: &str) -> Vec<Vec<String>> {
         }
         for literal in literals(&fs::read_to_string(&file).unwrap()) {
             let has_any = |words: &[&str]| words.iter().any(|word| literal.contains(word));
-            if has_any(&SIGNS_OF_SQL) && !has_any(EXEMPT) {
+            if names_large_table(&literal) || has_any(&SIGNS_OF_SQL) && !has_any(EXEMPT) {
                 statements.push(pieces(&literal, prefix));
             }
         }
     }
     assert!(!statements.is_empty());
     statements
+}
+
+fn names_large_table(text: &str) -> bool {
+    tables::large().any(|table| {
+        text.contains(&format!(" @{table}")) || text.contains(&format!(" leasehold_entity_{table}"))
+    })
 }
 
 fn pieces(sql: &str, prefix: &str) -> Vec<String> {

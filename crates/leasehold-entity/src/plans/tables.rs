@@ -83,9 +83,13 @@ const TABLES: [Table; 9] = [
 /// The tables that have one row, or one for each kind.
 pub(super) const SMALL_TABLES: [&str; 3] = ["layout", "assignment", "history_floor"];
 
+pub(super) fn large() -> impl Iterator<Item = &'static str> {
+    TABLES.iter().map(|table| table.name)
+}
+
 /// Whether the test fills a table, or knows it to be small.
 pub(super) fn is_known(table: &str) -> bool {
-    SMALL_TABLES.contains(&table) || TABLES.iter().any(|known| known.name == table)
+    SMALL_TABLES.contains(&table) || large().any(|known| known == table)
 }
 
 /// How a database writes what differs.
