@@ -150,6 +150,10 @@ pub(crate) trait Database: Send + Sync {
     /// Two more keep SQLite from choosing by its statistics. `id = @each($2)` holds for each number of the last value, which is such an
     /// array; SQLite runs the statement once for each. `@indexed_by(name)` follows a table, and names the index that SQLite must use;
     /// `TABLE_pkey` is its primary key.
+    ///
+    /// `postgres/sql/idioms.sql` explains the idioms that steer PostgreSQL. These statements have three more. `kind || '' = $1` is a
+    /// condition that no index can serve. `(task IS NULL) = (SELECT 1 = 1)` has a subquery in place of a variable. `LIMIT (SELECT …)`
+    /// hides the limit, or PostgreSQL may sort on the tables of an earlier release, where it plans without the settings of the functions.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.

@@ -83,8 +83,7 @@ pub(crate) async fn read(
     cursor: Cursor,
     limit: usize,
 ) -> Result<Vec<HistoryRow>, Fault> {
-    // Neither planner can use the index of the expiry for this condition, or know the limit. So both follow the primary key.
-    // Of two lower bounds, SQLite would use only one.
+    // The page begins behind the cursor, and behind the tombstone of the key. Of two lower bounds, SQLite would use only one.
     macro_rules! page {
         ($order:literal) => {
             concat!(

@@ -50,7 +50,7 @@ use tokio::time::Instant;
 use tokio_postgres::{
     Row,
     error::{Severity, SqlState},
-    types::{FromSql, ToSql, Type},
+    types::{FromSql, ToSql},
 };
 
 /// What `commit_batch` raises if the row of a key is locked.
@@ -61,9 +61,6 @@ const TRIES: usize = 10;
 
 /// How long the cheaper check is left out after it has failed.
 const THOROUGH_FOR: Duration = Duration::from_mins(1);
-
-const TEXTS: Type = Type::TEXT_ARRAY;
-const NUMBERS: Type = Type::INT8_ARRAY;
 
 pub(crate) struct Postgres {
     address: Arc<str>,

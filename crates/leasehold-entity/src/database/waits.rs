@@ -14,7 +14,6 @@ pub(crate) struct Wait {
 
 /// It costs four probes of an index for each kind.
 pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, Fault> {
-    // PostgreSQL would simplify a comparison with a constant, which then no longer matches the index.
     const WAITS: &str = "SELECT kind, group_name, CAST(@millis(@now) AS bigint),
         (SELECT CAST(@millis(sent_at) AS bigint) FROM @message WHERE kind = a.kind AND name IS NULL AND due_at IS NOT NULL
             ORDER BY slot, key, id LIMIT 1),

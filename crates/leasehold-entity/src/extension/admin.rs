@@ -168,7 +168,6 @@ impl Admin {
 
     /// The first keys behind `after` that have a state and begin with `prefix`, in the order of their bytes.
     pub async fn keys(&self, kind: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>> {
-        // With a limit that it knows, PostgreSQL would sort all later keys of a table that has no statistics yet.
         const KEYS: &str = "SELECT key FROM @state WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
         // No key has a NUL, so this is the next text. With two bounds, SQLite could begin each page at the lower one.
         let next = format!("{after}\u{1}");

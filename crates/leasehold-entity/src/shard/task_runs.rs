@@ -61,7 +61,6 @@ impl Kind {
     }
 
     async fn count_tasks(&self) -> Result<(), Fault> {
-        // PostgreSQL would simplify a comparison with a constant, which then no longer matches the index.
         const WAITING: &str = "SELECT count(*), CAST(@millis(@now) - @millis(min(due_at)) AS bigint) FROM (
             SELECT due_at FROM @message WHERE kind = $1 AND (task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at <= (SELECT @now)
                 AND (slot % CAST($2 AS bigint) IN (@numbers($3))) IS TRUE AND id NOT IN (@numbers($4))

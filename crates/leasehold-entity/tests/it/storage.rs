@@ -152,7 +152,11 @@ async fn the_printed_sql_and_its_rights_serve_a_role_behind_a_pooler() {
 
     let sql = Storage::postgres_sql("leasehold").unwrap();
     let rights: String = sql.lines().filter_map(|line| line.strip_prefix("--   ")).collect();
-    server.sql(&format!("{sql} {sql} CREATE ROLE app LOGIN; {rights} ALTER ROLE postgres SET role = app"));
+    // The text is too long to be an argument of `psql` twice.
+    let mut owner = server.session();
+    owner.sql(&format!("BEGIN; {sql} {sql} COMMIT")).await;
+    owner.close().await;
+    server.sql(&format!("CREATE ROLE app LOGIN; {rights} ALTER ROLE postgres SET role = app"));
     // The sessions that the pooler has opened have the former role.
     server.sql("SET role = none; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'postgres' AND pid <> pg_backend_pid()");
     assert_eq!(server.sql("SELECT current_user"), "app");

@@ -1,6 +1,6 @@
 //! The functions in `sql`: their installation, and the statements that call them.
 
-use super::{NUMBERS, TEXTS, history, invalid, messages};
+use super::{history, invalid, messages};
 use crate::{
     StorageError,
     database::{INSTALLED_REVISION, IS_CURRENT, REVISION},
@@ -9,10 +9,9 @@ use leasehold_postgres::{
     Schema,
     extension::{Query, may_hide_rows},
 };
-use std::ops::RangeInclusive;
 use tokio_postgres::types::Type;
 
-/// Plans are kept, so none may depend on a table that is still small.
+/// Those of each function that searches a table. `idioms.sql` says why.
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
     SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
     SET enable_incremental_sort = off";
@@ -32,6 +31,7 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     let name = schema_of(&Schema::new(leases).map_err(invalid)?);
     let parts = [
         include_str!("sql/tables.sql"),
+        include_str!("sql/idioms.sql"),
         include_str!("sql/commits.sql"),
         include_str!("sql/reads.sql"),
         include_str!("sql/searches.sql"),
@@ -57,6 +57,20 @@ const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
 const TABLES: [&str; 5] = ["state", "receipt", "alarm", "owner", "assignment"];
 const MESSAGES: &[&str] = &["message"];
 const HISTORIES: &[&str] = &["history", "history_floor"];
+
+// Arguments that several functions have, as they declare them. A call passes its values in this order.
+const BATCH: &str =
+    "sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
+    s_part bigint[], s_key text[], s_version bigint[], s_state text[],
+    a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
+    r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[]";
+const PACKS: &str = "p_id text[], p_replies text[]";
+const KEYS: &str = "tables text[], kinds text[], keys text[], ids text[]";
+const ALLOWANCES: &str = "allowances bigint[]";
+const PAGES: &str = "p_position bigint[], p_slot bigint[]";
+const PAGE_LIMITS: &str = "running bigint[], most_rows bigint, most_bytes bigint";
+const SHARDS: &str = "of_kind text, shard_count bigint, shards bigint[]";
+const MOST: &str = "most bigint";
 
 pub(super) struct Functions {
     // On the session for commits. The earlier ones are those of release 0.1.5.
@@ -85,11 +99,9 @@ pub(super) struct Functions {
 
 impl Functions {
     pub(super) fn new(schema: &str) -> Self {
-        const TEXT: Type = Type::TEXT;
-        const NUMBER: Type = Type::INT8;
         let statement = |setting| {
-            move |name, tables: &[&'static str], types: &[&[Type]]| {
-                Statement::new(schema, name, setting, tables, &types.concat())
+            move |name, tables: &[&'static str], arguments: &[&str]| {
+                Statement::new(schema, name, setting, tables, &arguments.join(","))
             }
         };
         let write = statement(FOR_WRITES);
@@ -97,55 +109,52 @@ impl Functions {
         let sweep = statement(FOR_SWEEPS);
         let of_batch = "SELECT at_position FROM committed";
         let of_call = "SELECT 1::bigint FROM committed WHERE commit_call IS NULL";
-        let commit: &[Type] = &[
-            &[TEXT, TEXTS, TEXTS, NUMBERS, NUMBERS, NUMBERS][..],
-            &[NUMBERS, TEXTS, NUMBERS, TEXTS],
-            &[NUMBERS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
-            &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBERS],
-        ]
-        .concat();
-        let call: &[&[Type]] = &[&[TEXT; 3], &[NUMBER; 3], &[TEXT, NUMBER, TEXT], &[TEXT, TEXT, NUMBER]];
-        let mail: &[Type] = &messages::COMMIT.concat();
-        let packs: &[Type] = &[TEXTS, TEXTS];
-        let keys: &[Type] = &[TEXTS; 4];
-        let pages: &[Type] = &[NUMBERS; 4];
-        let shards: &[Type] = &[TEXT, NUMBER, NUMBERS];
+        let call =
+            "sender text, of_kind text, of_lease text, its_fence bigint, previous bigint, number bigint,
+            of_key text, new_version bigint, new_state text, its_id text, its_reply text, millis bigint";
+        let tasks = "t_position bigint[], t_task text[], t_most bigint[]";
+        let marks = "m_kind text[], m_work text[], m_crashes bigint[], m_interruptions bigint[]";
+        let group = "of_kind text, to_group text, leases text[], replacing text";
+        let mailboxes =
+            "after_slot bigint, after_key text, except_keys text[], running bigint[], full_keys text[]";
+        let known_tasks = "running bigint[], except_tasks text[], e_task text[], e_key text[]";
         let sweep_receipts = Statement {
             call: format!("SELECT * FROM \"{schema}\".sweep_expired('\"{schema}\".receipt', $1)"),
-            ..sweep("sweep_expired", &[], &[&[NUMBER]])
+            ..sweep("sweep_expired", &[], &[MOST])
         };
         Self {
-            commit: write("commit_batch", &[], &[commit, packs]).commits(0, 5, of_batch),
-            commit_messages: write("commit_messages", MESSAGES, &[commit, mail, packs])
+            commit: write("commit_batch", &[], &[BATCH, PACKS]).commits(0, 5, of_batch),
+            commit_messages: write("commit_messages", MESSAGES, &[BATCH, messages::COMMIT, PACKS])
                 .commits(1, 6, of_batch),
-            commit_call: write("commit_call", &[], call).commits(2, 7, of_call),
-            earlier_commit: write("commit_batch", &[], &[commit]).at(3),
-            earlier_commit_messages: write("commit_messages", MESSAGES, &[commit, mail]).at(4),
+            commit_call: write("commit_call", &[], &[call]).commits(2, 7, of_call),
+            earlier_commit: write("commit_batch", &[], &[BATCH]).at(3),
+            earlier_commit_messages: write("commit_messages", MESSAGES, &[BATCH, messages::COMMIT]).at(4),
 
-            read: read("read_batch", &[], &[keys, &[NUMBERS]]).reads(0, 5),
+            read: read("read_batch", &[], &[KEYS, ALLOWANCES]).reads(0, 5),
             read_messages: read(
                 "read_due_messages",
                 MESSAGES,
-                &[keys, pages, &[TEXTS, NUMBERS, NUMBERS, NUMBER, NUMBER]],
+                &[KEYS, ALLOWANCES, PAGES, tasks, PAGE_LIMITS],
             )
             .reads(1, 6),
-            earlier_read: read("read_batch", &[], &[keys]).at(2),
-            earlier_read_messages: read("read_messages", MESSAGES, &[keys, pages, &[NUMBER; 2]]).at(3),
-            mark: write("mark_suspects", &["suspect"], &[&[TEXTS, TEXTS, NUMBERS, NUMBERS]]).at(4),
-
-            assign: write("assign", &[], &[&[TEXT, TEXT, TEXTS, TEXT]]).checked(None),
-            due_alarms: read("due_alarms", &[], &[shards, &[TEXTS, NUMBER]]).at(0),
-            earlier_sweep: sweep("sweep_receipts", &[], &[&[NUMBER]]).at(1),
-            due_messages: read(
-                "due_messages",
+            earlier_read: read("read_batch", &[], &[KEYS]).at(2),
+            earlier_read_messages: read(
+                "read_messages",
                 MESSAGES,
-                &[shards, &[NUMBER, TEXT, TEXTS, NUMBERS, TEXTS, NUMBER]],
+                &[KEYS, PAGES, "p_tasks bigint[]", PAGE_LIMITS],
             )
-            .at(2),
-            count_messages: read("count_messages", MESSAGES, &[&[TEXT, NUMBER, NUMBER]]).at(3),
-            due_tasks: read("due_tasks", MESSAGES, &[shards, &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBER]]).at(4),
+            .at(3),
+            mark: write("mark_suspects", &["suspect"], &[marks]).at(4),
+
+            assign: write("assign", &[], &[group]).checked(None),
+            due_alarms: read("due_alarms", &[], &[SHARDS, "except_keys text[]", MOST]).at(0),
+            earlier_sweep: sweep("sweep_receipts", &[], &[MOST]).at(1),
+            due_messages: read("due_messages", MESSAGES, &[SHARDS, mailboxes, MOST]).at(2),
+            count_messages: read("count_messages", MESSAGES, &["of_kind text, most_of_key bigint", MOST])
+                .at(3),
+            due_tasks: read("due_tasks", MESSAGES, &[SHARDS, known_tasks, MOST]).at(4),
             sweep_receipts: sweep_receipts.at(5),
-            sweep_history: sweep("sweep_history", HISTORIES, &[&[NUMBER]]).at(6),
+            sweep_history: sweep("sweep_history", HISTORIES, &[MOST]).at(6),
         }
     }
 }
@@ -165,8 +174,22 @@ pub(super) struct Function {
 /// A function's place is below this, and differs from that of the session's other functions.
 const PLACES: usize = 8;
 
-fn parameters(numbers: RangeInclusive<usize>) -> String {
-    numbers.map(|number| format!("${number}")).collect::<Vec<_>>().join(", ")
+/// Adds a parameter to `types` for each of the declared arguments, and returns them as `name => $1, …`.
+fn add_parameters(arguments: &str, types: &mut Vec<Type>) -> String {
+    let mut named = Vec::new();
+    for argument in arguments.split(',') {
+        let (name, its_type) = argument.trim().split_once(' ').expect("an argument has a name and a type");
+        types.push(match its_type {
+            "text" => Type::TEXT,
+            "text[]" => Type::TEXT_ARRAY,
+            "bigint" => Type::INT8,
+            "bigint[]" => Type::INT8_ARRAY,
+            "boolean[]" => Type::BOOL_ARRAY,
+            other => unreachable!("no function takes a {other}"),
+        });
+        named.push(format!("{name} => ${}", types.len()));
+    }
+    named.join(", ")
 }
 
 /// The call of a function, without the checks.
@@ -185,10 +208,11 @@ impl<'a> Statement<'a> {
         name: &'static str,
         setting: &'static str,
         tables: &[&'static str],
-        types: &[Type],
+        arguments: &str,
     ) -> Self {
-        let call = format!("SELECT * FROM \"{schema}\".{name}({})", parameters(1..=types.len()));
-        Self { schema, name, call, setting, tables: [&TABLES, tables].concat(), types: types.to_vec() }
+        let mut types = Vec::new();
+        let call = format!("SELECT * FROM \"{schema}\".{name}({})", add_parameters(arguments, &mut types));
+        Self { schema, name, call, setting, tables: [&TABLES, tables].concat(), types }
     }
 
     fn at(&self, place: usize) -> Function {
@@ -204,15 +228,12 @@ impl<'a> Statement<'a> {
     /// With a history, `append_history` follows the function. `unwritten` selects the positions of the parts that it leaves out.
     fn commits(mut self, place: usize, place_with_history: usize, unwritten: &str) -> Variants {
         let plain = self.at(place);
-        let first_of_entries = self.types.len() + 1;
-        self.types.extend(history::APPEND);
+        let entries = add_parameters(history::APPEND, &mut self.types);
         self.tables.push("history");
         self.call = format!(
             "WITH committed AS MATERIALIZED ({}) \
-             SELECT committed.* FROM \"{}\".append_history(ARRAY({unwritten}), {}) LEFT JOIN committed ON true",
-            self.call,
-            self.schema,
-            parameters(first_of_entries..=self.types.len())
+             SELECT committed.* FROM \"{}\".append_history(unwritten => ARRAY({unwritten}), {entries}) LEFT JOIN committed ON true",
+            self.call, self.schema
         );
         Variants { plain, with_history: self.at(place_with_history) }
     }

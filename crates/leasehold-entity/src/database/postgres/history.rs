@@ -1,16 +1,15 @@
 //! The arguments of `append_history`.
 
 use super::{
-    NUMBERS, TEXTS,
     messages::{Argument, column},
     text,
 };
 use crate::database::{Part, millis};
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::ToSql;
 
 /// Without the first one, which the statement takes from the function that commits.
-pub(super) const APPEND: [Type; 12] =
-    [NUMBERS, TEXTS, TEXTS, NUMBERS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, NUMBERS, NUMBERS];
+pub(super) const APPEND: &str = "y_part bigint[], y_kind text[], y_key text[], y_sequence bigint[], y_trigger text[], y_variant text[],
+    y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[], y_earliest bigint[]";
 
 pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut rows = Vec::new();

@@ -1,6 +1,6 @@
 //! The arguments and results of the functions for messages, timers and tasks.
 
-use super::{NUMBERS, TEXTS, get, text};
+use super::{get, text};
 use crate::database::{
     Fault, Part, history,
     messages::{Backlog, Found, Mail, Message, NewMessage, Update},
@@ -9,18 +9,13 @@ use crate::database::{
 use bytes::Bytes;
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
-use tokio_postgres::{
-    Row,
-    types::{ToSql, Type},
-};
+use tokio_postgres::{Row, types::ToSql};
 
 /// What `commit_messages` takes beyond the arguments of `commit_batch`.
-pub(super) const COMMIT: [&[Type]; 4] = [
-    &[NUMBERS, TEXTS, NUMBERS],
-    &[NUMBERS, TEXTS, TEXTS, NUMBERS, TEXTS, TEXTS, NUMBERS, TEXTS],
-    &[TEXTS, TEXTS, NUMBERS, TEXTS, Type::BOOL_ARRAY, NUMBERS],
-    &[Type::TEXT, Type::TEXT, Type::TEXT],
-];
+pub(super) const COMMIT: &str = "h_part bigint[], h_key text[], h_id bigint[],
+    m_part bigint[], m_sender text[], m_trace text[], m_hops bigint[], m_kind text[], m_key text[], m_slot bigint[], m_name text[],
+    m_task text[], m_task_id text[], m_version bigint[], m_body text[], m_is_time boolean[], m_millis bigint[],
+    updates text, erasures text, cancellations text";
 
 pub(super) type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 /// A new row, with the position of its part, its sender and its change.

@@ -79,7 +79,6 @@ impl Admin {
 
     /// The timers, tasks, waiting messages and dead letters of a key.
     pub(super) async fn rows_of(&self, kind: &str, key: &str, limit: usize) -> Result<[Vec<Message>; 4]> {
-        // Only the right indexes have these orders.
         const NAMED: &str = messages!(
             "SELECT",
             "FROM @message WHERE kind = $1 AND (task IS NULL) = (SELECT $3 = 'timer') AND key BETWEEN $2 AND $2 AND name IS NOT NULL

@@ -10,8 +10,7 @@ pub const MOST_COUNTED: u64 = 100_000;
 /// How many rows of each sort a search for keys reads. With so many messages, a kind is full.
 const MOST_SEARCHED: u64 = 1_000_000;
 
-/// The rows of one sort, up to `$2` of them. PostgreSQL would simplify a comparison with a constant, which then no longer matches the
-/// index, and with a limit that it knows, it may sort.
+/// The rows of one sort, up to `$2` of them.
 #[rustfmt::skip]
 macro_rules! rows {
     (mailboxes) => { rows!("slot, key, id", "@message", "name IS NULL AND due_at IS NOT NULL", "slot, key, id") };

@@ -1,3 +1,6 @@
+-- Each search concerns the `shards` that a replica leads, in a group of `shard_count`, and finds up to `most` rows.
+
+-- The oldest due alarms, except those of some keys.
 CREATE OR REPLACE FUNCTION @schema@.due_alarms(of_kind text, shard_count bigint, shards bigint[], except_keys text[], most bigint)
 RETURNS TABLE (its_key text, its_slot bigint) LANGUAGE plpgsql @settings@ AS $$
 BEGIN
@@ -7,7 +10,8 @@ BEGIN
 END $$;
 
 -- Visits the first message of each mailbox behind a position, and then finds the keys with due timers, which have no slot here. It
--- costs one probe for each mailbox, and one for each slot of another replica. Release 0.1.5 passes `running`, and gets tasks too.
+-- costs one probe for each mailbox, and one for each slot of another replica. Release 0.1.5 passes `running`, and also gets
+-- the keys with other due tasks, except the `full_keys`.
 CREATE OR REPLACE FUNCTION @schema@.due_messages(of_kind text, shard_count bigint, shards bigint[], after_slot bigint, after_key text,
   except_keys text[], running bigint[], full_keys text[], most bigint)
 RETURNS TABLE (its_key text, its_slot bigint, is_due boolean) LANGUAGE plpgsql @settings@ AS $$
@@ -17,7 +21,8 @@ DECLARE
 BEGIN
   WHILE visited < most LOOP
     SELECT key, slot, failures = 0 OR due_at <= now() INTO its_key, its_slot, is_due FROM @schema@.message
-      WHERE kind = of_kind AND (slot, key) > (after_slot, after_key) AND name IS NULL AND due_at IS NOT NULL ORDER BY slot, key, id LIMIT 1;
+      WHERE kind = of_kind AND (slot, key) > (after_slot, after_key) AND name IS NULL AND due_at IS NOT NULL
+      ORDER BY slot, key, id LIMIT 1;
     EXIT WHEN NOT FOUND;
     IF its_slot % shard_count = ANY (shards) THEN
       after_slot := its_slot;
@@ -25,6 +30,7 @@ BEGIN
       visited := visited + 1;
       RETURN NEXT;
     ELSE
+      -- All keys of this slot belong to another replica.
       after_slot := its_slot + 1;
       after_key := '';
     END IF;
@@ -44,7 +50,6 @@ CREATE OR REPLACE FUNCTION @schema@.due_tasks(of_kind text, shard_count bigint, 
   e_task text[], e_key text[], most bigint)
 RETURNS TABLE (its_key text, its_task text) LANGUAGE plpgsql @settings@ AS $$
 DECLARE
-  -- A constant would be simplified, and no longer match the index.
   is_timer boolean := false;
 BEGIN
   RETURN QUERY SELECT key, task FROM @schema@.message
@@ -53,9 +58,11 @@ BEGIN
     ORDER BY due_at LIMIT most;
 END $$;
 
+-- Counts up to `most` waiting messages of a kind, and as many dead letters. `admitted` counts at most `most_of_key` for each key, and
+-- `full_keys` have that many. `oldest_millis` is how long the first message, or the first due timer, has waited.
 CREATE OR REPLACE FUNCTION @schema@.count_messages(of_kind text, most_of_key bigint, most bigint)
 RETURNS TABLE (waiting bigint, admitted bigint, dead bigint, oldest_millis bigint, full_keys text[])
-LANGUAGE plpgsql @settings@ SET enable_hashagg = off AS $$
+LANGUAGE plpgsql @settings@ AS $$
 DECLARE
   first_id bigint;
   is_timer boolean := true;
@@ -67,9 +74,10 @@ BEGIN
         ORDER BY slot, key LIMIT most) counted
       GROUP BY slot, key) mailboxes;
   dead := (SELECT count(*) FROM (SELECT FROM @schema@.message WHERE kind = of_kind AND due_at IS NULL LIMIT most) counted);
-  oldest_millis := 1000 * date_part('epoch', now() - least(now(), (SELECT sent_at FROM @schema@.message WHERE id = first_id), (
-    SELECT due_at FROM @schema@.message WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL
-    ORDER BY due_at LIMIT 1)));
+  oldest_millis := 1000 * date_part('epoch', now() - least(
+    now(),
+    (SELECT sent_at FROM @schema@.message WHERE id = first_id),
+    (SELECT due_at FROM @schema@.message WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL ORDER BY due_at LIMIT 1)));
   RETURN NEXT;
 END $$;
 

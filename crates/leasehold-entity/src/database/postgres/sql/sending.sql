@@ -12,6 +12,7 @@ BEGIN
   ELSIF message IS NULL OR octet_length(convert_to(message::text, 'UTF8')) > 262144 THEN
     RAISE invalid_parameter_value USING MESSAGE = 'a message must be JSON of at most 262144 bytes';
   END IF;
+  -- The slot is the number in the first eight bytes of the hash, modulo 4,096.
   INSERT INTO @schema@.message (kind, key, slot, body, sent_at, due_at) VALUES (
     send.kind, send.key, get_byte(hash, 6) % 16 * 256 + get_byte(hash, 7), send.message, clock_timestamp(), clock_timestamp());
 END $$;

@@ -108,7 +108,6 @@ IF to_regclass('@schema@.message') IS NULL THEN
     error       text
   -- Vacuum would need an exclusive lock to shorten the table, which is often empty.
   ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
-  -- Each statement below asks for an order that only the right index has, so its plan does not depend on statistics.
   CREATE INDEX message_mailbox ON @schema@.message (kind, slot, key, id) WHERE name IS NULL AND due_at IS NOT NULL;
   CREATE INDEX message_dead ON @schema@.message (kind, key) WHERE due_at IS NULL;
   CREATE UNIQUE INDEX message_name ON @schema@.message (kind, key, name) WHERE name IS NOT NULL;

@@ -9,7 +9,11 @@ RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_seque
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   RETURN QUERY SELECT * FROM @schema@.commit_batch(
-    $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, '{}', '{}');
+    sender => sender, kinds => kinds, leases => leases, fences => fences, previous_numbers => previous_numbers, numbers => numbers,
+    s_part => s_part, s_key => s_key, s_version => s_version, s_state => s_state,
+    a_part => a_part, a_key => a_key, a_slot => a_slot, a_millis => a_millis, a_failures => a_failures,
+    r_part => r_part, r_key => r_key, r_id => r_id, r_reply => r_reply, r_millis => r_millis,
+    p_id => '{}', p_replies => '{}');
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.commit_messages(
@@ -25,15 +29,24 @@ RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_seque
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   RETURN QUERY SELECT * FROM @schema@.commit_messages(
-    $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24, $25, $26, $27,
-    $28, $29, $30, $31, $32, $33, $34, $35, $36, $37, $38, $39, $40, '{}', '{}');
+    sender => sender, kinds => kinds, leases => leases, fences => fences, previous_numbers => previous_numbers, numbers => numbers,
+    s_part => s_part, s_key => s_key, s_version => s_version, s_state => s_state,
+    a_part => a_part, a_key => a_key, a_slot => a_slot, a_millis => a_millis, a_failures => a_failures,
+    r_part => r_part, r_key => r_key, r_id => r_id, r_reply => r_reply, r_millis => r_millis,
+    h_part => h_part, h_key => h_key, h_id => h_id,
+    m_part => m_part, m_sender => m_sender, m_trace => m_trace, m_hops => m_hops, m_kind => m_kind, m_key => m_key,
+    m_slot => m_slot,
+    m_name => m_name, m_task => m_task, m_task_id => m_task_id, m_version => m_version, m_body => m_body,
+    m_is_time => m_is_time, m_millis => m_millis,
+    updates => updates, erasures => erasures, cancellations => cancellations,
+    p_id => '{}', p_replies => '{}');
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[])
 RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint)
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
-  RETURN QUERY SELECT * FROM @schema@.read_batch(tables, kinds, keys, ids, NULL);
+  RETURN QUERY SELECT * FROM @schema@.read_batch(tables, kinds, keys, ids, allowances => NULL);
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[], allowances bigint[],
@@ -42,8 +55,12 @@ RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_nu
   its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint)
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
-  RETURN QUERY SELECT a, b, c, d, e, f, g, h, i, j, k, l, m
-    FROM @schema@.read_due_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) r(a, b, c, d, e, f, g, h, i, j, k, l, m);
+  RETURN QUERY SELECT r.at_position, r.first_number, r.its_json, r.second_number, r.its_name, r.its_task,
+    r.its_task_id, r.its_sender_kind, r.its_sender_key, r.its_version, r.its_trace, r.its_hops, r.its_failures
+  FROM @schema@.read_due_messages(
+    tables => tables, kinds => kinds, keys => keys, ids => ids, allowances => allowances,
+    p_position => p_position, p_slot => p_slot, t_position => t_position, t_task => t_task, t_most => t_most,
+    running => running, most_rows => most_rows, most_bytes => most_bytes) r;
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[],
@@ -52,8 +69,11 @@ RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_nu
   its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint)
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
-  RETURN QUERY SELECT * FROM @schema@.read_messages(tables, kinds, keys, ids, NULL, p_position, p_slot,
-    p_position, array_fill(''::text, ARRAY[cardinality(p_position)]), p_tasks, running, most_rows, most_bytes);
+  -- Each page gets one limit, for tasks of any type.
+  RETURN QUERY SELECT * FROM @schema@.read_messages(
+    tables => tables, kinds => kinds, keys => keys, ids => ids, allowances => NULL, p_position => p_position, p_slot => p_slot,
+    t_position => p_position, t_task => array_fill(''::text, ARRAY[cardinality(p_position)]), t_most => p_tasks,
+    running => running, most_rows => most_rows, most_bytes => most_bytes);
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$

@@ -1,3 +1,5 @@
+-- Gives a kind to a group, if it has none or has the group `replacing`, and makes an owner row for each of its `leases`. Returns the
+-- group that the kind then has.
 CREATE OR REPLACE FUNCTION @schema@.assign(of_kind text, to_group text, leases text[], replacing text)
 RETURNS SETOF @schema@.assignment LANGUAGE plpgsql @settings@ AS $$
 DECLARE
@@ -16,15 +18,21 @@ BEGIN
   RETURN QUERY SELECT * FROM @schema@.assignment WHERE kind = of_kind;
 END $$;
 
+-- Deletes up to `most` receipts or entries that have expired, and returns their number.
+--
 -- Beside an open snapshot, deleted rows stay in the index. So a session goes on from where it has swept. Rows that were locked
 -- or restored can be behind that, so it begins again from the start as often as that takes a hundredth of the time.
 CREATE OR REPLACE FUNCTION @schema@.sweep_expired(of_table regclass, most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
-  -- In seconds since 1970: the expiry from which to go on, and when to begin again.
-  progress numeric[] := nullif(current_setting('leasehold.sweep_' || of_table::oid, true), '');
+  -- A setting of the session keeps two times, in seconds since 1970: the expiry from which to go on, and when to begin again.
+  setting text := 'leasehold.sweep_' || of_table::oid;
+  progress numeric[] := nullif(current_setting(setting, true), '');
+  go_on_from numeric := progress[1];
+  begin_again_at numeric := progress[2];
   began numeric := extract(epoch FROM clock_timestamp());
-  starts_again boolean := (began < progress[2]) IS NOT TRUE;
-  earliest timestamptz := CASE WHEN starts_again THEN '-infinity' ELSE to_timestamp(progress[1] - 0.001) END;
+  begins_again boolean := begin_again_at IS NULL OR began >= begin_again_at;
+  -- The millisecond covers the rounding of that expiry.
+  earliest timestamptz := CASE WHEN begins_again THEN '-infinity' ELSE to_timestamp(go_on_from - 0.001) END;
   deleted bigint;
   latest timestamptz;
   highest bigint;
@@ -37,7 +45,7 @@ BEGIN
       RETURNING expires_at)
     SELECT count(*), max(expires_at) INTO deleted, latest FROM gone;
   ELSE
-    -- A `ctid` is unique only within a partition.
+    -- Tombstones have expired at the beginning of 1970, and are left to `sweep_history_of`.
     WITH gone AS (
       DELETE FROM @schema@.history WHERE (expires_at < now()) IS TRUE AND ctid = ANY (ARRAY(
         SELECT ctid FROM @schema@.history WHERE expires_at < now() AND expires_at >= greatest(earliest, timestamptz 'epoch' + interval '1 ms')
@@ -48,56 +56,60 @@ BEGIN
       INSERT INTO @schema@.history_floor AS f VALUES (1, highest) ON CONFLICT (id) DO UPDATE SET sequence = greatest(f.sequence, highest);
     END IF;
   END IF;
-  progress[1] := extract(epoch FROM CASE WHEN deleted < most THEN now() ELSE latest END);
-  IF starts_again THEN
-    progress[2] := began + 100 * (extract(epoch FROM clock_timestamp()) - began);
+  go_on_from := extract(epoch FROM CASE WHEN deleted < most THEN now() ELSE latest END);
+  IF begins_again THEN
+    begin_again_at := began + 100 * (extract(epoch FROM clock_timestamp()) - began);
   END IF;
-  PERFORM set_config('leasehold.sweep_' || of_table::oid, progress::text, false);
+  PERFORM set_config(setting, ARRAY[go_on_from, begin_again_at]::text, false);
   RETURN deleted;
 END $$;
 
--- Deletes the oldest entries before a tombstone or an entry that has expired, and that one when it is alone. Returns the number of
--- the former. Each statement looks for it again, because the numbers can return once another session has deleted it.
+-- The entry `latest` is a tombstone, or has expired. This deletes up to `most` of the oldest entries before it, and returns their number.
+-- It deletes that entry too when it is alone. Each statement looks for it again, because the numbers can return once another session
+-- has deleted it.
 CREATE OR REPLACE FUNCTION @schema@.sweep_history_of(of_kind text, of_key text, latest bigint, most bigint)
 RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
   deleted bigint;
 BEGIN
-  DELETE FROM @schema@.history WHERE kind IS NOT DISTINCT FROM of_kind AND key IS NOT DISTINCT FROM of_key AND ctid = ANY (ARRAY(
-    SELECT ctid FROM @schema@.history WHERE kind = of_kind AND key = of_key AND (expires_at > 'epoch') IS TRUE AND sequence < (
-      SELECT sequence FROM @schema@.history
-      WHERE kind = of_kind AND key = of_key AND sequence = latest AND (expires_at <= clock_timestamp()) IS TRUE)
+  DELETE FROM @schema@.history WHERE (kind = of_kind AND key = of_key) IS TRUE AND ctid = ANY (ARRAY(
+    SELECT ctid FROM @schema@.history
+    WHERE kind = of_kind AND key = of_key AND expires_at > 'epoch' AND sequence < (
+      SELECT sequence FROM @schema@.history WHERE kind = of_kind AND key = of_key AND sequence = latest AND expires_at <= clock_timestamp())
     ORDER BY sequence LIMIT most FOR UPDATE SKIP LOCKED));
   GET DIAGNOSTICS deleted = ROW_COUNT;
-  DELETE FROM @schema@.history WHERE kind IS NOT DISTINCT FROM of_kind AND key IS NOT DISTINCT FROM of_key AND ctid = (
+  -- The search for an earlier entry goes backwards, so that it does not pass over all those that were deleted.
+  DELETE FROM @schema@.history WHERE (kind = of_kind AND key = of_key) IS TRUE AND ctid = (
     SELECT ctid FROM @schema@.history
-    WHERE kind = of_kind AND key = of_key AND sequence = latest AND (expires_at <= clock_timestamp()) IS TRUE AND (
+    WHERE kind = of_kind AND key = of_key AND sequence = latest AND expires_at <= clock_timestamp() AND (
       SELECT sequence FROM @schema@.history WHERE kind = of_kind AND key = of_key AND sequence < latest ORDER BY sequence DESC LIMIT 1) IS NULL
     FOR UPDATE SKIP LOCKED);
   RETURN deleted;
 END $$;
 
--- Deletes entries that are erased or have expired.
+-- Deletes up to `most` entries that are erased, and as many that have expired. Returns `most` if more may be left.
 CREATE OR REPLACE FUNCTION @schema@.sweep_history(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
-  -- It only matters whether this reaches `most`, which tells that more is left.
-  erased bigint := 0;
+  has_more boolean := false;
   deleted bigint;
   tombstone record;
 BEGIN
-  -- Up to a hundred take equal shares, so that a long history holds up no short one.
-  FOR tombstone IN SELECT *, most / count(*) OVER () AS share, count(*) OVER () = least(most, 100) AS has_more FROM (
-    SELECT kind, key, sequence FROM @schema@.history WHERE expires_at <= 'epoch' ORDER BY expires_at LIMIT least(most, 100)) tombstones
+  -- Up to a hundred erased histories take equal shares, so that a long one holds up no short one.
+  FOR tombstone IN
+    SELECT *, most / count(*) OVER () AS share, count(*) OVER () = least(most, 100) AS is_one_of_many FROM (
+      SELECT kind, key, sequence FROM @schema@.history WHERE expires_at <= 'epoch' ORDER BY expires_at LIMIT least(most, 100)) tombstones
   LOOP
     deleted := @schema@.sweep_history_of(tombstone.kind, tombstone.key, tombstone.sequence, tombstone.share);
-    IF deleted = tombstone.share OR tombstone.has_more THEN
-      erased := most;
+    IF deleted = tombstone.share OR tombstone.is_one_of_many THEN
+      has_more := true;
     END IF;
   END LOOP;
-  RETURN greatest(erased, @schema@.sweep_expired('@schema@.history', most));
+  deleted := @schema@.sweep_expired('@schema@.history', most);
+  RETURN CASE WHEN has_more THEN most ELSE deleted END;
 END $$;
 
--- A mark without an interruption is deleted. Marks must outlast a replica, not this server, so they do not wait for the disk.
+-- Writes rows of `suspect`, and deletes those without an interruption. They must outlast a replica, not this server, so they do not wait
+-- for the disk.
 CREATE OR REPLACE FUNCTION @schema@.mark_suspects(m_kind text[], m_work text[], m_crashes bigint[], m_interruptions bigint[])
 RETURNS bigint LANGUAGE plpgsql @settings@ SET lock_timeout = '50ms' AS $$
 BEGIN

@@ -1,0 +1,24 @@
+-- How to read the functions.
+--
+-- A batch comes as parallel arrays, whose names begin alike: `s_key[3]` and `s_state[3]` belong to one state. Positions count from 1.
+--
+-- A session keeps its plans, and the statistics are often those of an empty table, or of a single key. So no plan may depend on them.
+-- The settings of each function rule out sequential scans, sorts, and all joins but nested loops. These idioms do the rest:
+--
+-- * `key BETWEEN k AND k ORDER BY key` means `key = k`, and chooses the index that has this order. With `=`, the planner would drop
+-- the order, and could take any index that begins with the kind.
+-- * `x = ANY (ARRAY[y])` means `x = y`. In a join, it makes the planner look up each `y`, and not scan the table of `x`. It also
+-- keeps an `ORDER BY x`. Where a statement can have `LATERAL`, that has the same purpose.
+-- * `(condition) IS TRUE` means the condition, but no index can serve it.
+-- * `(task IS NULL) = is_timer` has a variable, because a constant would be simplified, and then no longer match the index.
+--
+-- Beside an open snapshot, a row keeps all its old versions, and a plain lookup visits each. So owners and states are looked up
+-- backwards, by `ORDER BY key DESC LIMIT 1`, which meets the newest version first. They are then changed by its `ctid`. If another
+-- transaction has changed the row meanwhile, that finds nothing, but keeps the lock, and the next statement sees the change.
+-- A `ctid` is unique only within a partition, so a statement on states or histories checks the row once more.
+--
+-- Three forms only save time:
+--
+-- * `FROM (SELECT unnest(a), unnest(b))` means `FROM unnest(a, b)`, but does not store the rows first.
+-- * `x NOT IN (SELECT unnest(a))` means `x <> ALL (a)`, but hashes the array.
+-- * `ignored := f()` means `PERFORM f()`, but starts no query.
