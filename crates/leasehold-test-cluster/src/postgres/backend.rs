@@ -80,7 +80,7 @@ impl Backend {
     pub(super) async fn open(template: &Template, seed: u64) -> Result<Self> {
         let lock = connect(&template.server).await?;
         let first_free =
-            "SELECT 'run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
+            "SELECT 'leasehold_run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
         let name = select(&lock, first_free).await?.ok_or("too many runs use the server")?;
         lock.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
         lock.batch_execute(&format!("CREATE DATABASE {name} TEMPLATE {}", template.name)).await?;

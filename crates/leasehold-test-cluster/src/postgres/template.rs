@@ -4,7 +4,7 @@ use super::{Result, backend::connect};
 use crate::database::Template;
 
 impl Template {
-    /// Makes the database `name` on a throw-away server, whose superuser has the address `url`. `tables` is the SQL that makes
+    /// Makes or replaces the database `name` on a throw-away server, whose superuser has the address `url`. `tables` is the SQL that makes
     /// the empty tables of the entities. Each run that lasts long enough runs the SQL `upgrade` at a time that its seed chooses.
     pub fn create(url: &str, name: &str, tables: &str, upgrade: Option<&str>) -> Result<Self> {
         let template = Self { server: url.into(), name: name.into(), has_upgrade: upgrade.is_some() };
@@ -20,8 +20,10 @@ impl Template {
     }
 
     async fn fill(&self, tables: &str, upgrade: &str) -> Result<()> {
-        let create = format!("CREATE DATABASE {} ENCODING 'UTF8' TEMPLATE template0", self.name);
-        connect(&self.server).await?.batch_execute(&create).await?;
+        let name = &self.name;
+        let server = connect(&self.server).await?;
+        server.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
+        server.batch_execute(&format!("CREATE DATABASE {name} ENCODING 'UTF8' TEMPLATE template0")).await?;
         let client = connect(&self.url_of(&self.name)).await?;
         client.batch_execute(include_str!("simulation.sql")).await?;
         client.batch_execute(tables).await?;

@@ -6,7 +6,9 @@ use leasehold_testkit::postgres::{Postgres, PostgresServer};
 use tokio::runtime::{Builder, Runtime};
 
 const LAST_RELEASE: &str = include_str!("../../../../leasehold-entity/tests/stored/dd4909c/postgres.sql");
-/// The dump has rows, and grants to a role.
+/// The dump grants rights to this role.
+const ROLE: &str = "DO $$ BEGIN CREATE ROLE app; EXCEPTION WHEN duplicate_object THEN END $$";
+/// The dump also has rows, and the tables of leases.
 const EMPTY: &str = "SET search_path = leasehold_entity;
     TRUNCATE state, alarm, receipt, assignment, owner, lease_store, message, suspect, history, history_floor, task_run RESTART IDENTITY;
     DROP SCHEMA leasehold CASCADE";
@@ -16,38 +18,41 @@ const CONNECTIONS_OF_RUN: usize = 64;
 pub(super) struct Server {
     current: Template,
     earlier: Template,
-    _server: PostgresServer,
-    /// It reads the server's log.
-    _runtime: Runtime,
+    /// The runtime reads the server's log.
+    _own: Option<(PostgresServer, Runtime)>,
 }
 
 impl Server {
+    /// `LEASEHOLD_SEEDS_SERVER` can have the address of the superuser of another throw-away server, which serves one search at a
+    /// time. Its statistics and the rows of the last runs then outlast the test.
     pub(super) fn start() -> Self {
-        let runs = std::thread::available_parallelism().map_or(1, usize::from);
-        let postgres = Postgres::new()
-            .config("max_connections", &(runs * CONNECTIONS_OF_RUN).to_string())
-            .config("shared_buffers", "128MB")
-            // It would move rows, and change plans, at a real time.
-            .config("autovacuum", "off")
-            // The faults cause thousands of errors.
-            .config("log_min_error_statement", "panic")
-            .config("log_error_verbosity", "terse");
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let server = runtime.block_on(postgres.start()).unwrap();
-        server.sql("CREATE ROLE app");
-
-        let url = server.socket_url();
+        let mut own = None;
+        let url = std::env::var("LEASEHOLD_SEEDS_SERVER").unwrap_or_else(|_| own.insert(start_own()).0.socket_url());
         let install = install_sql();
-        let current = Template::create(&url, "current", &install, None).unwrap();
-        let earlier =
-            Template::create(&url, "earlier", &format!("{LAST_RELEASE};{EMPTY}"), Some(&install)).unwrap();
-        Self { current, earlier, _server: server, _runtime: runtime }
+        let last_release = [ROLE, LAST_RELEASE, EMPTY].join(";");
+        let current = Template::create(&url, "leasehold_current", &install, None).unwrap();
+        let earlier = Template::create(&url, "leasehold_earlier", &last_release, Some(&install)).unwrap();
+        Self { current, earlier, _own: own }
     }
 
     /// Of the seeds that are multiples of three, as of all seeds, a quarter begins with the tables of the last release.
     pub(super) fn template(&self, seed: u64) -> Template {
         if seed / 3 % 4 == 1 { self.earlier.clone() } else { self.current.clone() }
     }
+}
+
+fn start_own() -> (PostgresServer, Runtime) {
+    let runs = std::thread::available_parallelism().map_or(1, usize::from);
+    let postgres = Postgres::new()
+        .config("max_connections", &(runs * CONNECTIONS_OF_RUN).to_string())
+        .config("shared_buffers", "128MB")
+        // It would change plans at a real time.
+        .config("autovacuum", "off")
+        // The faults cause thousands of errors.
+        .config("log_min_error_statement", "panic")
+        .config("log_error_verbosity", "terse");
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    (runtime.block_on(postgres.start()).unwrap(), runtime)
 }
 
 /// `LEASEHOLD_INSTALL_SQL` names a file that takes its place. So a fault can be planted without a build.
