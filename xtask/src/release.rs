@@ -71,7 +71,7 @@ fn workloads(database: &str) -> Command {
     let mut tests = step::cargo();
     tests.args(gate::words(line)).env("LEASEHOLD_DATABASE", database).env_remove("LEASEHOLD_SEED");
     // All others are workloads, so a new one cannot be forgotten here.
-    for part in ["_is_caught", "clocks::", "findings::", "scripts::", "extended"] {
+    for part in ["_is_caught", "clocks::", "findings::", "hangs::", "replay::", "scripts::", "extended"] {
         tests.args(["--skip", part]);
     }
     tests

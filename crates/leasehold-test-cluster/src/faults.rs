@@ -85,7 +85,7 @@ pub(crate) enum Kind {
     BadRow {
         is_rejected: bool,
     },
-    /// Of the node's time of day.
+    /// Of the time of day.
     ClockOffset {
         millis: i64,
     },
