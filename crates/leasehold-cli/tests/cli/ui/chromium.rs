@@ -130,7 +130,9 @@ impl Chromium {
     pub(super) fn screenshot(&mut self, name: &str) {
         let png =
             BASE64_STANDARD.decode(self.call("Page.captureScreenshot", json!({}))["data"].as_str().unwrap());
-        fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("console-{name}.png")), png.unwrap())
-            .unwrap();
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        // Cargo makes this folder only when it compiles the test.
+        fs::create_dir_all(folder).unwrap();
+        fs::write(folder.join(format!("console-{name}.png")), png.unwrap()).unwrap();
     }
 }
