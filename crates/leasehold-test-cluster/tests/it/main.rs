@@ -2,21 +2,33 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod agendas;
+mod backlogs;
+mod bookings;
 mod bugs;
+mod checkpoints;
 mod clocks;
 mod crashes;
 mod databases;
 mod elections;
 mod findings;
 mod hangs;
+mod histories;
+mod mailboxes;
 mod mailroom;
+mod marks;
 mod office;
+mod overflow;
 mod packs;
+mod receipts;
+mod regrouping;
+mod rejections;
 mod repairs;
 mod replay;
 mod scripts;
 mod shards;
 mod stack;
+mod support;
 
 use std::time::Duration;
 
