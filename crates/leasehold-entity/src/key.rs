@@ -11,7 +11,8 @@
 //! its state is kept, in the cache.
 //!
 //! *Room* is memory that is taken before it is used. A *page* is the due rows of a key that one read brings, and a *ticket* lets
-//! the key read one. The *allowance* of a read is how many bytes it may bring.
+//! the key read one. The *allowance* of a read is how many bytes it may bring. A call is *parked* while its caller has too many unread
+//! replies. A *lineage* is the changes of a key that build on each other: if one is rejected, so are all later ones.
 
 mod after_commit;
 mod cache;
@@ -37,6 +38,7 @@ use crate::{
     lock,
     shard::{self, Shard, Ticket},
 };
+use cache::CacheKey;
 use call::Call;
 use driver::Driver;
 use futures_util::future::BoxFuture;
@@ -60,12 +62,14 @@ use tokio::sync::{Notify, oneshot, watch};
 pub(crate) struct Keys {
     shard: Arc<Shard>,
     common: Arc<Common>,
-    table: Mutex<Table>,
-    is_idle: Notify,
+    registry: Mutex<Registry>,
+    /// Tells a shard that stops when its last key has become idle.
+    all_idle: Notify,
 }
 
+/// One lock guards both, so that a key knows of each repetition that it has queued.
 #[derive(Default)]
-struct Table {
+struct Registry {
     active: HashMap<Arc<str>, Box<Active>>,
     repetitions: Repetitions,
 }
@@ -78,16 +82,33 @@ struct Active {
     share: Option<Share>,
     /// Whether a turn has used that share. After that, the key gives way to others that wait.
     has_had_turn: bool,
-    /// For a page that is still to be read.
+    /// The ticket and the room for a page that is still to be read.
     ticket: Option<Box<(Ticket, Share)>>,
     has_driver: bool,
-    /// Set while the machine recovers a row. It is closed after that, which wakes the driver.
+    /// The channel exists while the machine recovers a row. It is closed after that, which wakes the driver.
     recovery: Option<watch::Receiver<()>>,
-    /// Dropping it ends a long sleep of the driver.
+    /// A long sleep of the driver ends when this sender is dropped.
     wake: Option<oneshot::Sender<()>>,
 }
 
 impl Active {
+    fn new(key: &Arc<str>, sort: Sort, keeps_history: bool) -> Self {
+        Self {
+            key: Key::new(key.clone(), keeps_history),
+            lineage: Lineage::new(key.clone(), sort),
+            share: None,
+            has_had_turn: false,
+            ticket: None,
+            has_driver: false,
+            recovery: None,
+            wake: None,
+        }
+    }
+
+    fn wake_driver(&mut self) {
+        self.wake = None;
+    }
+
     fn has_ready_call(&self) -> bool {
         self.key.has_ready_call(|call| call.is_parked())
     }
@@ -104,7 +125,7 @@ impl Keys {
     pub(crate) fn new(common: Arc<Common>, index: u32, term: Term, outlet: Outlet) -> Arc<Self> {
         Arc::new_cyclic(|keys: &Weak<Self>| {
             let shard = Shard::new(common.kind.clone(), index, term, outlet, keys.clone());
-            Self { shard, common, table: Mutex::default(), is_idle: Notify::new() }
+            Self { shard, common, registry: Mutex::default(), all_idle: Notify::new() }
         })
     }
 
@@ -115,27 +136,20 @@ impl Keys {
         sort: Sort,
         add: impl FnOnce(&mut Active, &mut Repetitions),
     ) {
-        let mut table = lock(&self.table);
-        let Table { active, repetitions } = &mut *table;
-        let active = active.entry(key).or_insert_with_key(|key| {
-            Box::new(Active {
-                key: Key::new(key.clone(), self.shard.kind.settings.keep_history.is_some()),
-                lineage: Lineage::new(key.clone(), sort),
-                share: None,
-                has_had_turn: false,
-                ticket: None,
-                has_driver: false,
-                recovery: None,
-                wake: None,
-            })
-        });
+        let keeps_history = self.shard.kind.settings.keep_history.is_some();
+        let mut registry = lock(&self.registry);
+        let Registry { active, repetitions } = &mut *registry;
+        let active =
+            active.entry(key).or_insert_with_key(|key| Box::new(Active::new(key, sort, keeps_history)));
         add(active, repetitions);
-        active.wake = None;
-        if !std::mem::replace(&mut active.has_driver, true) {
-            let lineage = active.lineage.clone();
-            drop(table);
-            self.shard.owner.term.spawn(Driver::new(self.clone(), lineage).run());
+        active.wake_driver();
+        if active.has_driver {
+            return;
         }
+        active.has_driver = true;
+        let lineage = active.lineage.clone();
+        drop(registry);
+        self.shard.owner.term.spawn(Driver::new(self.clone(), lineage).run());
     }
 
     /// Changes an active key, and passivates it if that leaves it idle.
@@ -144,14 +158,14 @@ impl Keys {
     }
 
     fn update_with<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut Active, &Repetitions) -> T) -> T {
-        let Table { active: all, repetitions } = &mut *lock(&self.table);
+        let Registry { active: all, repetitions } = &mut *lock(&self.registry);
         let active = all.get_mut(key).expect("a key is active while it has a driver or a turn");
         let result = change(active, repetitions);
         if !active.has_driver && active.key.is_at_rest() {
             self.unload(active);
             all.remove(key);
             if all.is_empty() && self.shard.outlet.is_closed() {
-                self.is_idle.notify_one();
+                self.all_idle.notify_one();
             }
         }
         result
@@ -171,11 +185,12 @@ impl Keys {
 
     /// Gives the key its state, if the cache has it.
     fn load(&self, active: &mut Active) {
-        if !active.key.knows_state()
-            && let Some((state, value)) =
-                lock(&self.common.cache).take(&(self.shard.owner.number, active.lineage.key.clone()))
-        {
-            active.key.load(state, value);
+        if active.key.knows_state() {
+            return;
+        }
+        let cached = lock(&self.common.cache).take(&self.cache_key(active));
+        if let Some((idle, value)) = cached {
+            active.key.load(idle, value);
         }
     }
 
@@ -184,10 +199,14 @@ impl Keys {
         active.note_rejection();
         let committed = active.key.unload();
         active.share = None;
-        // A missing row is not remembered, because a restore may be about to load it.
-        if let Some((state, value)) = committed {
-            lock(&self.common.cache).put((self.shard.owner.number, active.lineage.key.clone()), state, value);
+        // That a key has no state is not remembered, because a restore may be about to load one.
+        if let Some((idle, value)) = committed {
+            lock(&self.common.cache).put(self.cache_key(active), idle, value);
         }
+    }
+
+    fn cache_key(&self, active: &Active) -> CacheKey {
+        (self.shard.owner.number, active.lineage.key.clone())
     }
 }
 
@@ -210,8 +229,8 @@ impl Handler for Keys {
     /// The calls are answered by now, but the turns of pages may still be running.
     fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            while !lock(&self.table).active.is_empty() {
-                self.is_idle.notified().await;
+            while !lock(&self.registry).active.is_empty() {
+                self.all_idle.notified().await;
             }
             self.shard.stop().await;
         })
@@ -231,7 +250,8 @@ impl KeyedHandler for Keys {
         if header.watch {
             header.attempt = Attempt::First;
         }
-        let mut call = Box::new(Call::new(self.common.runner.variant(&inner), header, inner));
+        let variant = self.common.runner.variant(&inner);
+        let mut call = Box::new(Call::new(variant, header, inner));
         self.activate(call.header.key.clone(), Sort::Call, |active, repetitions| {
             repetitions.on_arrival(&call.header, call.timing.arrived);
             if active.has_driver {
@@ -242,6 +262,8 @@ impl KeyedHandler for Keys {
     }
 
     fn on_close(&self) {
-        lock(&self.table).active.values_mut().for_each(|active| active.wake = None);
+        for active in lock(&self.registry).active.values_mut() {
+            active.wake_driver();
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     commit::{Lineage, Rejection, Sort},
     database::messages::{Mail, Message},
     error::turn_error,
-    shard::{LONGEST_PAUSE, Shard, Suspect, Ticket, Wanted},
+    shard::{CrashCounts, LONGEST_PAUSE, Shard, Suspect, Ticket, Wanted},
 };
 use bytes::Bytes;
 use leasehold::store::AttemptId;
@@ -21,6 +21,10 @@ use tokio::{sync::watch, time::sleep};
 
 /// How long a row waits after its commit was rejected. Each attempt costs the other keys a batch.
 pub(super) const REJECTED_PAUSE: Duration = Duration::from_secs(1);
+/// The database rounds both the time of a timer and the present to milliseconds. A key that is woken too early finds nothing.
+const TIMER_MARGIN: Duration = Duration::from_millis(2);
+/// Work is named in the log from so many interruptions on. After one crash, all work that was due has had one.
+const LOGGED_INTERRUPTIONS: i64 = 2;
 
 pub(super) struct AfterCommit {
     pub(super) keys: Arc<Keys>,
@@ -30,13 +34,15 @@ pub(super) struct AfterCommit {
     pub(super) concern: Concern,
 }
 
+/// What the turn was for.
 pub(super) enum Concern {
-    /// With its answer.
+    /// A call, and its answer.
     Call(Box<Call>, Result<Bytes, Reason>),
     Row {
         row: Box<Message>,
+        /// While the ticket lives, the key reads no page, which would bring the row again.
         ticket: Option<Arc<Ticket>>,
-        /// Set if the turn sets the row aside.
+        /// The suspect, if the turn sets it aside.
         convict: Option<Suspect>,
     },
 }
@@ -162,26 +168,24 @@ impl Drop for Recovery {
     }
 }
 
-/// For those that the search would find too late.
+/// Wakes the key for its new timers, if the search would find them too late.
 fn wake_for_timers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
-    let timers = mail.sent.iter().filter(|new| new.name.is_some() && new.task.is_none());
-    let delays = timers.map(|new| new.due.delay(shard.kind.backend.database.clock().time()));
-    for delay in delays.filter(|delay| *delay <= LONGEST_PAUSE) {
-        let (due, key) = (shard.kind.due.clone(), key.clone());
-        let wake = move || due.wake(Sort::Announced, key, Wanted::rows());
+    for timer in mail.sent.iter().filter(|new| new.name.is_some() && new.task.is_none()) {
+        let delay = timer.due.delay(shard.kind.backend.database.clock().time());
         if delay.is_zero() {
-            wake();
-            continue;
+            shard.kind.due.wake(Sort::Announced, key.clone(), Wanted::rows());
+        } else if delay <= LONGEST_PAUSE {
+            let due = shard.kind.due.clone();
+            let key = key.clone();
+            shard.owner.term.spawn(async move {
+                sleep(delay + TIMER_MARGIN).await;
+                due.wake(Sort::Announced, key, Wanted::rows());
+            });
         }
-        shard.owner.term.spawn(async move {
-            // The database rounds its times.
-            sleep(delay + Duration::from_millis(2)).await;
-            wake();
-        });
     }
 }
 
-/// A row has no caller who would learn of its failure.
+/// Logs the failure of a row, which has no caller who would learn of it.
 pub(super) fn log_ending(shard: &Shard, row: &Message, ending: &Ending) {
     match ending {
         Ending::Failed { error, .. } => log_failure(shard, row, error),
@@ -192,7 +196,8 @@ pub(super) fn log_ending(shard: &Shard, row: &Message, ending: &Ending) {
 }
 
 fn log_failure(shard: &Shard, row: &Message, error: &str) {
-    let (lease, failures) = (shard.owner.term.name(), row.failures.saturating_add(1));
+    let lease = shard.owner.term.name();
+    let failures = row.failures.saturating_add(1);
     if row.is_alarm() {
         tracing::warn!(target: TARGET, %lease, error, failures, "an alarm has failed, and will come again");
     } else if row::is_last_try(row, shard.kind.settings.max_failures) {
@@ -208,16 +213,24 @@ pub(super) fn log_put_off(shard: &Shard, row: &Message, error: &str) {
 }
 
 pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {
-    let (lease, trigger, id) =
-        (shard.owner.term.name(), row.trigger(), (!row.is_set_alarm()).then_some(row.id));
+    let lease = shard.owner.term.name();
+    let trigger = row.trigger();
+    let id = logged_id(row);
     tracing::error!(target: TARGET, %lease, error, trigger, id, "work that ends its process has become a dead letter");
 }
 
 /// Names work that has been under way at several crashes, before it may cause the next.
-pub(super) fn log_suspect(shard: &Shard, row: &Message, suspect: &Suspect) {
-    let (lease, trigger, id) =
-        (shard.owner.term.name(), row.trigger(), (!row.is_set_alarm()).then_some(row.id));
-    if let crashes @ 2.. = suspect.counts().interruptions {
+pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
+    let crashes = counts.interruptions;
+    if crashes >= LOGGED_INTERRUPTIONS {
+        let lease = shard.owner.term.name();
+        let trigger = row.trigger();
+        let id = logged_id(row);
         tracing::warn!(target: TARGET, %lease, trigger, id, crashes, "work that was under way at several crashes runs again");
     }
+}
+
+/// The alarm has no id that an operator could use.
+const fn logged_id(row: &Message) -> Option<i64> {
+    if row.is_set_alarm() { None } else { Some(row.id) }
 }

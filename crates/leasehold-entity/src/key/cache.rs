@@ -10,36 +10,47 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The number of a term in this process, and a key.
-type CacheKey = (u64, Arc<str>);
+pub(super) type CacheKey = (u64, Arc<str>);
 
 /// For a smaller state, a value would cost more memory than it saves time.
-const LEAST_WITH_VALUE: usize = 1 << 10;
-/// A value counts as so many times its JSON.
+const MIN_BYTES_FOR_VALUE: usize = 1 << 10;
+/// A value counts as so many times its JSON. Its true size is unknown, and pointers and spare capacity make it the larger one.
 const VALUE_FACTOR: usize = 2;
 
 pub(super) struct Cache {
-    most_entities: usize,
-    most_bytes: usize,
-    /// For these states and for what the keys with work hold of `room`.
+    max_entities: usize,
+    max_bytes: usize,
+    /// The limit for these states together with what the keys with work hold of `room`.
     memory: usize,
     room: Arc<Room>,
-    most_idle: Duration,
-    /// The least recently used first.
-    entries: LinkedHashMap<CacheKey, (Idle, Instant)>,
+    max_idle_time: Duration,
+    /// The least recently used entry comes first.
+    entries: LinkedHashMap<CacheKey, Entry>,
     bytes: usize,
-    /// Of some of these states, with what each counts as. They use only memory that the states leave free.
-    values: LinkedHashMap<CacheKey, (Value, usize)>,
+    /// The values of some of these states. They use only memory that the states leave free.
+    values: LinkedHashMap<CacheKey, CachedValue>,
     value_bytes: usize,
+}
+
+struct Entry {
+    idle: Idle,
+    last_used: Instant,
+}
+
+struct CachedValue {
+    value: Value,
+    /// What the value counts as.
+    bytes: usize,
 }
 
 impl Cache {
     pub(super) fn new(settings: &Settings, room: Arc<Room>) -> Self {
         Self {
-            most_entities: settings.max_cached,
-            most_bytes: settings.max_cached_bytes,
+            max_entities: settings.max_cached,
+            max_bytes: settings.max_cached_bytes,
             memory: settings.memory(),
             room,
-            most_idle: settings.passivate_after,
+            max_idle_time: settings.passivate_after,
             entries: LinkedHashMap::new(),
             bytes: 0,
             values: LinkedHashMap::new(),
@@ -55,32 +66,37 @@ impl Cache {
 
     pub(super) fn put(&mut self, key: CacheKey, idle: Idle, value: Option<Value>) {
         debug_assert!(!self.entries.contains_key(&key), "a key takes its state out before it has another");
-        if let Some(value) = value.filter(|_| idle.state.json.len() >= LEAST_WITH_VALUE) {
-            self.value_bytes += VALUE_FACTOR * idle.state.json.len();
-            self.values.insert(key.clone(), (value, VALUE_FACTOR * idle.state.json.len()));
+        if let Some(value) = value
+            && may_have_value(&idle)
+        {
+            let bytes = VALUE_FACTOR * idle.state.json.len();
+            self.value_bytes += bytes;
+            self.values.insert(key.clone(), CachedValue { value, bytes });
         }
         self.bytes += size(&key, &idle);
-        self.entries.insert(key, (idle, Instant::now()));
+        self.entries.insert(key, Entry { idle, last_used: Instant::now() });
         self.fit();
     }
 
     /// Forgets the entities that have been idle for too long. Returns the number and the size of the others.
     pub(super) fn expire(&mut self) -> (usize, usize) {
         let now = Instant::now();
-        while self.entries.front().is_some_and(|(_, (_, used))| now - *used >= self.most_idle) {
+        while self.entries.front().is_some_and(|(_, oldest)| now - oldest.last_used >= self.max_idle_time) {
             self.evict();
         }
         (self.entries.len(), self.bytes)
     }
 
+    /// Forgets values, and then states, until the cache is within its limits.
     fn fit(&mut self) {
-        let most_bytes = self.most_bytes.min(self.memory.saturating_sub(self.room.held()));
-        while self.bytes + self.value_bytes > most_bytes
-            && let Some((_, (_, bytes))) = self.values.pop_front()
+        let free_memory = self.memory.saturating_sub(self.room.held());
+        let max_bytes = self.max_bytes.min(free_memory);
+        while self.bytes + self.value_bytes > max_bytes
+            && let Some((_, oldest)) = self.values.pop_front()
         {
-            self.value_bytes -= bytes;
+            self.value_bytes -= oldest.bytes;
         }
-        while self.entries.len() > self.most_entities || self.bytes > most_bytes {
+        while self.entries.len() > self.max_entities || self.bytes > max_bytes {
             self.evict();
         }
     }
@@ -92,13 +108,20 @@ impl Cache {
     }
 
     fn remove(&mut self, key: &CacheKey) -> Option<(Idle, Option<Value>)> {
-        let (idle, _) = self.entries.remove(key)?;
-        let (value, value_bytes) =
-            (idle.state.json.len() >= LEAST_WITH_VALUE).then(|| self.values.remove(key)).flatten().unzip();
+        let Entry { idle, .. } = self.entries.remove(key)?;
         self.bytes -= size(key, &idle);
-        self.value_bytes -= value_bytes.unwrap_or(0);
-        Some((idle, value))
+        if may_have_value(&idle)
+            && let Some(cached) = self.values.remove(key)
+        {
+            self.value_bytes -= cached.bytes;
+            return Some((idle, Some(cached.value)));
+        }
+        Some((idle, None))
     }
+}
+
+fn may_have_value(idle: &Idle) -> bool {
+    idle.state.json.len() >= MIN_BYTES_FOR_VALUE
 }
 
 fn size((_, key): &CacheKey, idle: &Idle) -> usize {

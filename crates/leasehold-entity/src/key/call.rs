@@ -11,6 +11,7 @@ pub(super) struct Call {
     pub(super) header: Header,
     pub(super) id: CallId,
     pub(super) timing: Timing,
+    /// The span in which the call has arrived. That of its turn is a child of it.
     pub(super) parent: Span,
 }
 

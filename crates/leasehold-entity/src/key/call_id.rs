@@ -11,16 +11,18 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+/// Release 0.1.6 has stored ids that begin with this character.
 const MARK: char = '\x7f';
-/// The id of a proxy has so many hexadecimal digits for its process, a hyphen, and so many for its call.
+/// The id of a proxy begins with so many hexadecimal digits for its process. They are random, and 64 bits do not repeat by chance.
 const PROCESS_DIGITS: usize = 16;
+/// A hyphen follows, and so many digits that count the calls. They last for eight years at a million calls a second.
 const CALL_DIGITS: usize = 12;
 
 #[derive(Clone)]
 pub(crate) enum CallId {
-    /// A proxy has made it for one request to one entity.
+    /// A proxy has made the id for one request to one entity.
     Proxy(Arc<str>),
-    /// It was given to `once`, so calls to other entities can have it too.
+    /// The id was given to `once`, so calls to other entities can have it too.
     User(Arc<str>),
 }
 
@@ -73,9 +75,12 @@ impl CallId {
     }
 }
 
-/// Any other id stays as it is, even if it begins like a marked one.
+/// Removes the mark from the id of a proxy. Any other id stays as it is, even if it begins like a marked one.
 pub(super) fn without_mark(id: &str) -> &str {
-    id.strip_prefix(MARK).filter(|rest| is_generated(rest)).unwrap_or(id)
+    match id.strip_prefix(MARK) {
+        Some(rest) if is_generated(rest) => rest,
+        _ => id,
+    }
 }
 
 fn is_generated(id: &str) -> bool {

@@ -25,6 +25,7 @@ use crate::{
 use leasehold::{extension::OwnedSpan, store::AttemptId};
 use leasehold_service::{Reason, extension::Estimate};
 use pages::OpenPage;
+use room::{Pass, Prepared};
 use std::{
     pin::pin,
     sync::{
@@ -43,18 +44,18 @@ pub(super) struct Driver {
     keys: Arc<Keys>,
     lineage: Arc<Lineage>,
     page: Option<OpenPage>,
-    /// Of the call that has left the queue, until its turn begins.
+    /// The timing of the call that has left the queue, until its turn begins.
     preparing: Option<Timing>,
-    /// By variant. The driver ends when the key is idle, and an overload ends with it.
+    /// How long the calls of each variant take. The driver ends when the key is idle, and an overload ends with it.
     estimates: Mutex<Vec<(Option<&'static str>, Estimate)>>,
 }
 
 /// A turn that has ended, and is still to be submitted.
-struct Ended {
+struct FinishedTurn {
     ending: Ending,
     /// The time of its handler.
     took: Duration,
-    /// For its commit.
+    /// The room for its commit.
     room: Option<Share>,
 }
 
@@ -66,22 +67,28 @@ impl Driver {
     pub(super) async fn run(mut self) {
         let mut pauses = None;
         loop {
-            // Boxed, because each active key has this future, and an allocator is much slower above 1 KiB.
+            // The waits are boxed, because each active key has this future, and an allocator is much slower above 1 KiB.
             match self.keys.next(&self.lineage.key) {
                 Next::Turn(work) => Box::pin(self.turn(work)).await,
                 Next::ReadPage => Box::pin(self.read_page()).await,
-                Next::ClosePage(rest) => self.close_page(rest),
-                Next::Settle => _ = Box::pin(async { self.wait(pin!(self.settle()), || None).await }).await,
+                Next::ClosePage(leftover) => self.close_page(leftover),
+                Next::Settle => Box::pin(self.await_submissions()).await,
                 Next::AwaitRecovery => Box::pin(self.await_recovery()).await,
                 Next::Restart => self.restart(),
                 Next::Pause => {
-                    Box::pin(self.pause(pauses.get_or_insert_with(room::parked_pauses).next_delay())).await;
+                    let time = pauses.get_or_insert_with(room::parked_pauses).next_delay();
+                    Box::pin(self.pause(time)).await;
                 }
                 Next::Stop => return,
             }
             // A key that always has work must not keep the thread.
             tokio::task::consume_budget().await;
         }
+    }
+
+    async fn await_submissions(&self) {
+        // The machine learns of a rejection anyway, and the term ends with any other error.
+        let _ = self.wait(pin!(self.settle()), || None).await;
     }
 
     async fn await_recovery(&self) {
@@ -100,27 +107,31 @@ impl Driver {
         });
     }
 
-    /// Each turn is submitted, refused or put off, and nothing is awaited between its end and that.
+    /// Each turn is submitted, refused or put back, and nothing is awaited between its end and that.
     async fn turn(&mut self, mut work: Work) {
-        let (span, suspect) = (self.shard().kind.instruments.own(self.span(&work)), self.suspect(&work));
-        match self.attempt(&mut work, suspect.as_ref(), &span).await {
-            Ok(Some(ended)) => self.submit(work, ended, suspect, span),
-            other => match (work, other.err()) {
-                (Work::Call(call), Some(reason)) => call.inner.refuse(reason),
-                (Work::Call(call), None) => self.update(|active| active.key.put_back(call)),
-                (Work::Row(_), Some(_)) => self.update(|active| active.key.skip_page()),
-                (Work::Row(row), None) => self.update(|active| active.key.put_back_row(&row)),
+        let span = self.shard().kind.instruments.own(self.span(&work));
+        let suspect = self.count_turn(&work);
+        match self.try_turn(&mut work, suspect.as_ref(), &span).await {
+            Ok(Some(turn)) => self.submit(work, turn, suspect, span),
+            Ok(None) => match work {
+                Work::Call(call) => self.update(|active| active.key.put_back(call)),
+                Work::Row(row) => self.update(|active| active.key.put_back_row(&row)),
+            },
+            Err(reason) => match work {
+                Work::Call(call) => call.inner.refuse(reason),
+                Work::Row(_) => self.update(|active| active.key.skip_page()),
             },
         }
     }
 
-    /// After an error, it is as if the turn had not begun. `None` if it is to wait in line again, so that others can pass.
-    async fn attempt(
+    /// Takes a turn up to its submission. Returns `None` if its work is to wait in line again, so that others can pass. After an
+    /// error, it is as if the turn had not begun.
+    async fn try_turn(
         &mut self,
         work: &mut Work,
         suspect: Option<&Suspect>,
         span: &Span,
-    ) -> Result<Option<Ended>, Reason> {
+    ) -> Result<Option<FinishedTurn>, Reason> {
         self.preparing = work.call().map(|call| call.timing);
         let prepared = self
             .wait(pin!(self.prepare(work, suspect)), || self.refusal(work))
@@ -131,72 +142,82 @@ impl Driver {
             // The call has not begun, so it can have its turn after the restart.
             return Ok(None);
         }
-        let Some((known, pass)) = prepared.flatten()? else { return Ok(None) };
-        self.refusal(work).map_or(Ok(()), Err)?;
+        let Some(Prepared { ending, pass }) = prepared.flatten()? else { return Ok(None) };
+        if let Some(reason) = self.refusal(work) {
+            return Err(reason);
+        }
         match work {
             Work::Call(call) => call.inner.admit(),
             Work::Row(row) => self.report_delivery(row),
         }
-        if let Some(ending) = known {
+        if let Some(ending) = ending {
             let outcome = if matches!(ending, Ending::Repeated(Ok(_))) { "repeated" } else { "failed" };
             self.report(work, span, outcome, Duration::ZERO);
-            return Ok(Some(Ended { ending, took: Duration::ZERO, room: Some(pass.room) }));
+            return Ok(Some(FinishedTurn { ending, took: Duration::ZERO, room: Some(pass.room) }));
         }
 
-        let (began, is_held) = (Instant::now(), AtomicBool::new(false));
-        let handled = pin!(self.handle(work, pass, suspect, &is_held, span));
-        let ended = self.wait(handled, self.cut(work, &is_held)).instrument(span.clone()).await.flatten();
-        self.report_end(work, &ended, span, began);
-        ended.map(Some)
+        let began = Instant::now();
+        let is_held_back = AtomicBool::new(false);
+        let handled = pin!(self.run_handler(work, pass, suspect, &is_held_back, span));
+        let reason_to_drop = self.reason_to_drop(work, &is_held_back);
+        let turn = self.wait(handled, reason_to_drop).instrument(span.clone()).await.flatten();
+        self.report_end(work, &turn, span, began);
+        turn.map(Some)
     }
 
-    /// Runs the handler. Each step needs a pass, so that what it writes has room before it exists.
-    async fn handle(
+    /// Runs the handler. Each step needs a pass, so that what it writes has room before it exists. `is_held_back` is set while the
+    /// turn waits for the engine, and not for its own code.
+    async fn run_handler(
         &self,
         work: &Work,
-        mut pass: room::Pass,
+        mut pass: Pass,
         suspect: Option<&Suspect>,
-        is_held: &AtomicBool,
+        is_held_back: &AtomicBool,
         span: &Span,
-    ) -> Result<Ended, Reason> {
-        let (common, Shard { kind, owner, .. }) = (&self.keys.common, self.shard());
+    ) -> Result<FinishedTurn, Reason> {
+        let common = &self.keys.common;
+        let Shard { kind, owner, .. } = self.shard();
         let (stored, value) = self.update(|active| {
             active.has_had_turn = true;
             active.key.begin()
         });
-        let bytes = stored.as_ref().map_or(0, |state| state.json.len());
+        let state_bytes = stored.as_ref().map_or(0, |state| state.json.len());
         let trigger = match work {
             Work::Call(call) => Trigger::Call(&call.inner, &call.id),
             Work::Row(row) => Trigger::Row(row),
         };
         let code =
             common.runner.run(Input { owner: Some(owner), lineage: &self.lineage, stored, value, trigger });
-        let (mut steps, mut lane) =
-            (Steps::new(code, kind.settings.turn_timeout), common.first_steps.lane(bytes));
-        let (mut result, room) = loop {
+        let mut steps = Steps::new(code, kind.settings.turn_timeout);
+        let mut lane = common.first_steps.lane(state_bytes);
+        let mut room = None;
+        let mut result = loop {
             if let Poll::Ready(result) = lane.measure(|| steps.step()) {
-                break (result, Some(pass.into_room()));
+                room = Some(pass.into_room());
+                break result;
             }
             drop(pass);
-            self.page.iter().for_each(|page| page.ticket.step_aside());
-            if let Err(why) = Box::pin(steps.until_ready(|| self.lineage.is_awaited())).await {
-                break (Err(turn_error(why).into()), None);
+            if let Some(page) = &self.page {
+                page.ticket.step_aside();
             }
-            lane = common.later_steps.lane(bytes);
-            is_held.store(true, Relaxed);
-            pass = Box::pin(self.later_pass(work, bytes, lane, suspect)).await;
-            is_held.store(false, Relaxed);
+            if let Err(why) = Box::pin(steps.until_ready(|| self.lineage.is_awaited())).await {
+                break Err(turn_error(why).into());
+            }
+            lane = common.later_steps.lane(state_bytes);
+            is_held_back.store(true, Relaxed);
+            pass = Box::pin(self.later_pass(work, state_bytes, lane, suspect)).await;
+            is_held_back.store(false, Relaxed);
         };
-        is_held.store(true, Relaxed);
-        if let Ok(outcome @ Outcome { mail: Some(_), .. }) = &mut result
-            && let Err(reason) = Box::pin(self.address(outcome, work, span)).await
+
+        is_held_back.store(true, Relaxed);
+        if let Ok(outcome) = &mut result
+            && outcome.mail.is_some()
+            && let Err(reason) = Box::pin(self.check_mail(outcome, work, span)).await
         {
             result = Err(reason.into());
         }
         if let Ok(Outcome { entry: Some(entry), .. }) = &mut result {
-            let context = kind.instruments.context_of(span);
-            entry.trace_id =
-                context.traceparent().and_then(|parent| parent.split('-').nth(1)).map(str::to_owned);
+            entry.trace_id = self.trace_id(span);
         }
         let ending = match result {
             Ok(outcome) => Ending::Done(outcome),
@@ -205,11 +226,19 @@ impl Driver {
             }
             Err(Failure { reason, .. }) => return Err(reason),
         };
-        Ok(Ended { ending, took: steps.spent, room })
+        Ok(FinishedTurn { ending, took: steps.spent, room })
+    }
+
+    fn trace_id(&self, span: &Span) -> Option<String> {
+        let context = self.shard().kind.instruments.context_of(span);
+        // A `traceparent` is a version, the id of the trace, that of the span, and flags.
+        context.traceparent()?.split('-').nth(1).map(str::to_owned)
     }
 
     fn ending_of_failure(&self, work: &Work, error: String, unreadable: Option<Unreadable>) -> Ending {
-        if let (Work::Row(row), Some(unreadable)) = (work, unreadable) {
+        if let Work::Row(row) = work
+            && let Some(unreadable) = unreadable
+        {
             let now = self.shard().kind.backend.database.clock().time();
             if row::awaits_other_program(row, unreadable, now) {
                 return Ending::PutOff { error, pause: row::unreadable_pause(row, now) };
@@ -219,9 +248,9 @@ impl Driver {
     }
 
     /// Checks that the new rows of a turn can be stored and are wanted, and gives them its trace.
-    async fn address(&self, outcome: &mut Outcome, work: &Work, span: &Span) -> Result<(), Reason> {
+    async fn check_mail(&self, outcome: &mut Outcome, work: &Work, span: &Span) -> Result<(), Reason> {
         let kind = &self.shard().kind;
-        // Without the table, there is nothing to cancel.
+        // Without the table of messages, there is nothing to cancel.
         let only_cancels =
             outcome.mail.as_ref().is_some_and(|mail| mail.sent.is_empty() && mail.erasure.is_none());
         if only_cancels && !kind.backend.has_messages().await {
@@ -234,19 +263,15 @@ impl Driver {
             return Err(Reason::Overloaded);
         }
         if !mail.sent.is_empty() {
-            (mail.trace, mail.hops) = (trace_text(&kind.instruments.context_of(span)), 1);
+            mail.trace = trace_text(&kind.instruments.context_of(span));
+            mail.hops = 1;
         }
         Ok(())
     }
 
     /// The only caller of [`Key::submit`](machine::Key::submit).
-    fn submit(
-        &self,
-        work: Work,
-        Ended { ending, took, room }: Ended,
-        suspect: Option<Suspect>,
-        span: OwnedSpan,
-    ) {
+    fn submit(&self, work: Work, turn: FinishedTurn, suspect: Option<Suspect>, span: OwnedSpan) {
+        let FinishedTurn { ending, took, room } = turn;
         let shard = self.shard();
         let has_run = matches!(ending, Ending::Done(_));
         if let Work::Row(row) = &work {
@@ -264,17 +289,19 @@ impl Driver {
             }
             kept => kept,
         };
-        let concern = match (work, &self.page) {
-            (Work::Call(mut call), _) => {
+        let concern = match work {
+            Work::Call(mut call) => {
                 if has_run && !call.header().watch {
                     call.inner.begin();
                 }
                 call.inner.hold_reply(answer.as_ref().map_or(0, |reply| reply.len()));
                 Concern::Call(call, answer)
             }
-            (Work::Row(mut row), page) => {
+            Work::Row(mut row) => {
+                // The room of the commit does not count the body, which is needed no more.
                 row.body = bytes::Bytes::new();
-                Concern::Row { row, ticket: page.as_ref().map(|page| page.ticket.clone()), convict }
+                let ticket = self.page.as_ref().map(|page| page.ticket.clone());
+                Concern::Row { row, ticket, convict }
             }
         };
         if !events.is_empty() {
@@ -293,7 +320,7 @@ impl Driver {
         });
     }
 
-    /// It lasts until the commit, and is linked to it.
+    /// The span of a turn. It lasts until the commit, and is linked to that.
     fn span(&self, work: &Work) -> Span {
         let Shard { kind, owner, .. } = self.shard();
         let span = tracing::info_span!(
@@ -308,7 +335,8 @@ impl Driver {
     }
 
     fn report_delivery(&self, row: &Message) {
-        let (instruments, group) = (&self.shard().kind.instruments, self.shard().kind.layout.name());
+        let instruments = &self.shard().kind.instruments;
+        let group = self.shard().kind.layout.name();
         if row.is_alarm() {
             instruments.entity_alarm(group, row.late);
         } else {
@@ -317,24 +345,25 @@ impl Driver {
         instruments.entity_attempt(group, row.trigger(), row.failures);
     }
 
-    fn report_end(&self, work: &Work, ended: &Result<Ended, Reason>, span: &Span, began: Instant) {
-        let (took, ending) = (began.elapsed(), ended.as_ref().map(|ended| &ended.ending));
+    fn report_end(&self, work: &Work, turn: &Result<FinishedTurn, Reason>, span: &Span, began: Instant) {
+        let took = began.elapsed();
         if let Some(Timing { variant, arrived, timeout }) = work.call().map(|call| call.timing) {
             self.estimate(variant, |estimate| {
                 estimate.add(timeout, began - arrived, took, took, began + took);
             });
         }
-        let reason = match ending {
+        let reason = match turn.as_ref().map(|turn| &turn.ending) {
             Ok(Ending::Done(outcome)) => {
-                return self.report(work, span, if outcome.has_effect() { "changed" } else { "read" }, took);
+                let label = if outcome.has_effect() { "changed" } else { "read" };
+                return self.report(work, span, label, took);
             }
             Ok(Ending::Failed { error, .. } | Ending::PutOff { error, .. }) => &Reason::Turn(error.clone()),
-            // It was dropped, and runs again.
+            // The turn was dropped, and runs again.
             Ok(_) | Err(Reason::NotReady | Reason::Database(_)) => return,
             Err(reason) => reason,
         };
-        span.record("otel.status_code", "ERROR")
-            .record("otel.status_description", tracing::field::display(reason));
+        span.record("otel.status_code", "ERROR");
+        span.record("otel.status_description", tracing::field::display(reason));
         self.report(work, span, "failed", took);
     }
 

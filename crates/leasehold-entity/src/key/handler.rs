@@ -36,11 +36,11 @@ pub(crate) trait Runner: Send + Sync {
 }
 
 pub(crate) struct Input<'a> {
-    /// `None` in a test of the handler alone.
+    /// A test of the handler alone has no owner.
     pub(crate) owner: Option<&'a Arc<Owner>>,
     pub(crate) lineage: &'a Arc<Lineage>,
     pub(crate) stored: Option<State>,
-    /// It saves reading `stored`.
+    /// The value of `stored`, if that was read before.
     pub(crate) value: Option<Value>,
     pub(crate) trigger: Trigger<'a>,
 }
@@ -54,15 +54,15 @@ pub(crate) enum Trigger<'a> {
 /// What a turn that has succeeded asks for.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// `None` if it is unchanged; `Some(None)` if it is deleted.
+    /// The new state. `None` if the state is unchanged; `Some(None)` if it is deleted.
     pub(crate) state: Option<Option<State>>,
-    /// Of the new state.
+    /// The value of the new state.
     pub(crate) value: Option<Value>,
-    /// `Some(None)` cancels it.
+    /// The delay of the new alarm. `Some(None)` cancels the alarm.
     pub(crate) alarm: Option<Option<Duration>>,
     pub(crate) mail: Option<Box<Mail>>,
     pub(crate) events: Vec<Bytes>,
-    /// For the history, which gets it with any effect, and with each row that is handled.
+    /// The entry for the history. Each turn with an effect has one, and so has each turn of a row.
     pub(crate) entry: Option<Box<NewEntry>>,
     pub(crate) reply: Bytes,
 }
@@ -81,7 +81,7 @@ impl Outcome {
 /// Only [`Reason::Turn`] is a failure of the user's code. After any other, the turn is as if it had not begun.
 pub(crate) struct Failure {
     pub(crate) reason: Reason,
-    /// Set if the handler has not run, because this program cannot read what is stored.
+    /// What this program cannot read, if the handler has not run for that reason.
     pub(crate) unreadable: Option<Unreadable>,
 }
 
@@ -98,9 +98,9 @@ impl From<Reason> for Failure {
 }
 
 pub(crate) struct TaskCode {
-    /// For telemetry.
+    /// The name of the task in spans and metrics.
     pub(crate) kind: &'static str,
-    /// Yields the version and the JSON of the result.
+    /// The future yields the version and the JSON of the result.
     pub(crate) run: BoxFuture<'static, Result<(i64, Bytes), TaskError>>,
 }
 
@@ -115,36 +115,41 @@ pub(crate) struct RunFacts {
     pub(crate) id: String,
     pub(crate) failures: i64,
     pub(crate) events: RunEvents,
-    /// What the task has chosen, if this run fails.
+    /// The pause that the task has chosen for the case that this run fails.
     pub(crate) pause: Arc<Mutex<Option<Duration>>>,
 }
 
-/// The way of a task's events, until it is cancelled.
+/// Publishes the events of a task's run, until the task is cancelled.
 #[derive(Clone)]
-pub(crate) struct RunEvents(Arc<Mutex<Option<Way>>>);
+pub(crate) struct RunEvents(Arc<Mutex<Option<Publisher>>>);
 
-struct Way {
+struct Publisher {
     outlet: Outlet,
     key: Arc<str>,
-    /// Of the task, until watchers have been told that this run has begun.
+    /// The name of the task, until watchers have been told that this run has begun.
     name: Option<Arc<str>>,
 }
 
 impl RunEvents {
     pub(super) fn new(outlet: Outlet, key: Arc<str>, name: Arc<str>) -> Self {
-        Self(Arc::new(Some(Way { outlet, key, name: Some(name) }).into()))
+        let publisher = Publisher { outlet, key, name: Some(name) };
+        Self(Arc::new(Mutex::new(Some(publisher))))
     }
 
-    /// Without an event, subscribers get a gap. Under the lock, so that nothing comes after the events of the turn that cancels.
+    /// Without an event, subscribers get a gap. The lock is held throughout, so that nothing comes after the events of the turn that
+    /// cancels the task.
     pub(crate) fn publish(&self, event: Option<&Bytes>) {
-        let Some(Way { outlet, key, name }) = &mut *lock(&self.0) else { return };
+        let Some(Publisher { outlet, key, name }) = &mut *lock(&self.0) else { return };
         if let Some(name) = name.take() {
             outlet.mark(key, &name);
         }
-        event.map_or_else(|| outlet.publish_gap(), |event| outlet.publish(key, event));
+        match event {
+            Some(event) => outlet.publish(key, event),
+            None => outlet.publish_gap(),
+        }
     }
 
     pub(super) fn close(&self) {
-        lock(&self.0).take();
+        *lock(&self.0) = None;
     }
 }

@@ -26,7 +26,7 @@ pub(super) use submission::{Ending, Queued, Submission};
 use super::{
     call_id::without_mark,
     handler::{Unreadable, Value},
-    page::{Page, Rest, is_cancelled},
+    page::{Leftover, Page, is_cancelled},
     receipt,
     repetitions::Repetitions,
     row::{self, Precaution, Verdict},
@@ -143,7 +143,7 @@ pub(super) enum Work<C> {
 pub(super) enum Next<C> {
     Turn(Work<C>),
     ReadPage,
-    ClosePage(Rest),
+    ClosePage(Leftover),
     /// The driver waits until all submissions have ended.
     Settle,
     /// The driver waits for [`Key::end_recovery`].
@@ -274,7 +274,7 @@ impl<C: Queued> Key<C> {
     /// Takes back a row that lacks room. It comes again at once, in the next page, and so do all others of its page.
     pub(super) fn put_back_row(&mut self, row: &Message) {
         self.drop_turn();
-        self.page.as_mut().expect("a row comes from a page").put_off(row);
+        self.page.as_mut().expect("a row comes from a page").put_back(row);
     }
 
     /// The turn of a row was dropped, so no later row of its page may have one. The search finds them again.
@@ -494,8 +494,8 @@ impl<C: Queued> Key<C> {
     ) -> Next<C> {
         self.stage = Stage::NoTurn;
         self.forget_large_receipts();
-        if let Some(rest) = self.close_page() {
-            return Next::ClosePage(rest);
+        if let Some(leftover) = self.close_page() {
+            return Next::ClosePage(leftover);
         }
         let has_page = self.page.is_some() || has_ticket;
         if !has_page && self.calls.is_empty() {
@@ -540,12 +540,17 @@ impl<C: Queued> Key<C> {
     }
 
     /// Closes the page if none of its rows is to have a turn any more.
-    fn close_page(&mut self) -> Option<Rest> {
-        let page = self.page.as_mut()?;
-        // After a rejection, no row may pass the rejected one, not even in the next page. The search finds them again.
-        let rest = if self.standing == Standing::Sound { page.end()? } else { Rest::default() };
-        self.page = None;
-        Some(rest)
+    fn close_page(&mut self) -> Option<Leftover> {
+        let page = self.page.as_ref()?;
+        if self.standing != Standing::Sound {
+            // No row may pass the rejected one, not even in the next page. The search finds them again.
+            self.page = None;
+            return Some(Leftover::default());
+        }
+        if page.has_next() {
+            return None;
+        }
+        self.page.take().map(Page::close)
     }
 
     fn take_ready_call(&mut self, repetitions: &Repetitions, is_parked: impl Fn(&C) -> bool) -> Option<C> {

@@ -9,55 +9,62 @@ use std::sync::{
 };
 use tokio::{runtime::Handle, sync::Semaphore, task::yield_now, time::Instant};
 
-/// The permits for each thread, in microseconds.
-const SLICE: u32 = 2000;
-/// Shorter work takes no permits: they would be a large part of its cost.
-const LEAST: u32 = 25;
-/// The average follows about so many of the latest times.
+/// A lane has so many permits for each thread. It then holds other tasks up for about 2 ms, which no renewal notices.
+const PERMITS_PER_THREAD: u32 = 2000;
+/// Work of fewer microseconds takes no permits: they would be a large part of its cost.
+const MIN_PACED_MICROS: u32 = 25;
+/// The average follows about so many of the latest times. So it ignores one slow turn, and still adapts within a burst.
 const SAMPLES: u32 = 16;
+/// A state below the first of these sizes uses the first lane, and so on. Larger states use a further one.
+const LANE_LIMITS: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
-/// States below 1, 4, 16 and 64 KiB, and the larger ones, have a lane each. So small ones do not wait behind large ones.
-pub(super) struct Pacer([Lane; 5]);
+/// States of each size have a lane, so that small ones do not wait behind large ones.
+pub(super) struct Pacer([Lane; LANE_LIMITS.len() + 1]);
 
 pub(super) struct Lane {
     permits: Arc<Semaphore>,
-    /// A moving average, in microseconds, times [`SAMPLES`].
-    time: AtomicU32,
+    /// The moving average of the time of its work, in microseconds, times [`SAMPLES`].
+    scaled_average: AtomicU32,
 }
 
 impl Pacer {
     pub(super) fn new() -> Self {
         let threads = Handle::current().metrics().num_workers();
-        let lane = |_| Lane { permits: Arc::new(Semaphore::new(threads * SLICE as usize)), time: 0.into() };
+        let permits = threads * PERMITS_PER_THREAD as usize;
+        let lane = |_| Lane { permits: Arc::new(Semaphore::new(permits)), scaled_average: 0.into() };
         Self(std::array::from_fn(lane))
     }
 
     pub(super) fn lane(&self, state_bytes: usize) -> &Lane {
-        &self.0[((state_bytes / 256).max(1).ilog2() as usize / 2).min(self.0.len() - 1)]
+        let index = LANE_LIMITS.partition_point(|limit| *limit <= state_bytes);
+        &self.0[index]
     }
 }
 
 impl Lane {
     /// Waits until the next piece of work may run.
     pub(super) async fn ready(&self) {
-        let expected = self.time.load(Relaxed) / SAMPLES;
-        if expected >= LEAST {
-            let permits = Box::pin(self.permits.clone().acquire_many_owned(expected.min(SLICE))).await;
-            // In a task of its own, so that the work itself need not wait.
-            tokio::spawn(async move {
-                yield_now().await;
-                drop(permits);
-            });
+        let expected_micros = self.scaled_average.load(Relaxed) / SAMPLES;
+        if expected_micros < MIN_PACED_MICROS {
+            return;
         }
+        let count = expected_micros.min(PERMITS_PER_THREAD);
+        let permits = Box::pin(self.permits.clone().acquire_many_owned(count)).await;
+        // Another task gives the permits back, so that the work itself need not wait.
+        tokio::spawn(async move {
+            yield_now().await;
+            drop(permits);
+        });
     }
 
     pub(super) fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (began, result) = (Instant::now(), work());
+        let began = Instant::now();
+        let result = work();
         // One long stall of the process must not slow the lane down for long.
-        let took = began.elapsed().as_micros().min((SLICE * SAMPLES).into()) as u32;
+        let took = began.elapsed().as_micros().min((PERMITS_PER_THREAD * SAMPLES).into()) as u32;
         // A sample that another thread overwrites is no loss.
-        let time = self.time.load(Relaxed);
-        self.time.store(time - time / SAMPLES + took, Relaxed);
+        let scaled = self.scaled_average.load(Relaxed);
+        self.scaled_average.store(scaled - scaled / SAMPLES + took, Relaxed);
         result
     }
 }

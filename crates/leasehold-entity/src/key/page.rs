@@ -3,108 +3,133 @@
 use crate::database::messages::{Mail, Message, PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Rows};
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 
-/// A sort whose handlers have taken this long leaves its other rows to the next page. So the key soon gives way to others, and sees
+/// A queue whose handlers have taken this long leaves its other rows to the next page. So the key soon gives way to others, and sees
 /// what has become due since.
 const PAGE_TIME: Duration = Duration::from_millis(250);
-/// The allowance for a sort that has as many rows and bytes as a page can.
+/// The allowance for a queue that has as many rows and bytes as a page can.
 const FULL_ALLOWANCE: usize = PAGE_BYTES as usize + PAGE_ROWS as usize * ROW_BYTES;
 
+// The indices of the queues, in the order in which they are served.
 const ALARM: usize = 0;
+/// The results of tasks count as timers.
 const TIMERS: usize = 1;
 const MESSAGES: usize = 2;
+const QUEUES: usize = 3;
 
-/// Its sorts take turns.
+/// The alarm, the timers and the messages have a queue each. The queues alternate, so that none waits for the backlog of another.
 pub(super) struct Page {
-    /// Results count as timers.
-    sorts: [VecDeque<Message>; 3],
-    /// The sort of the latest turn.
-    last: usize,
-    /// By sort.
-    spent: [Duration; 3],
+    queues: [VecDeque<Message>; QUEUES],
+    /// The queue of the row that was popped last.
+    last_queue: usize,
+    /// The time that the handlers of each queue have taken.
+    spent: [Duration; QUEUES],
+    /// The room that the rows need.
     pub(super) bytes: usize,
-    rest: Rest,
+    leftover: Leftover,
 }
 
 /// What a page leaves for the next one.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Rest {
-    pub(super) rows: bool,
-    pub(super) alarm: bool,
+pub(super) struct Leftover {
+    pub(super) has_rows: bool,
+    pub(super) has_alarm: bool,
+    /// The allowance that the next read needs. It is zero if the last one was enough.
     pub(super) allowance: usize,
 }
 
 impl Page {
     /// Returns the tasks apart, since they have no turn.
     pub(super) fn new(Rows { mut rows, withheld, .. }: Rows, alarm: Option<Message>) -> (Self, Vec<Message>) {
-        let bodies = rows.iter().map(|row| row.body.len());
-        let (sum, largest) = (bodies.clone().sum::<usize>(), bodies.max().max(withheld).unwrap_or(0));
-        let is_cut = withheld.is_some() || rows.len() >= PAGE_ROWS as usize || sum >= PAGE_BYTES as usize;
-        // The next rows are probably like these.
-        let allowance =
-            if is_cut { (largest + ROW_BYTES).next_power_of_two().max(FULL_ALLOWANCE) } else { 0 };
-        let (bytes, rest) = (sum + rows.len() * ROW_BYTES, Rest { rows: is_cut, alarm: false, allowance });
-        // The most overdue timer comes first.
-        rows.sort_by_key(|row| (Reverse(row.name.as_ref().map(|_| row.late)), row.id));
+        let body_bytes: usize = rows.iter().map(|row| row.body.len()).sum();
+        let bytes = body_bytes + rows.len() * ROW_BYTES;
+        let is_full = rows.len() >= PAGE_ROWS as usize || body_bytes >= PAGE_BYTES as usize;
+        let mut leftover = Leftover::default();
+        if is_full || withheld.is_some() {
+            // The next rows are probably like these.
+            let largest_body = rows.iter().map(|row| row.body.len()).chain(withheld).max().unwrap_or(0);
+            leftover.has_rows = true;
+            leftover.allowance = (largest_body + ROW_BYTES).next_power_of_two().max(FULL_ALLOWANCE);
+        }
+
+        // The rows with a name come first, the most overdue at the front. The messages follow in the order of their ids.
+        rows.sort_by_key(|row| {
+            let overdue = if row.name.is_some() { Some(row.late) } else { None };
+            (Reverse(overdue), row.id)
+        });
         let tasks = rows.extract_if(.., |row| row.task.is_some()).collect();
-        let messages = rows.split_off(rows.partition_point(|row| row.name.is_some()));
-        let sorts = [alarm.into_iter().collect(), rows.into(), messages.into()];
-        (Self { sorts, last: MESSAGES, spent: Default::default(), bytes, rest }, tasks)
+        let first_message = rows.partition_point(|row| row.name.is_some());
+        let messages = rows.split_off(first_message);
+        let timers = rows;
+        let queues = [alarm.into_iter().collect(), timers.into(), messages.into()];
+        (Self { queues, last_queue: MESSAGES, spent: Default::default(), bytes, leftover }, tasks)
     }
 
     pub(super) fn empty() -> Self {
         Self::new(Rows::default(), None).0
     }
 
-    fn next_sort(&self) -> Option<usize> {
-        let mut in_turn = (1..=self.sorts.len()).map(|step| (self.last + step) % self.sorts.len());
-        in_turn.find(|sort| !self.sorts[*sort].is_empty() && self.spent[*sort] < PAGE_TIME)
+    fn next_queue(&self) -> Option<usize> {
+        let mut in_order = (1..=QUEUES).map(|offset| (self.last_queue + offset) % QUEUES);
+        in_order.find(|queue| !self.queues[*queue].is_empty() && self.spent[*queue] < PAGE_TIME)
     }
 
-    /// `Some` if no further row is to have its turn.
-    pub(super) fn end(&mut self) -> Option<Rest> {
-        self.next_sort().is_none().then(|| {
-            self.leave_for_next();
-            self.rest
-        })
+    /// Whether a further row is to have its turn.
+    pub(super) fn has_next(&self) -> bool {
+        self.next_queue().is_some()
     }
 
     pub(super) fn pop(&mut self) -> Option<Message> {
-        self.last = self.next_sort()?;
-        self.sorts[self.last].pop_front()
+        self.last_queue = self.next_queue()?;
+        self.queues[self.last_queue].pop_front()
     }
 
-    /// For the row that was popped last.
+    pub(super) fn close(mut self) -> Leftover {
+        self.leave_for_next();
+        self.leftover
+    }
+
+    /// Counts the time of the handler of the row that was popped last.
     pub(super) fn spend(&mut self, time: Duration) {
-        self.spent[self.last] += time;
+        self.spent[self.last_queue] += time;
     }
 
     /// The row that was popped last is to come in the next page, and so are all others.
-    pub(super) fn put_off(&mut self, row: &Message) {
-        *if row.is_set_alarm() { &mut self.rest.alarm } else { &mut self.rest.rows } = true;
+    pub(super) fn put_back(&mut self, row: &Message) {
+        if row.is_set_alarm() {
+            self.leftover.has_alarm = true;
+        } else {
+            self.leftover.has_rows = true;
+        }
         self.leave_for_next();
     }
 
+    /// Drops all rows. The next page brings them again.
     pub(super) fn leave_for_next(&mut self) {
-        let [alarm, timers, messages] = std::mem::take(&mut self.sorts);
-        self.rest.alarm |= !alarm.is_empty();
-        self.rest.rows |= !timers.is_empty() || !messages.is_empty();
+        let [alarm, timers, messages] = std::mem::take(&mut self.queues);
+        self.leftover.has_alarm |= !alarm.is_empty();
+        self.leftover.has_rows |= !timers.is_empty() || !messages.is_empty();
         self.bytes = 0;
     }
 
-    /// The later messages wait for one that has failed. If it is a dead letter now, they come in the next page.
+    /// The later messages wait for one that has failed. If that is a dead letter now, they come in the next page.
     pub(super) fn hold_messages(&mut self, is_dead: bool) {
-        self.sorts[MESSAGES].clear();
-        self.rest.rows |= is_dead;
+        self.queues[MESSAGES].clear();
+        self.leftover.has_rows |= is_dead;
     }
 
-    /// No later turn may get what a turn has replaced, cancelled or erased.
+    /// Drops the rows that a turn has replaced, cancelled or erased, so that no later turn gets them.
     pub(super) fn forget(&mut self, sets_alarm: bool, mail: Option<&Mail>) {
         if sets_alarm {
-            self.sorts[ALARM].clear();
+            self.queues[ALARM].clear();
         }
-        if let Some(mail) = mail.filter(|mail| mail.cancels_all || !mail.cancelled.is_empty()) {
-            self.sorts[TIMERS].retain(|row| !is_cancelled(row, mail));
-            self.sorts[MESSAGES].retain(|_| mail.erasure.is_none());
+        // Most turns cancel nothing. An erasure cancels all.
+        if let Some(mail) = mail
+            && (mail.cancels_all || !mail.cancelled.is_empty())
+        {
+            self.queues[TIMERS].retain(|row| !is_cancelled(row, mail));
+            if mail.erasure.is_some() {
+                self.queues[MESSAGES].clear();
+            }
         }
     }
 }

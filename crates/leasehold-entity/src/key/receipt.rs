@@ -11,12 +11,14 @@ use leasehold::store::format::checksum;
 use leasehold_service::Reason;
 use std::time::Duration;
 
-/// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
+/// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept. It must outlast
+/// each repetition by a proxy.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
 /// The ids of the receipts that keep the errors of alarms begin with this.
 pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
-/// Owners of earlier releases take it for the hash of another variant, so they refuse a user's call with that id too.
+/// The suffix for a proxy's id. Owners of earlier releases take it for the hash of another variant, so they refuse a user's call with that id too.
 const PROXY_SUFFIX: &[u8] = b" ";
+/// The digits of a hash: the four characters that JSON counts as white space.
 const DIGITS: &[u8; 4] = b" \t\n\r";
 
 pub(super) fn encode(reply: &Bytes, id: &CallId, variant: Option<&str>) -> Bytes {
@@ -66,7 +68,7 @@ const fn is_hash(suffix: &[u8]) -> bool {
 /// FNV-1a with 32 bits, in base 4, the lowest digit first.
 fn hash(variant: &str) -> [u8; 16] {
     let hash = checksum(variant);
-    std::array::from_fn(|place| DIGITS[(hash >> (2 * place)) as usize % 4])
+    std::array::from_fn(|position| DIGITS[(hash >> (2 * position)) as usize % 4])
 }
 
 #[test]

@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A wait is counted in such slices. A pause of the process counts as only one.
+/// A wait is counted in slices of this length, and a pause of the process counts as only one. Shorter ones would cost more timers.
 const SLICE: Duration = Duration::from_secs(1);
 /// What a slice counts as at most while the code waits for the database. With nothing, a loop of such waits would never end.
 const EXCUSED_SLICE: Duration = Duration::from_millis(2);
@@ -26,6 +26,7 @@ pub(super) struct Steps<'a, T> {
     code: BoxFuture<'a, T>,
     signal: Arc<Signal>,
     limit: Duration,
+    /// The time that counts towards `limit`.
     pub(super) spent: Duration,
 }
 
@@ -49,29 +50,31 @@ impl<'a, T> Steps<'a, T> {
     }
 
     pub(super) fn step(&mut self) -> Poll<T> {
-        let (began, waker) = (Instant::now(), Waker::from(self.signal.clone()));
+        let began = Instant::now();
+        let waker = Waker::from(self.signal.clone());
         self.signal.is_set.store(false, SeqCst);
         let polled = self.code.as_mut().poll(&mut Context::from_waker(&waker));
         self.spent += began.elapsed();
         polled
     }
 
-    /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it `waits_for_us`.
-    pub(super) async fn until_ready(&mut self, waits_for_us: impl Fn() -> bool) -> Result<(), String> {
+    /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it `waits_for_commit`.
+    pub(super) async fn until_ready(&mut self, waits_for_commit: impl Fn() -> bool) -> Result<(), String> {
         let signal = &*self.signal;
         // Code that wakes itself must not keep the thread.
         if signal.is_set.load(SeqCst) {
             yield_now().await;
         }
         while self.spent < self.limit {
-            let (began, slice) = (Instant::now(), SLICE.min(self.limit - self.spent));
-            let most = if waits_for_us() { EXCUSED_SLICE } else { slice };
+            let began = Instant::now();
+            let slice = SLICE.min(self.limit - self.spent);
+            let max_counted = if waits_for_commit() { EXCUSED_SLICE } else { slice };
             let is_set = poll_fn(|cx| {
                 signal.task.register(cx.waker());
                 if signal.is_set.load(SeqCst) { Poll::Ready(()) } else { Poll::Pending }
             });
             let is_ready = timeout(slice, is_set).await.is_ok();
-            self.spent += began.elapsed().min(most);
+            self.spent += began.elapsed().min(max_counted);
             if is_ready {
                 return Ok(());
             }

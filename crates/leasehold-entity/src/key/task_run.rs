@@ -5,7 +5,7 @@ use super::{
     Keys,
     after_commit::{REJECTED_PAUSE, log_put_off, log_set_aside, log_suspect},
     handler::{RunEvents, RunFacts, TaskCode, TaskError},
-    row::{self, Verdict},
+    row::{self, Precaution, Verdict},
     steps::Steps,
 };
 use crate::{
@@ -23,9 +23,10 @@ use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, field::Empty};
 
-/// How long a result that is not committed delays a handoff.
+/// How long a result that is not committed delays a handoff. A shard that leaves waits as long for any change that fails.
 const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 
+/// One run of a task. It commits beside the machine of its key, which may be idle meanwhile: it writes only the task's own row.
 struct TaskRun {
     keys: Arc<Keys>,
     key: Arc<str>,
@@ -34,7 +35,7 @@ struct TaskRun {
 }
 
 /// Reports a run, also one that is dropped.
-struct Report<'a> {
+struct RunReport<'a> {
     shard: &'a Shard,
     span: &'a Span,
     task: &'static str,
@@ -42,7 +43,7 @@ struct Report<'a> {
     began: Instant,
 }
 
-/// Unless the shard is being handed over. The row then stays due.
+/// Starts a task, unless it runs already, or the shard is being handed over. The row then stays due.
 pub(super) fn start(
     keys: &Arc<Keys>,
     key: &Arc<str>,
@@ -51,14 +52,16 @@ pub(super) fn start(
     suspect: Option<Suspect>,
 ) {
     let shard = &keys.shard;
-    let Some(hold) = shard.outlet.hold().filter(|_| !shard.kind.places.running(key).contains(&row.id)) else {
+    let Some(hold) = shard.outlet.hold() else { return };
+    if shard.kind.places.running(key).contains(&row.id) {
         return;
-    };
-    let ((abort, registration), name) = (AbortHandle::new_pair(), row.name.clone().unwrap_or_default());
+    }
+    let name = row.name.clone().unwrap_or_default();
     let events = RunEvents::new(shard.outlet.clone(), key.clone(), name.clone());
-    let closed = events.clone();
+    let events_to_close = events.clone();
+    let (abort, registration) = AbortHandle::new_pair();
     let cancel = Box::new(move || {
-        closed.close();
+        events_to_close.close();
         abort.abort();
     });
     let timeout = keys.common.runner.task_timeout(row.task.as_deref().unwrap_or_default());
@@ -70,8 +73,9 @@ pub(super) fn start(
         timeout,
         cancel,
     });
-    let (run, due, key) =
-        (TaskRun { keys: keys.clone(), key: key.clone(), row, timeout }, shard.kind.due.clone(), key.clone());
+    let run = TaskRun { keys: keys.clone(), key: key.clone(), row, timeout };
+    let due = shard.kind.due.clone();
+    let key = key.clone();
     shard.owner.term.spawn(async move {
         let has_result = Abortable::new(run.run(events, suspect, hold), registration).await;
         // A page leaves out the rows that have a place.
@@ -85,29 +89,22 @@ pub(super) fn start(
 impl TaskRun {
     /// Returns whether a result was committed.
     async fn run(mut self, events: RunEvents, suspect: Option<Suspect>, hold: Hold) -> bool {
-        let (keys, body) = (self.keys.clone(), std::mem::take(&mut self.row.body));
-        let (Self { key, row, .. }, shard) = (&self, &*keys.shard);
-        match suspect.as_ref().map(|suspect| (suspect, row::verdict(suspect.counts()))) {
-            None => {}
-            Some((suspect, Verdict::Run)) => log_suspect(shard, row, suspect),
-            Some((suspect, Verdict::RunAfter(precaution))) => {
-                log_suspect(shard, row, suspect);
-                let writes = row::put_off(key, row, &precaution.error, precaution.pause, AttemptId::random);
-                if self.commit_once(writes).await.is_err() {
+        let body = std::mem::take(&mut self.row.body);
+        let Self { keys, key, row, .. } = &self;
+        let shard = &*keys.shard;
+        if let Some(counts) = suspect.as_ref().map(Suspect::counts) {
+            match row::verdict(counts) {
+                Verdict::Run => log_suspect(shard, row, counts),
+                Verdict::RunAfter(precaution) => {
+                    log_suspect(shard, row, counts);
+                    if self.commit_precaution(&precaution).await.is_err() {
+                        return false;
+                    }
+                }
+                Verdict::SetAside(cause) => {
+                    self.set_aside(&cause, suspect).await;
                     return false;
                 }
-            }
-            Some((_, Verdict::SetAside(cause))) => {
-                log_set_aside(shard, row, &cause);
-                let written =
-                    self.commit(|| row::dead_letter(shard.kind.settings.kind, key, row, &cause)).await;
-                // A crash before the commit must find the verdict still there.
-                if written.is_ok()
-                    && let Some(suspect) = suspect
-                {
-                    suspect.clear();
-                }
-                return false;
             }
         }
 
@@ -120,25 +117,47 @@ impl TaskRun {
             pause: Arc::clone(&pause),
         };
         let code = keys.common.runner.task(row.task.as_deref().unwrap_or_default(), body, facts);
-        let (task, span) = (code.kind, shard.kind.instruments.own(self.span(code.kind)));
+        let task = code.kind;
+        let span = shard.kind.instruments.own(self.span(task));
         shard.kind.instruments.entity_attempt(shard.kind.layout.name(), "task", row.failures);
-        let mut report = Report { shard, span: &span, task, outcome: "dropped", began: Instant::now() };
+        let mut report = RunReport { shard, span: &span, task, outcome: "dropped", began: Instant::now() };
         let result = run_in_steps(code, self.timeout, suspect.as_ref(), &span).await;
         report.outcome = if result.is_ok() { "ok" } else { "failed" };
         drop(report);
-        suspect.into_iter().for_each(Suspect::clear);
+        if let Some(suspect) = suspect {
+            suspect.clear();
+        }
 
         let pause = *lock(&pause);
         let mut stored = pin!(self.store(result, pause, task, &span));
-        let early = timeout(COMMIT_WITHIN, &mut stored).await;
+        let in_time = timeout(COMMIT_WITHIN, &mut stored).await;
         drop(hold);
-        match early {
+        match in_time {
             Ok(has_result) => has_result,
             Err(_) => stored.await,
         }
     }
 
-    /// Commits the result, or else the failure.
+    async fn commit_precaution(&self, precaution: &Precaution) -> Result<(), StorageError> {
+        let writes =
+            row::put_off(&self.key, &self.row, &precaution.error, precaution.pause, AttemptId::random);
+        self.keys.shard.owner.commit(&self.new_lineage(), writes).await
+    }
+
+    async fn set_aside(&self, cause: &str, suspect: Option<Suspect>) {
+        let shard = &self.keys.shard;
+        log_set_aside(shard, &self.row, cause);
+        let written =
+            self.commit(|| row::dead_letter(shard.kind.settings.kind, &self.key, &self.row, cause)).await;
+        // A crash before the commit must find the verdict still there.
+        if written.is_ok()
+            && let Some(suspect) = suspect
+        {
+            suspect.clear();
+        }
+    }
+
+    /// Commits the result, or else the failure. Returns whether a result was committed.
     async fn store(
         &self,
         result: Result<(i64, Bytes), TaskError>,
@@ -146,18 +165,18 @@ impl TaskRun {
         task: &'static str,
         span: &Span,
     ) -> bool {
-        let (Self { key, row, .. }, Shard { kind, owner, .. }) = (self, &*self.keys.shard);
+        let Self { key, row, .. } = self;
+        let Shard { kind, owner, .. } = &*self.keys.shard;
         let error = match result {
             Ok((version, body)) => {
                 let writes = || {
                     let update = Some(Update::Result { id: row.id, version, body: body.clone() });
                     let trace = trace_text(&kind.instruments.context_of(span));
-                    Writes {
-                        mail: Some(Mail { update, trace, ..Mail::default() }.into()),
-                        ..Writes::default()
-                    }
+                    let mail = Mail { update, trace, ..Mail::default() };
+                    Writes { mail: Some(mail.into()), ..Writes::default() }
                 };
                 match self.commit(writes).await {
+                    // A result that the database refuses is a failure of the run.
                     Err(StorageError::Invalid(why)) => why,
                     written => return written.is_ok(),
                 }
@@ -171,7 +190,8 @@ impl TaskRun {
                 return false;
             }
         };
-        let (lease, failures) = (owner.term.name(), row.failures.saturating_add(1));
+        let lease = owner.term.name();
+        let failures = row.failures.saturating_add(1);
         span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
         tracing::warn!(target: TARGET, %lease, task, error, failures, "a task has failed, and will run again");
         let failure = || match pause {
@@ -192,7 +212,7 @@ impl TaskRun {
     /// Tries again while the cause of a rejection is not in what is written, because the run must not be repeated for that.
     async fn commit(&self, writes: impl Fn() -> Writes) -> Result<(), StorageError> {
         loop {
-            let lineage = Lineage::new(self.key.clone(), Sort::Announced);
+            let lineage = self.new_lineage();
             let written = self.keys.shard.owner.commit(&lineage, writes()).await;
             if lineage.rejection.get().is_none_or(Rejection::is_of_content) {
                 return written;
@@ -201,8 +221,9 @@ impl TaskRun {
         }
     }
 
-    async fn commit_once(&self, writes: Writes) -> Result<(), StorageError> {
-        self.keys.shard.owner.commit(&Lineage::new(self.key.clone(), Sort::Announced), writes).await
+    /// Each commit has its own, because none builds on another.
+    fn new_lineage(&self) -> Arc<Lineage> {
+        Lineage::new(self.key.clone(), Sort::Announced)
     }
 
     fn span(&self, task: &'static str) -> Span {
@@ -233,7 +254,7 @@ async fn run_in_steps(
     }
 }
 
-impl Drop for Report<'_> {
+impl Drop for RunReport<'_> {
     fn drop(&mut self) {
         let kind = &self.shard.kind;
         // The exporter takes the last exit from a span as its end.

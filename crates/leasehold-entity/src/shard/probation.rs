@@ -4,6 +4,9 @@
 //! `suspect` counts a crash against it before each step, and takes that back after the step. So only a crash within its own code
 //! stays counted. Work with such a crash steps alone, and ever more rarely, so that a kill from outside seldom falls into a step.
 //! Decision 0043 has the reasons.
+//!
+//! This file writes the *marks*, the rows of that table. They belong to no key's commit, and have no fence. The machine of a key reads
+//! their [counts](CrashCounts), and decides whether a suspect runs, and when its mark is cleared.
 
 use crate::{
     TARGET,
@@ -28,11 +31,14 @@ use tokio::{
 
 /// With so many crashes within its steps, work is set aside. Kills from outside hardly ever fall into so many steps of one run.
 pub(crate) const MAX_CRASHES: i64 = 4;
-/// How many suspects without a crash step together. All of them step alone after a crash.
-const TOGETHER: usize = 16;
-/// The pause after a lone step, as a multiple of its time.
-const REST: u32 = 19;
-/// Otherwise one stall of the database would stop them for minutes.
+/// So many suspects without a crash step together, and share one write of their marks. A crash counts against all of them, and they
+/// then step alone. So a larger group would slow down more innocent work.
+const GROUP_SIZE: usize = 16;
+/// The rest after a lone step is so many times as long as the step. A kill at a random moment then meets a step once in twenty.
+const REST_FACTOR: u32 = 19;
+/// A step counts as at least this long, because timers resolve no shorter time.
+const SHORTEST_STEP: Duration = Duration::from_millis(1);
+/// Without this limit of a rest, one stall of the database would stop the lone suspects for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(3);
 /// The time between two steps of one suspect, by its crashes. Each further crash is less likely to be chance.
 const GAPS: [Duration; MAX_CRASHES as usize] =
@@ -40,23 +46,25 @@ const GAPS: [Duration; MAX_CRASHES as usize] =
 /// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall into it each time.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
 
-/// The task of a process that lets suspects step. It waits while there are none.
+/// The handle of the one background task of a process that lets suspects step. That task waits while there are none.
 #[derive(Clone)]
 pub(crate) struct Probation(mpsc::UnboundedSender<Request>);
 
 enum Request {
-    Step(Asked),
-    /// The run has ended, and leaves this.
+    Step(StepRequest),
+    /// A run has ended, and leaves this mark.
     End(Mark),
 }
 
-struct Asked {
+struct StepRequest {
+    /// The mark during the step, which counts a crash in advance.
     during: Mark,
+    /// The mark after the step, which takes that crash back.
     after: Mark,
     grant: oneshot::Sender<Step>,
 }
 
-/// Lets a suspect's code run until it waits. Drop it then.
+/// Lets a suspect's code run until it waits. It must be dropped then.
 pub(crate) struct Step {
     _ended: oneshot::Sender<()>,
 }
@@ -68,15 +76,23 @@ pub(crate) struct Suspects(Option<Arc<Survey>>);
 struct Survey {
     probation: Probation,
     kind: Arc<str>,
+    /// Whether the term before this one has ended without a release.
     follows_crash: bool,
-    /// With how old each was when the survey began.
-    listed: Mutex<HashMap<Arc<str>, (Mark, Duration)>>,
+    /// The marks that the table had, by the names of their work.
+    listed: Mutex<HashMap<Arc<str>, ListedMark>>,
     began: Instant,
+}
+
+struct ListedMark {
+    mark: Mark,
+    /// How old the mark was when the survey began.
+    age: Duration,
 }
 
 /// One run of suspect work. If it is dropped before it is [cleared](Self::clear), its mark is as it was before.
 pub(crate) struct Suspect {
     survey: Arc<Survey>,
+    /// The mark before this run.
     before: Mark,
     has_begun: AtomicBool,
     is_cleared: bool,
@@ -94,24 +110,38 @@ pub(crate) struct CrashCounts {
 impl Probation {
     pub(crate) fn start(backend: &Backend) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
-        let (database, requests) = (backend.database.clone(), Arc::new(tokio::sync::Mutex::new(requests)));
+        let database = backend.database.clone();
+        // The requests outlast a panic of the task.
+        let requests = Arc::new(tokio::sync::Mutex::new(requests));
         backend.health.supervise("the marks of suspects", move |_| {
-            let (database, requests) = (database.clone(), requests.clone());
-            async move { Rounds::default().run(&*database, &mut *requests.lock().await).await }
+            let database = database.clone();
+            let requests = requests.clone();
+            async move {
+                let mut requests = requests.lock().await;
+                Rounds::default().run(&*database, &mut requests).await;
+            }
         });
         Self(sender)
     }
 
-    /// Without the table, nothing is suspect. Work must not wait for this safeguard.
+    /// Leaves the last mark of a run. One without interruptions is deleted.
+    fn end_run(&self, mark: Mark) {
+        // Without the task, the runtime has ended.
+        let _ = self.0.send(Request::End(mark));
+    }
+
+    /// Reads the marks of a kind. If that fails, nothing is suspect, because work must not wait for this safeguard.
     pub(super) async fn survey(&self, backend: &Backend, kind: &Arc<str>, follows_crash: bool) -> Suspects {
         let began = Instant::now();
-        match listed(&*backend.database, kind).await {
+        match list_marks(&*backend.database, kind).await {
             Ok(listed) => {
-                let (probation, kind, listed) = (self.clone(), kind.clone(), listed.into());
-                Suspects(Some(Arc::new(Survey { probation, kind, follows_crash, listed, began })))
+                let listed = Mutex::new(listed);
+                let survey =
+                    Survey { probation: self.clone(), kind: kind.clone(), follows_crash, listed, began };
+                Suspects(Some(Arc::new(survey)))
             }
             Err(fault) => {
-                // The start has warned of earlier tables.
+                // If the table is missing, the start of the replica has warned of that.
                 if backend.database.has_table("suspect").await.is_ok_and(|has_table| has_table) {
                     tracing::warn!(target: TARGET, error = fault.why, "this term cannot find out which work ends its process");
                 }
@@ -121,55 +151,66 @@ impl Probation {
     }
 }
 
-async fn listed(
+async fn list_marks(
     database: &dyn Database,
     kind: &Arc<str>,
-) -> Result<HashMap<Arc<str>, (Mark, Duration)>, Fault> {
+) -> Result<HashMap<Arc<str>, ListedMark>, Fault> {
     const LIST: &str = "SELECT work, crashes, interruptions, CAST(@millis(@now) - @millis(marked_at) AS bigint) FROM @suspect WHERE kind = $1";
-    // Those of work that was cancelled or erased.
+    // Nobody clears the mark of work that was cancelled or erased. Other marks are written with each step, so one of a day ago can go.
     const FORGET: &str =
         "DELETE FROM @suspect WHERE kind = $1 AND @millis(marked_at) < @millis(@now) - 86400000";
     let rows = database.query(LIST, &[kind]).await?;
     if !rows.is_empty() {
         database.query(FORGET, &[kind]).await?;
     }
-    let read = |row: Vec<String>| {
-        let [work, crashes, interruptions, age] = row.try_into().ok()?;
-        let (crashes, interruptions) = (crashes.parse().ok()?, interruptions.parse().ok()?);
-        let mark = Mark { kind: kind.clone(), work: work.into(), crashes, interruptions };
-        Some((mark.work.clone(), (mark, Duration::from_millis(age.parse().unwrap_or(0)))))
+    let marks = rows.into_iter().filter_map(|row| parse_mark(kind, row));
+    Ok(marks.map(|listed| (listed.mark.work.clone(), listed)).collect())
+}
+
+fn parse_mark(kind: &Arc<str>, row: Vec<String>) -> Option<ListedMark> {
+    let [work, crashes, interruptions, age_millis] = row.try_into().ok()?;
+    let mark = Mark {
+        kind: kind.clone(),
+        work: work.into(),
+        crashes: crashes.parse().ok()?,
+        interruptions: interruptions.parse().ok()?,
     };
-    Ok(rows.into_iter().filter_map(read).collect())
+    // The age is negative if the clock of the database has stepped back.
+    let age = Duration::from_millis(age_millis.parse().unwrap_or(0));
+    Some(ListedMark { mark, age })
 }
 
 impl Suspects {
-    /// `may_have_run` says whether the term before this one could have been running the row at its end.
+    /// Returns a row as a suspect if it has a mark, or needs one. `may_have_run` says whether the term before this one could have
+    /// been running the row at its end.
     pub(crate) fn of(&self, key: &str, row: &Message, may_have_run: bool) -> Option<Suspect> {
         let survey = self.0.as_ref()?;
-        let (is_new, mut listed) = (survey.follows_crash && may_have_run, lock(&survey.listed));
-        if !is_new && listed.is_empty() {
+        let needs_mark = survey.follows_crash && may_have_run;
+        let mut listed = lock(&survey.listed);
+        if !needs_mark && listed.is_empty() {
             return None;
         }
         let work = if row.is_set_alarm() { name_of_alarm(key) } else { row.id.to_string() };
-        let new = || {
-            is_new.then(|| Mark {
-                kind: survey.kind.clone(),
-                work: work.as_str().into(),
-                crashes: 0,
-                interruptions: 0,
-            })
-        };
-        // An alarm that a turn has set since the mark is another one. Rows have ids instead.
-        let is_another = |age: &Duration| {
-            row.is_set_alarm() && row.failures == 0 && row.late < *age + survey.began.elapsed()
-        };
-        if listed.get(&*work).is_some_and(|(_, age)| is_another(age))
-            && let Some((mark, _)) = listed.remove(&*work)
-        {
-            let _ = survey.probation.0.send(Request::End(Mark { interruptions: 0, ..mark }));
+        let is_outdated = listed.get(&*work).is_some_and(|known| survey.is_of_earlier_alarm(known, row));
+        if is_outdated && let Some(outdated) = listed.remove(&*work) {
+            survey.probation.end_run(Mark { interruptions: 0, ..outdated.mark });
         }
-        let before = listed.get(&*work).map(|(mark, _)| mark.clone()).or_else(new)?;
+        let before = match listed.get(&*work) {
+            Some(known) => known.mark.clone(),
+            None if needs_mark => {
+                Mark { kind: survey.kind.clone(), work: work.into(), crashes: 0, interruptions: 0 }
+            }
+            None => return None,
+        };
         Some(Suspect { survey: survey.clone(), before, has_begun: false.into(), is_cleared: false })
+    }
+}
+
+impl Survey {
+    /// All alarms of a key share the name of their mark. One that has become due since the mark is another alarm, unless it has
+    /// only paused after a failure. Other rows have ids, which tell them apart.
+    fn is_of_earlier_alarm(&self, listed: &ListedMark, row: &Message) -> bool {
+        row.is_set_alarm() && row.failures == 0 && row.late < listed.age + self.began.elapsed()
     }
 }
 
@@ -178,23 +219,27 @@ impl Suspect {
         CrashCounts { crashes: self.before.crashes, interruptions: self.before.interruptions }
     }
 
-    /// Waits until a crash would be counted against it.
+    /// Waits until a crash would be counted against the suspect. Returns `None` if the task for that has ended.
     pub(crate) async fn step(&self) -> Option<Step> {
-        let Mark { crashes, interruptions, .. } = self.before;
+        let CrashCounts { crashes, interruptions } = self.counts();
         let has_begun = self.has_begun.swap(true, Relaxed);
         if crashes > 0 {
-            let gap = GAPS[crashes.min(MAX_CRASHES - 1) as usize];
-            sleep(if has_begun { gap } else { retry_pauses().jitter(FIRST_STEP_WITHIN) }).await;
+            let gap = if has_begun {
+                GAPS[crashes.min(MAX_CRASHES - 1) as usize]
+            } else {
+                retry_pauses().jitter(FIRST_STEP_WITHIN)
+            };
+            sleep(gap).await;
         }
-        let mark =
-            |crashes| Mark { crashes, interruptions: interruptions.saturating_add(1), ..self.before.clone() };
-        let (during, after, (grant, granted)) =
-            (mark(crashes.saturating_add(1)), mark(crashes), oneshot::channel());
-        self.survey.probation.0.send(Request::Step(Asked { during, after, grant })).ok()?;
+        // The run counts as interrupted until it ends.
+        let after = Mark { interruptions: interruptions.saturating_add(1), ..self.before.clone() };
+        let during = Mark { crashes: crashes.saturating_add(1), ..after.clone() };
+        let (grant, granted) = oneshot::channel();
+        self.survey.probation.0.send(Request::Step(StepRequest { during, after, grant })).ok()?;
         granted.await.ok()
     }
 
-    /// Its run has ended without a crash, or it has been set aside.
+    /// Deletes the mark, because the run has ended without a crash, or the work has been set aside.
     pub(crate) fn clear(mut self) {
         self.is_cleared = true;
         lock(&self.survey.listed).remove(&self.before.work);
@@ -203,21 +248,26 @@ impl Suspect {
 
 impl Drop for Suspect {
     fn drop(&mut self) {
-        let interruptions = if self.is_cleared { 0 } else { self.before.interruptions };
-        if self.is_cleared || *self.has_begun.get_mut() {
-            // Without the task, the runtime has ended.
-            let _ = self.survey.probation.0.send(Request::End(Mark { interruptions, ..self.before.clone() }));
+        if self.is_cleared {
+            self.survey.probation.end_run(Mark { interruptions: 0, ..self.before.clone() });
+        } else if *self.has_begun.get_mut() {
+            self.survey.probation.end_run(self.before.clone());
         }
     }
 }
 
+/// The state of the background task. In each round, it lets one lone suspect step, or one group.
 #[derive(Default)]
 struct Rounds {
-    together: VecDeque<Asked>,
-    alone: VecDeque<Asked>,
+    /// The requests of the suspects without a crash.
+    together: VecDeque<StepRequest>,
+    /// The requests of the suspects with a crash.
+    alone: VecDeque<StepRequest>,
+    /// No lone suspect steps before this time.
     rests_until: Option<Instant>,
-    /// By kind and work. All processes lock them in this order.
+    /// The marks that are still to be written, by kind and work. All processes lock them in this order.
     unwritten: BTreeMap<(Arc<str>, Arc<str>), Mark>,
+    /// Whether the latest write has failed. Only the first failure in a row is logged.
     has_failed: bool,
 }
 
@@ -228,26 +278,23 @@ impl Rounds {
             while let Ok(request) = requests.try_recv() {
                 self.receive(request);
             }
-            self.rests_until.take_if(|until| *until <= Instant::now());
-            let lone = if self.rests_until.is_none() { take_open(&mut self.alone, 1) } else { Vec::new() };
+            let lone = self.take_lone();
             if !lone.is_empty() {
-                let began = Instant::now();
-                self.step(database, lone).await;
-                self.write(database).await;
-                let rest = (began.elapsed().max(Duration::from_millis(1)) * REST).min(LONGEST_REST);
-                self.rests_until = Some(Instant::now() + rest);
+                self.step_alone(database, lone).await;
                 continue;
             }
-            let group = take_open(&mut self.together, TOGETHER);
+            let group = take_waiting(&mut self.together, GROUP_SIZE);
             if !group.is_empty() {
-                // The next request takes these marks back.
+                // The next write takes the crashes of this group back.
                 self.step(database, group).await;
                 continue;
             }
             self.write(database).await;
-            let retry = (!self.unwritten.is_empty()).then(|| Instant::now() + pauses.next_delay());
-            let request = match retry.into_iter().chain(self.rests_until).min() {
-                Some(until) => timeout_at(until, requests.recv()).await,
+            let retry_at =
+                if self.unwritten.is_empty() { None } else { Some(Instant::now() + pauses.next_delay()) };
+            let wake_at = [retry_at, self.rests_until].into_iter().flatten().min();
+            let request = match wake_at {
+                Some(wake_at) => timeout_at(wake_at, requests.recv()).await,
                 None => Ok(requests.recv().await),
             };
             match request {
@@ -258,10 +305,29 @@ impl Rounds {
         }
     }
 
+    /// The next lone suspect, unless they rest.
+    fn take_lone(&mut self) -> Vec<StepRequest> {
+        if self.rests_until.is_some_and(|until| Instant::now() < until) {
+            return Vec::new();
+        }
+        self.rests_until = None;
+        take_waiting(&mut self.alone, 1)
+    }
+
+    async fn step_alone(&mut self, database: &dyn Database, lone: Vec<StepRequest>) {
+        let began = Instant::now();
+        self.step(database, lone).await;
+        // The crash is taken back before any other code steps.
+        self.write(database).await;
+        let took = began.elapsed().max(SHORTEST_STEP);
+        let rest = (took * REST_FACTOR).min(LONGEST_REST);
+        self.rests_until = Some(Instant::now() + rest);
+    }
+
     fn receive(&mut self, request: Request) {
         match request {
-            Request::Step(asked) if asked.after.crashes > 0 => self.alone.push_back(asked),
-            Request::Step(asked) => self.together.push_back(asked),
+            Request::Step(step) if step.after.crashes > 0 => self.alone.push_back(step),
+            Request::Step(step) => self.together.push_back(step),
             Request::End(mark) => self.mark(mark),
         }
     }
@@ -270,39 +336,58 @@ impl Rounds {
         self.unwritten.insert((mark.kind.clone(), mark.work.clone()), mark);
     }
 
-    /// They step also if their marks cannot be written. A crash is then not counted.
-    async fn step(&mut self, database: &dyn Database, suspects: Vec<Asked>) {
-        suspects.iter().for_each(|asked| self.mark(asked.during.clone()));
+    /// Marks the suspects, and waits until each has had its step. They step also if their marks cannot be written. A crash is then
+    /// not counted.
+    async fn step(&mut self, database: &dyn Database, requests: Vec<StepRequest>) {
+        for request in &requests {
+            self.mark(request.during.clone());
+        }
         self.write(database).await;
-        let grant = |Asked { after, grant, .. }| {
-            let (step, ended) = oneshot::channel();
-            self.mark(after);
-            drop(grant.send(Step { _ended: step }));
-            ended
-        };
-        join_all(suspects.into_iter().map(grant)).await;
+        let mut steps = Vec::with_capacity(requests.len());
+        for request in requests {
+            self.mark(request.after);
+            let (sender, ended) = oneshot::channel();
+            // If the run was dropped meanwhile, so is its step.
+            let _ = request.grant.send(Step { _ended: sender });
+            steps.push(ended);
+        }
+        join_all(steps).await;
     }
 
     async fn write(&mut self, database: &dyn Database) {
         if self.unwritten.is_empty() {
             return;
         }
-        let written = database.mark(self.unwritten.values().cloned().collect()).await;
-        match &written {
-            Ok(()) => self.unwritten.clear(),
+        let marks = self.unwritten.values().cloned().collect();
+        match database.mark(marks).await {
+            Ok(()) => {
+                self.unwritten.clear();
+                self.has_failed = false;
+            }
             Err(_) if self.has_failed => {}
             Err(fault) => {
                 tracing::warn!(target: TARGET, error = fault.why, "work that may end its process runs without a mark");
+                self.has_failed = true;
             }
         }
-        self.has_failed = written.is_err();
     }
 }
 
-fn take_open(line: &mut VecDeque<Asked>, most: usize) -> Vec<Asked> {
-    std::iter::from_fn(|| line.pop_front()).filter(|asked| !asked.grant.is_closed()).take(most).collect()
+/// Takes up to `count` requests from the front, and discards those whose runs were dropped.
+fn take_waiting(requests: &mut VecDeque<StepRequest>, count: usize) -> Vec<StepRequest> {
+    let mut taken = Vec::new();
+    while taken.len() < count
+        && let Some(request) = requests.pop_front()
+    {
+        if !request.grant.is_closed() {
+            taken.push(request);
+        }
+    }
+    taken
 }
 
+/// The name of an alarm in its mark is a hash of its key, of 128 bits.
+///
 /// The key may be personal data, which an erasure would have to find. No two keys may share a name, or they would share crashes.
 fn name_of_alarm(key: &str) -> String {
     let hash = Sha256::digest(key).iter().take(16).fold(0, |hash, byte| hash << 8 | u128::from(*byte));

@@ -13,7 +13,7 @@ use crate::{
     key::{
         after_commit::{fate_of, log_suspect},
         machine::Ending,
-        page::Rest,
+        page::Leftover,
         row::{Precaution, Verdict},
         task_run,
     },
@@ -30,28 +30,44 @@ const UNCOMMITTED_ROWS: u32 = 2 * PAGE_ROWS;
 
 pub(super) struct OpenPage {
     pub(super) ticket: Arc<Ticket>,
-    /// Those of tasks that the allowance has left out.
+    /// The places of the tasks that the allowance has left out. The next page gets them.
     places: Vec<TaskPlace>,
     suspects: Suspects,
-    /// Of the term, just before the read.
-    age: Duration,
-    /// Of this page and of those just before it.
+    /// The age of the term just before the read. A row that is later than that was due before the term.
+    term_age: Duration,
+    /// How many turns this page has had, together with the pages just before it.
     turns: u32,
+}
+
+/// What the driver keeps of the read of a page. The machine has the rest.
+struct PageTasks {
+    tasks: Vec<Message>,
+    /// Whether the allowance has left a task out.
+    withholds_task: bool,
+    suspects: Suspects,
 }
 
 impl OpenPage {
     fn suspect(&self, row: &Message) -> Option<Suspect> {
-        let may_have_run =
-            row.late > self.age && (self.turns <= UNCOMMITTED_ROWS || row.task.is_some() || row.is_alarm());
-        self.suspects.of(&self.ticket.key, row, may_have_run)
+        let was_due = row.late > self.term_age;
+        let was_in_reach = self.turns <= UNCOMMITTED_ROWS || row.task.is_some() || row.is_alarm();
+        self.suspects.of(&self.ticket.key, row, was_due && was_in_reach)
+    }
+
+    fn take_place(&mut self, task: &Message) -> Option<TaskPlace> {
+        let of_its_type = self.places.iter().position(|place| task.task.as_deref() == Some(&place.task));
+        match of_its_type {
+            Some(index) => Some(self.places.swap_remove(index)),
+            // The functions of release 0.1.5 do not read by type.
+            None => self.places.pop(),
+        }
     }
 }
 
 impl Driver {
     pub(super) async fn read_page(&mut self) {
-        let Some((mut ticket, share)) = self.update(|active| active.ticket.take()).map(|both| *both) else {
-            return;
-        };
+        let Some(ticket_and_share) = self.update(|active| active.ticket.take()) else { return };
+        let (mut ticket, share) = *ticket_and_share;
         let mut wanted = std::mem::take(&mut ticket.wanted);
         let has_room = self.update(|active| {
             active.take_share(share);
@@ -59,86 +75,109 @@ impl Driver {
             self.take_room(active, ticket.sort, wanted.room_for_page())
         });
         if !has_room {
+            // The key waits in its line again, for as much room as its state needs.
             wanted.state_bytes = self.update(|active| active.key.state_bytes());
-            if self.wait(pin!(self.give_way()), || self.obstacle()).await.flatten().is_ok() {
+            let given_way = self.wait(pin!(self.give_way()), || self.obstacle()).await.flatten();
+            if given_way.is_ok() {
                 ticket.again(ticket.sort, wanted);
             }
             return;
         }
-        let age = self.shard().began.elapsed();
+        let term_age = self.shard().began.elapsed();
+        let fetched = self.wait(pin!(self.fetch(&wanted)), || self.obstacle()).await.flatten();
         // After an error, the search finds the key again.
-        let Ok((tasks, withholds_task, suspects)) =
-            self.wait(pin!(self.fetch(&wanted)), || self.obstacle()).await.flatten()
-        else {
-            return;
+        let Ok(PageTasks { tasks, withholds_task, suspects }) = fetched else { return };
+        let mut page = OpenPage {
+            ticket: Arc::new(ticket),
+            places: wanted.places,
+            suspects,
+            term_age,
+            turns: wanted.turns,
         };
-        let mut page =
-            OpenPage { ticket: Arc::new(ticket), places: wanted.places, suspects, age, turns: wanted.turns };
-        for task in tasks.into_iter().filter(|_| self.obstacle().is_none()) {
-            // The functions of release 0.1.5 do not read by type.
-            let fits = page.places.iter().position(|place| task.task.as_deref() == Some(&place.task));
-            if let Some(at) = fits.or_else(|| page.places.len().checked_sub(1)) {
-                let (place, suspect) = (page.places.swap_remove(at), page.suspect(&task));
+        for task in tasks {
+            if self.obstacle().is_none()
+                && let Some(place) = page.take_place(&task)
+            {
+                let suspect = page.suspect(&task);
                 task_run::start(&self.keys, &self.lineage.key, task, place, suspect);
             }
         }
-        page.places.retain(|_| withholds_task);
+        if !withholds_task {
+            page.places.clear();
+        }
         self.page = Some(page);
     }
 
-    /// Gives the machine its page. Returns the tasks, and whether the allowance has left one out.
-    async fn fetch(&self, wanted: &Wanted) -> Result<(Vec<Message>, bool, Suspects), Reason> {
-        let (shard, key) = (self.shard(), &self.lineage.key);
+    /// Reads a page, and gives it to the machine.
+    async fn fetch(&self, wanted: &Wanted) -> Result<PageTasks, Reason> {
+        let shard = self.shard();
+        let key = &self.lineage.key;
         let suspects = shard.suspects().await.clone();
-        let (before, mut questions) =
-            self.update(|active| (active.key.uncommitted(), active.key.questions(None)));
+        let (before, mut questions) = self.update(|active| {
+            let before = active.key.uncommitted();
+            (before, active.key.questions(None))
+        });
         if wanted.rows {
-            // Before the read, whose snapshot may be older than the results of these tasks.
+            // The running tasks are listed before the read, whose snapshot may be older than their results.
             let running = shard.kind.places.running(key);
-            questions.push((
-                Table::Page(PageRead { slot: slot_of(key), tasks: wanted.tasks(), running }),
-                wanted.allowance(),
-            ));
+            let read = PageRead { slot: slot_of(key), tasks: wanted.tasks(), running };
+            questions.push((Table::Page(read), wanted.allowance()));
         }
-        questions.extend(wanted.alarm.then_some((Table::Alarm, 0)));
-        let (mut rows, mut alarm) = (Rows::default(), None);
-        let others = self.read(questions).await?.into_iter().filter_map(|answer| {
+        if wanted.alarm {
+            questions.push((Table::Alarm, 0));
+        }
+        let answers = self.read(questions).await?;
+
+        let mut rows = Rows::default();
+        let mut alarm = None;
+        let mut other_answers = Vec::new();
+        for answer in answers {
             match answer {
                 (_, Some(Record::Page(found))) => rows = found,
                 (_, Some(Record::Alarm { late, failures })) => alarm = Some(Message::alarm(late, failures)),
-                other => return Some(other),
+                other => other_answers.push(other),
             }
-            None
-        });
-        let others: Vec<_> = others.collect();
+        }
         let withholds_task = rows.withholds_task;
         let tasks = self.update(|active| {
-            active.key.learn(None, others.into_iter());
+            active.key.learn(None, other_answers.into_iter());
             let tasks = active.key.open(rows, alarm, &before);
             active.fit_share();
             tasks
         });
-        Ok((tasks, withholds_task, suspects))
+        Ok(PageTasks { tasks, withholds_task, suspects })
     }
 
-    pub(super) fn close_page(&mut self, Rest { rows, alarm, allowance }: Rest) {
+    /// Gives the room of the page back, and asks for another page if this one has left anything.
+    pub(super) fn close_page(&mut self, leftover: Leftover) {
         let state_bytes = self.update(|active| {
             active.fit_share();
             active.key.state_bytes()
         });
-        if let Some(OpenPage { ticket, places, turns, .. }) = self.page.take().filter(|_| rows || alarm) {
-            let sort = if rows { Sort::Mailbox } else { Sort::Alarm };
-            ticket.again(sort, Wanted { rows, alarm, places, state_bytes, page_bytes: allowance, turns });
+        let Some(page) = self.page.take() else { return };
+        if !leftover.has_rows && !leftover.has_alarm {
+            return;
         }
+        let sort = if leftover.has_rows { Sort::Mailbox } else { Sort::Alarm };
+        let wanted = Wanted {
+            rows: leftover.has_rows,
+            alarm: leftover.has_alarm,
+            places: page.places,
+            state_bytes,
+            page_bytes: leftover.allowance,
+            turns: page.turns,
+        };
+        page.ticket.again(sort, wanted);
     }
 
     /// Returns the ending if a suspect must not run. One that has often been cut short is put off first, by a commit of its own.
     pub(super) async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
-        match self.update(|active| active.key.judge(suspect.counts())) {
+        let counts = suspect.counts();
+        match self.update(|active| active.key.judge(counts)) {
             Verdict::SetAside(cause) => return Ok(Some(Ending::SetAside(cause))),
-            Verdict::Run => log_suspect(self.shard(), row, suspect),
+            Verdict::Run => log_suspect(self.shard(), row, counts),
             Verdict::RunAfter(precaution) => {
-                log_suspect(self.shard(), row, suspect);
+                log_suspect(self.shard(), row, counts);
                 self.commit_precaution(row, &precaution).await?;
             }
         }
@@ -164,9 +203,10 @@ impl Driver {
         }
     }
 
-    /// Counts the turn of a row, and finds out whether it may have ended a process.
-    pub(super) fn suspect(&mut self, work: &Work) -> Option<Suspect> {
-        let (Work::Row(row), Some(page)) = (work, &mut self.page) else { return None };
+    /// Counts the turn of a row, and returns it as a suspect if it may have ended a process.
+    pub(super) fn count_turn(&mut self, work: &Work) -> Option<Suspect> {
+        let Work::Row(row) = work else { return None };
+        let page = self.page.as_mut()?;
         page.turns = page.turns.saturating_add(1);
         page.suspect(row)
     }

@@ -12,16 +12,41 @@ use crate::{
     key::{Active, machine::Ending, pacer::Lane},
     shard::{Step, Suspect},
 };
+use bytes::Bytes;
 use leasehold::store::{backoff::Backoff, driver::link::backoff};
 use leasehold_service::Reason;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::sleep;
 
+/// A caller that reads its replies has made room after about this time.
+const SHORTEST_PARKED_PAUSE: Duration = Duration::from_millis(5);
+/// A caller that reads nothing wakes each of its keys five times a second, and waits no longer than this when it reads again.
+const LONGEST_PARKED_PAUSE: Duration = Duration::from_millis(200);
+
 /// Lets a handler run until it waits.
 pub(super) struct Pass {
-    /// For the commit of the turn, if this is its last step.
+    /// The room for the commit of the turn, if this is its last step.
     pub(super) room: Share,
+    /// While this lives, a crash counts against the suspect.
     _step: Option<Step>,
+}
+
+/// A turn that has all that it needs.
+pub(super) struct Prepared {
+    /// How the turn ends, if its handler is not to run.
+    pub(super) ending: Option<Ending>,
+    pub(super) pass: Pass,
+}
+
+/// What a key still needs for a turn.
+enum Need {
+    Room,
+    Answers(Vec<(Table, usize)>),
+    Nothing {
+        /// The answer to a call that has had its turn before.
+        repetition: Option<Result<Bytes, Reason>>,
+        state_bytes: usize,
+    },
 }
 
 impl Pass {
@@ -30,9 +55,10 @@ impl Pass {
     }
 }
 
-/// Between two looks whether a caller has read its replies. Waking its calls for each one would slow down the callers that do read.
+/// The pauses between two looks whether a caller has read its replies. To wake its calls for each reply would slow down the callers
+/// that do read.
 pub(super) fn parked_pauses() -> Backoff {
-    backoff(Duration::from_millis(5), Duration::from_millis(200))
+    backoff(SHORTEST_PARKED_PAUSE, LONGEST_PARKED_PAUSE)
 }
 
 pub(super) fn is_parked(work: &Work) -> bool {
@@ -40,45 +66,66 @@ pub(super) fn is_parked(work: &Work) -> bool {
 }
 
 impl Driver {
-    /// Returns the ending if the handler is not to run, and the pass for its first step. `None` if the call is parked, or the row
-    /// lacks room.
+    /// Waits for all that a turn needs before its first step. Returns `None` if the call is parked, or the row lacks room.
     pub(super) async fn prepare(
         &self,
         work: &Work,
         suspect: Option<&Suspect>,
-    ) -> Result<Option<(Option<Ending>, Pass)>, Reason> {
-        let (call, health) = (work.call(), &self.shard().kind.backend.health);
-        let sort = self.page.as_ref().filter(|_| call.is_none()).map_or(Sort::Call, |page| page.ticket.sort);
-        let (mut known, bytes) = loop {
-            let asked = self.update(|active| {
-                let key = self.take_room(active, sort, 0).then_some(&mut active.key)?;
-                let questions = key.questions(call);
-                let answer =
-                    if questions.is_empty() { call.and_then(|call| key.repetition(call)) } else { None };
-                Some((questions, answer, key.state_bytes()))
-            });
-            match asked {
-                Some((questions, answer, bytes)) if questions.is_empty() => {
-                    break (answer.map(Ending::Repeated), bytes);
+    ) -> Result<Option<Prepared>, Reason> {
+        let mut ending;
+        let state_bytes = loop {
+            match self.update(|active| self.need(active, work)) {
+                Need::Nothing { repetition, state_bytes } => {
+                    ending = repetition.map(Ending::Repeated);
+                    break state_bytes;
                 }
-                Some((questions, ..)) => Box::pin(self.ask(work, questions)).await?,
-                None if call.is_some() => Box::pin(self.wait_for_room()).await?,
-                // It waits in its line, so that calls go on.
-                None => return Box::pin(self.give_way()).await.map(|_| None),
+                Need::Answers(questions) => Box::pin(self.ask(work, questions)).await?,
+                Need::Room if work.call().is_some() => Box::pin(self.wait_for_room()).await?,
+                // A row waits for room in its line, so that calls go on.
+                Need::Room => {
+                    Box::pin(self.give_way()).await?;
+                    return Ok(None);
+                }
             }
         };
-        if let (Work::Row(row), Some(suspect)) = (work, suspect) {
-            known = Box::pin(self.judge(row, suspect)).await?;
+        if let Work::Row(row) = work
+            && let Some(suspect) = suspect
+        {
+            ending = Box::pin(self.judge(row, suspect)).await?;
         }
-        let (lane, suspect) = (self.keys.common.first_steps.lane(bytes), suspect.filter(|_| known.is_none()));
+        // A suspect whose handler does not run needs no mark.
+        let suspect = if ending.is_none() { suspect } else { None };
+        let lane = self.keys.common.first_steps.lane(state_bytes);
+        let health = &self.shard().kind.backend.health;
         loop {
-            // A call that has not begun can be told the cause, and that it has had no effect.
+            // A call waits out an outage here. It has not begun, so it can be told the cause, and that it has had no effect.
             health.until_up().await;
-            let pass = self.pass(bytes, lane, suspect).await;
-            if !health.is_down() {
-                return Ok((!is_parked(work)).then_some((known, pass)));
+            let pass = self.pass(state_bytes, lane, suspect).await;
+            if health.is_down() {
+                continue;
             }
+            if is_parked(work) {
+                return Ok(None);
+            }
+            return Ok(Some(Prepared { ending, pass }));
         }
+    }
+
+    /// Takes the room for a turn if that is free, and says what else the key needs.
+    fn need(&self, active: &mut Active, work: &Work) -> Need {
+        let sort = match (work, &self.page) {
+            (Work::Row(_), Some(page)) => page.ticket.sort,
+            _ => Sort::Call,
+        };
+        if !self.take_room(active, sort, 0) {
+            return Need::Room;
+        }
+        let questions = active.key.questions(work.call());
+        if !questions.is_empty() {
+            return Need::Answers(questions);
+        }
+        let repetition = work.call().and_then(|call| active.key.repetition(call));
+        Need::Nothing { repetition, state_bytes: active.key.state_bytes() }
     }
 
     /// A turn that has begun cannot go back into its queue, so it waits while its call is parked.
@@ -92,7 +139,8 @@ impl Driver {
         let mut pauses = None;
         loop {
             while is_parked(work) {
-                sleep(pauses.get_or_insert_with(parked_pauses).next_delay()).await;
+                let time = pauses.get_or_insert_with(parked_pauses).next_delay();
+                sleep(time).await;
             }
             let pass = self.pass(state_bytes, lane, suspect).await;
             if !is_parked(work) {
@@ -117,16 +165,19 @@ impl Driver {
     /// to those who wait. One with a page does so at its end.
     pub(super) fn take_room(&self, active: &mut Active, sort: Sort, more: usize) -> bool {
         self.keys.load(active);
-        let (bytes, gives_way) = (active.key.room() + more, active.has_had_turn && self.page.is_none());
-        if active
-            .share
-            .as_ref()
-            .is_some_and(|share| share.bytes() >= bytes && !(gives_way && share.is_wanted()))
+        let bytes = active.key.room() + more;
+        let is_yielding = active.has_had_turn && self.page.is_none();
+        if let Some(share) = &active.share
+            && share.bytes() >= bytes
+            && !(is_yielding && share.is_wanted())
         {
             return true;
         }
-        let share = self.shard().kind.room.try_take(Party::new(0, sort, bytes), bytes);
-        share.map(|share| active.take_share(share)).is_some()
+        let Some(share) = self.shard().kind.room.try_take(Party::new(0, sort, bytes), bytes) else {
+            return false;
+        };
+        active.take_share(share);
+        true
     }
 
     /// A key that waits holds no room, or the keys could block each other.
@@ -170,7 +221,8 @@ impl Driver {
         let tables: Vec<_> = questions.iter().map(|(table, _)| table.clone()).collect();
         let found = self.shard().owner.read(&self.lineage, questions).await.map_err(|_| self.why_not())?;
         let answers: Vec<_> = tables.into_iter().zip(found).collect();
-        if answers.iter().any(|answer| matches!(answer, (Table::State, None | Some(Record::State(_))))) {
+        let is_load = |answer: &_| matches!(answer, (Table::State, None | Some(Record::State(_))));
+        if answers.iter().any(is_load) {
             self.keys.common.loads.fetch_add(1, Relaxed);
         }
         Ok(answers)
@@ -179,14 +231,15 @@ impl Driver {
 
 impl Active {
     pub(super) fn take_share(&mut self, share: Share) {
-        (self.share, self.has_had_turn) = (Some(share), false);
+        self.share = Some(share);
+        self.has_had_turn = false;
     }
 
     pub(super) fn is_share_wanted(&self) -> bool {
         self.share.as_ref().is_some_and(Share::is_wanted)
     }
 
-    /// For a state that a turn has made larger.
+    /// Takes more room if a turn has made the state larger.
     pub(super) fn grow_share(&mut self) {
         if let Some(share) = &mut self.share {
             share.resize(share.bytes().max(self.key.room()));

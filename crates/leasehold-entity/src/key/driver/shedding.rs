@@ -24,26 +24,33 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
-/// How often a key that is held up looks for calls that are cancelled, or that it can no longer answer in time.
-const SHED_EVERY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
-/// That pause grows by this with each key that is held up. Otherwise thousands of them would keep the threads busy.
+/// A key that is held up looks for calls that are cancelled, or that it can no longer answer in time. It pauses at least so long
+/// between two looks, and before the first. Most waits are shorter, and so cost no look.
+const SHORTEST_SHED_PAUSE: Duration = Duration::from_millis(50);
+/// However many keys are held up, each notices a cancelled call within this time.
+const LONGEST_SHED_PAUSE: Duration = Duration::from_secs(1);
+/// A call that is about to be late brings the next look forward, but not to less than this, or the key would look without a pause.
+const URGENT_SHED_PAUSE: Duration = Duration::from_millis(5);
+/// The pause grows by this with each key that is held up. Otherwise thousands of them would keep the threads busy.
 const SHED_SPACING: Duration = Duration::from_micros(500);
-/// How long a turn may hold up the handoff of its shard. It is then dropped, and runs again at the successor.
+/// How long a turn may hold up the handoff of its shard, for which all other keys of the shard wait. The turn is then dropped, and
+/// runs again at the successor.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
 
 impl Driver {
-    /// Awaits `work` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
+    /// Awaits `future` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
     pub(super) async fn wait<T>(
         &self,
-        mut work: Pin<&mut impl Future<Output = T>>,
+        mut future: Pin<&mut impl Future<Output = T>>,
         give_up: impl FnMut() -> Option<Reason>,
     ) -> Result<T, Reason> {
-        // Most work is done at once, and needs no timer.
-        if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
+        // Most futures are ready at once, and need no timer.
+        if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await {
             return Ok(value);
         }
         // A busy handler can use up the task's budget in each poll, and the timers would then never fire.
-        match select(work, Box::pin(tokio::task::unconstrained(self.shed_until(give_up)))).await {
+        let shedding = Box::pin(tokio::task::unconstrained(self.shed_until(give_up)));
+        match select(future, shedding).await {
             Either::Left((value, _)) => Ok(value),
             Either::Right((reason, _)) => Err(reason),
         }
@@ -54,47 +61,54 @@ impl Driver {
         if self.update(|active| active.key.is_settled() && active.is_share_wanted()) {
             self.update(|active| self.keys.unload(active));
         }
-        let (next, woken) = self.shed(time);
+        let (next_look, woken) = self.shed(time);
         if self.update(|active| active.ticket.is_none() && !active.has_ready_call()) {
-            let _ = timeout_at(next, woken).await;
+            let _ = timeout_at(next_look, woken).await;
         }
     }
 
     async fn shed_until(&self, mut give_up: impl FnMut() -> Option<Reason>) -> Reason {
-        sleep(SHED_EVERY.0).await;
+        sleep(SHORTEST_SHED_PAUSE).await;
         let held_up = self.keys.common.held_up.clone();
         loop {
-            let (now, pause) = (Instant::now(), SHED_SPACING * Arc::strong_count(&held_up) as u32);
-            let (next, woken) = self.shed(pause.clamp(SHED_EVERY.0, SHED_EVERY.1));
+            let now = Instant::now();
+            let held_up_keys = Arc::strong_count(&held_up) as u32;
+            let pause = (SHED_SPACING * held_up_keys).clamp(SHORTEST_SHED_PAUSE, LONGEST_SHED_PAUSE);
+            let (next_look, woken) = self.shed(pause);
             if let Some(reason) = give_up() {
                 return reason;
             }
-            if timeout_at(next, woken).await.is_ok() {
-                sleep_until(next.min(now + SHED_EVERY.0)).await;
+            let has_new_work = timeout_at(next_look, woken).await.is_ok();
+            if has_new_work {
+                // A flood of calls must not cost a look for each.
+                sleep_until(next_look.min(now + SHORTEST_SHED_PAUSE)).await;
             }
         }
     }
 
     /// Refuses the queued calls that are not to begin. Returns when to look again, and what tells of new work before that.
     fn shed(&self, pause: Duration) -> (Instant, oneshot::Receiver<()>) {
-        let (now, (wake, woken)) = (Instant::now(), oneshot::channel());
-        let mut next = now + pause;
+        let now = Instant::now();
+        let (wake, woken) = oneshot::channel();
         // The refusal of a call with a short timeout must not be late too.
-        let mut wake_for =
-            |timing| next = next.min(self.latest_start(timing, now).max(now + SHED_EVERY.0 / 10));
-        self.preparing.into_iter().for_each(&mut wake_for);
+        let look_for = |timing| self.latest_start(timing, now).max(now + URGENT_SHED_PAUSE);
+        let mut next_look = now + pause;
+        if let Some(timing) = self.preparing {
+            next_look = next_look.min(look_for(timing));
+        }
         self.update(|active| {
-            active.wake = (!self.shard().outlet.is_closed()).then_some(wake);
+            // In a shard that closes, the sender is dropped at once, so that the key does not sleep for long.
+            active.wake = if self.shard().outlet.is_closed() { None } else { Some(wake) };
             active.key.shed(|call| {
-                let Some(reason) = self.call_refusal(&call) else {
-                    wake_for(call.timing);
-                    return Some(call);
-                };
-                call.inner.refuse(reason);
-                None
+                if let Some(reason) = self.call_refusal(&call) {
+                    call.inner.refuse(reason);
+                    return None;
+                }
+                next_look = next_look.min(look_for(call.timing));
+                Some(call)
             });
         });
-        (next, woken)
+        (next_look, woken)
     }
 
     /// Why no turn may begin in this lineage.
@@ -115,24 +129,44 @@ impl Driver {
         }
     }
 
-    /// A rejection is no reason, because a call can wait for the next lineage.
+    /// Why a call is not to begin. A rejection is no reason, because a call can wait for the next lineage.
     fn call_refusal(&self, call: &Call) -> Option<Reason> {
-        self.shard().refusal().or_else(|| {
-            (call.inner.is_cancelled() || self.is_late(call.timing)).then(|| self.cause_of_delay())
-        })
+        if let Some(reason) = self.shard().refusal() {
+            return Some(reason);
+        }
+        if call.inner.is_cancelled() || self.check_lateness(call.timing) {
+            return Some(self.cause_of_delay());
+        }
+        None
     }
 
-    /// Says why a turn that has begun is to be dropped. Its call is given up only while the engine holds the handler back.
-    pub(super) fn cut(&self, work: &Work, is_held: &AtomicBool) -> impl FnMut() -> Option<Reason> {
-        let mut closed: Option<Instant> = None;
+    /// The function that this returns says why a turn that has begun is to be dropped.
+    pub(super) fn reason_to_drop(
+        &self,
+        work: &Work,
+        is_held_back: &AtomicBool,
+    ) -> impl FnMut() -> Option<Reason> {
+        let mut closed_since: Option<Instant> = None;
         move || {
-            closed = self.shard().outlet.is_closed().then(|| closed.unwrap_or_else(Instant::now));
-            if closed.is_some_and(|since| since.elapsed() >= FINISH_WITHIN) {
-                return Some(Reason::NotReady);
+            if self.shard().outlet.is_closed() {
+                let since = closed_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= FINISH_WITHIN {
+                    return Some(Reason::NotReady);
+                }
+            } else {
+                closed_since = None;
             }
-            let call = work.call().filter(|_| is_held.load(SeqCst) || self.lineage.is_awaited())?;
+            let call = work.call()?;
+            // A call is given up only while its handler waits for the engine.
+            if !is_held_back.load(SeqCst) && !self.lineage.is_awaited() {
+                return None;
+            }
+            // The last tenth of the timeout is left for the refusal to reach the caller.
             let is_late = call.timing.arrived.elapsed() > call.timing.timeout * 9 / 10;
-            (call.inner.is_cancelled() || is_late || self.is_in_the_way(work)).then(|| self.cause_of_delay())
+            if call.inner.is_cancelled() || is_late || self.is_in_the_way(work) {
+                return Some(self.cause_of_delay());
+            }
+            None
         }
     }
 
@@ -147,7 +181,8 @@ impl Driver {
         failure.map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)))
     }
 
-    fn is_late(&self, call: Timing) -> bool {
+    /// Whether a call can no longer begin in time. If so, its estimate learns of that.
+    fn check_lateness(&self, call: Timing) -> bool {
         let now = Instant::now();
         let is_late = now > self.latest_start(call, now);
         if is_late {
@@ -166,12 +201,14 @@ impl Driver {
         change: impl FnOnce(&mut Estimate) -> T,
     ) -> T {
         let estimates = &mut *lock(&self.estimates);
-        let at = estimates.iter().position(|(known, _)| *known == variant).unwrap_or_else(|| {
-            // Most drivers see one call.
-            estimates.reserve_exact(1);
-            estimates.push((variant, Estimate::default()));
-            estimates.len() - 1
-        });
-        change(&mut estimates[at].1)
+        if let Some((_, estimate)) = estimates.iter_mut().find(|(known, _)| *known == variant) {
+            return change(estimate);
+        }
+        let mut estimate = Estimate::default();
+        let result = change(&mut estimate);
+        // Most drivers see one call.
+        estimates.reserve_exact(1);
+        estimates.push((variant, estimate));
+        result
     }
 }

@@ -227,9 +227,9 @@ impl World {
                     self.has_page = true;
                     may_read = false;
                 }
-                Next::ClosePage(rest) => {
+                Next::ClosePage(leftover) => {
                     self.has_page = false;
-                    self.has_more_rows = rest.rows || rest.alarm;
+                    self.has_more_rows = leftover.has_rows || leftover.has_alarm;
                 }
                 Next::Restart => {
                     assert!(self.submitted.is_empty() && self.recovery.is_none(), "the restart is early");
