@@ -61,7 +61,8 @@ mod error;
 #[doc(hidden)]
 pub mod extension;
 mod key;
-#[cfg(all(test, feature = "sqlite"))]
+#[cfg(test)]
+#[cfg(feature = "sqlite")]
 mod plans;
 mod shard;
 
