@@ -59,7 +59,7 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         );
         execute(db, sql, params![kind, erasure.slot, key])?;
         execute(db, sql!("DELETE", "dead", "kind = ? AND key = ? AND due_at IS NULL"), [kind, key])?;
-        let index = indexed_by(db, "receipt_key");
+        let index = indexed_by(db, "receipt_key")?;
         let sql = format!(
             "UPDATE leasehold_entity_receipt {index} SET reply = '', expires_at = min(expires_at, ?)
             WHERE key = ? AND kind = ? AND call_id IS NOT ?"
