@@ -54,7 +54,7 @@ const REVISION: u32 = 1;
 /// The revision that is installed, or 0 for that of a release up to 0.1.6.
 ///
 /// It stands in the body of `assign`, which all releases have. So it goes whenever an earlier release or its dump replaces the
-/// functions, which would leave an object of its own behind. Reading it needs no right, and no transaction's snapshot hides it.
+/// functions, which would leave an object of its own behind. All roles may read it by default, and no transaction's snapshot hides it.
 const INSTALLED_REVISION: &str =
     "coalesce(substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
   FROM 'revision CONSTANT int := ([0-9]+)')::int, 0)";
@@ -65,10 +65,16 @@ pub(crate) async fn is_current(database: &dyn Database) -> Result<bool, Fault> {
     Ok(!database.query(&SQL, &[]).await?.is_empty())
 }
 
-/// Whether the functions on PostgreSQL have this revision, or a later one.
+/// Whether the functions on PostgreSQL have this revision, or a later one. A role that may not read the text of a function takes them for
+/// earlier ones, whose calls work on all revisions.
 pub(crate) async fn has_latest_functions(database: &dyn Database) -> Result<bool, Fault> {
+    // The server checks the right even for a call that a condition leaves out, so this is a statement of its own.
+    const MAY_READ: &str = "SELECT '' WHERE has_function_privilege('pg_get_functiondef(oid)', 'EXECUTE')";
     static SQL: LazyLock<String> =
         LazyLock::new(|| format!("SELECT '' WHERE {INSTALLED_REVISION} >= {REVISION}"));
+    if database.query(MAY_READ, &[]).await?.is_empty() {
+        return Ok(false);
+    }
     Ok(!database.query(&SQL, &[]).await?.is_empty())
 }
 

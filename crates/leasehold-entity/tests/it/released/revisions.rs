@@ -76,3 +76,28 @@ async fn a_rare_statement_needs_neither_its_function_nor_the_right_to_call_it() 
         assert_eq!(admin.keys("k", "", "", 9).await.unwrap(), ["ada"], "{loss}");
     }
 }
+
+#[tokio::test]
+async fn an_installation_brings_back_a_function_that_was_dropped() {
+    let cluster = Cluster::postgres().await;
+    Storage::install(&cluster.url()).await.unwrap();
+    let latest = functions(&cluster);
+    for function in ["sweep_history", "sweep_history_of", "run_statement"] {
+        cluster.sql(&format!("DROP FUNCTION @{function}"));
+        Storage::install(&cluster.url()).await.unwrap();
+        assert_eq!(functions(&cluster), latest, "{function}");
+    }
+}
+
+#[tokio::test]
+async fn a_role_that_may_not_read_the_text_of_functions_installs_and_connects() {
+    let cluster = Cluster::postgres().await;
+    cluster.sql(
+        "DROP SCHEMA IF EXISTS leasehold_entity CASCADE; CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO app;
+        REVOKE EXECUTE ON FUNCTION pg_get_functiondef(oid) FROM PUBLIC",
+    );
+    let url = url_of(cluster.server(), "app");
+    Storage::install(&url).await.unwrap();
+    Storage::install(&url).await.unwrap();
+    Storage::connect(&url).await.unwrap();
+}

@@ -8,7 +8,7 @@ DECLARE
   path pg_catalog.text := pg_catalog.current_setting('search_path');
   patience pg_catalog.text := pg_catalog.current_setting('lock_timeout');
   is_new pg_catalog.bool := false;
-  installed_revision pg_catalog.int4;
+  installed_revision pg_catalog.int4 := 0;
   -- The tables and functions that were there before.
   earlier pg_catalog.oid[];
   grant_statement pg_catalog.text;
@@ -40,10 +40,15 @@ END first;
 <<layout_1>>
 BEGIN
 EXIT layout_1 WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
-installed_revision := @installed revision@;
+-- A first installation needs no right to read the text of a function.
+IF NOT is_new THEN
+  installed_revision := @installed revision@;
+END IF;
 -- The functions of a later revision serve this release too, but its replicas may need them as they are.
 EXIT layout_1 WHEN installed_revision > @revision@;
-EXIT layout_1 WHEN installed_revision = @revision@ AND @is current@;
+EXIT layout_1 WHEN installed_revision = @revision@ AND @is current@
+  AND to_regproc('@schema@.sweep_history') IS NOT NULL AND to_regproc('@schema@.sweep_history_of') IS NOT NULL
+  AND to_regproc('@schema@.run_statement') IS NOT NULL;
 -- All releases make these. An empty table in place of a lost one would pass for entities without rows.
 EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);
