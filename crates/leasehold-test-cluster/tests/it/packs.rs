@@ -1,6 +1,9 @@
 //! Callers of release 0.1.6 repeat their calls, whose receipts an owner of that release has put into packs.
 
-use crate::{MS, SECOND, databases};
+use crate::{
+    MS, SECOND, databases,
+    support::waits::{TTL, until_ok, with_faults},
+};
 use futures_util::future::try_join_all;
 use leasehold_entity::prelude::*;
 use leasehold_service::{
@@ -13,13 +16,13 @@ use leasehold_test_cluster::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tokio::time::sleep;
 
 const SHARDS: u32 = 2;
 const CALLERS: u32 = 4;
 const ROUNDS: u32 = 10;
-/// Each round ends in time for the five minutes of its packs.
-const ATTEMPTS: usize = 20;
+const FAULTS_FOR: Duration = Duration::from_secs(30);
 
 /// Gives the receipts of marked ids the form in which release 0.1.6 writes them.
 const PACK: &str = "WITH moved AS (DELETE FROM @receipt WHERE kind = 'counter' AND starts_with(call_id, chr(127)) RETURNING *)
@@ -57,11 +60,12 @@ fn a_pack_answers_the_repetitions_of_its_own_calls_and_no_others() {
 
 async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let main = async |replica: Replica| {
-        let shards = replica.node.shards("counters", SHARDS).ttl(6 * SECOND);
+        let shards = replica.node.shards("counters", SHARDS).ttl(TTL);
         Ok(Box::pin(replica.storage.host::<Counter>(()).serve(&replica.network, shards)).await?)
     };
     cluster.start(2, main).await;
-    cluster.with_faults(try_join_all((0..CALLERS).map(|caller| call_in_rounds(cluster, caller)))).await?;
+    let callers = try_join_all((0..CALLERS).map(|caller| call_in_rounds(cluster, caller)));
+    with_faults(cluster, FAULTS_FOR, callers).await?;
     Ok(())
 }
 
@@ -73,16 +77,15 @@ async fn call_in_rounds(cluster: &Cluster, caller: u32) -> Result<(), BoxError> 
     for round in 1..=ROUNDS {
         // The ids of all callers share their packs, as those of one proxy do.
         let id = format!("\x7f0123456789abcdef-{:012x}", round * CALLERS + caller);
-        // A key whose row the database keeps refusing gets no answer.
-        let Some(first) = add(cluster, &key, &id, Attempt::First).await? else { break };
+        let first = add(cluster, &key, &id, Attempt::First).await?;
         sleep(rng.random_range(0..2000) * MS).await;
         if is_postgres() {
             sql(&[PACK])?;
         }
-        let Some(repeated) = add(cluster, &key, &id, Attempt::Repeated).await? else { break };
+        let repeated = add(cluster, &key, &id, Attempt::Repeated).await?;
         assert_eq!((first, repeated), (round, round), "I15: the replies of `{key}`");
         // A handler of that release may have passed the id on.
-        let Some(booked) = add(cluster, &ledger, &id, Attempt::Once).await? else { break };
+        let booked = add(cluster, &ledger, &id, Attempt::Once).await?;
         assert_eq!(booked, round, "I14: the reply of `{ledger}`");
         sleep(rng.random_range(0..4000) * MS).await;
     }
@@ -90,18 +93,15 @@ async fn call_in_rounds(cluster: &Cluster, caller: u32) -> Result<(), BoxError> 
 }
 
 /// Sends the header as a proxy of release 0.1.6 would, until there is a reply.
-async fn add(cluster: &Cluster, key: &str, id: &str, attempt: Attempt) -> Result<Option<u32>, BoxError> {
+async fn add(cluster: &Cluster, key: &str, id: &str, attempt: Attempt) -> Result<u32, BoxError> {
     let proxy = cluster.network.sharded::<Msg>("counters", SHARDS)?.key(key).timeout(5 * SECOND);
     let mut header = Header { key: key.into(), id: id.into(), attempt, watch: false };
-    for _ in 0..ATTEMPTS {
+    let send = async || {
         let result: Result<u32, CallError> = extension::call(&proxy, Msg::Add(Reply::none()), &header).await;
-        if let Ok(count) = result {
-            return Ok(Some(count));
-        }
         if header.attempt == Attempt::First {
             header.attempt = Attempt::Repeated;
         }
-        sleep(SECOND).await;
-    }
-    Ok(None)
+        result
+    };
+    Ok(until_ok("I20", send).await)
 }
