@@ -222,6 +222,16 @@ impl Cluster {
         }
     }
 
+    pub(crate) async fn lock_rows(&self, length: Duration) {
+        if self.world.trial.postgres.is_some() {
+            let origin = self.world.next_origin();
+            let fault = Fault::locked_rows(&mut self.rng.borrow_mut());
+            self.world.begin(origin, fault, None);
+            sleep(length).await;
+            self.world.end(|other, _| other == origin);
+        }
+    }
+
     async fn restart_with(&self, replica: &str, main: Option<Rc<Main>>) {
         let host = self.host(replica);
         self.stop(replica).await;

@@ -10,7 +10,7 @@ use leasehold::{
     BoxError,
     store::driver::{Collection, Condition, Driver, Selection, Swap},
 };
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 /// Like [`run`](crate::run), but returns the first failure as it is.
 #[track_caller]
@@ -49,6 +49,11 @@ pub fn is_postgres() -> bool {
 /// On PostgreSQL, commits stay open for some milliseconds, until the next round of faults or the healing.
 pub fn keep_commits_open(cluster: &Cluster) {
     cluster.keep_commits_open();
+}
+
+/// On PostgreSQL, a user's transaction locks rows of an entity that is being written. Returns when that has ended.
+pub async fn lock_rows(cluster: &Cluster, length: Duration) {
+    cluster.lock_rows(length).await;
 }
 
 /// Adds a number to the digest, by which two runs are compared.

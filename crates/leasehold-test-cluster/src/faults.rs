@@ -97,6 +97,11 @@ pub(crate) enum Kind {
     },
     /// Only on PostgreSQL. A user's transaction locks the rows of an entity that is being written.
     LockedRows(LockedTable),
+    /// Only on PostgreSQL. Commits arrive a second time, when their owner rows must refuse them. A former owner's commits are too rare
+    /// to try that with each sort of change.
+    DuplicateCommits {
+        after: Duration,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -244,6 +249,10 @@ impl Fault {
         let lengths = lengths.choose(rng).expect("there are three").clone();
         let kind = Kind::OpenCommits { length: millis(rng, lengths), yields: rng.random_bool(0.7) };
         Self { host: None, kind }
+    }
+
+    pub(crate) fn duplicate_commits(rng: &mut StdRng) -> Self {
+        Self { host: None, kind: Kind::DuplicateCommits { after: millis(rng, 100..=1500) } }
     }
 
     pub(crate) fn locked_rows(rng: &mut StdRng) -> Self {

@@ -25,12 +25,12 @@ use leasehold_entity::{
     Storage, StorageError,
     extension::{
         Sql, Verb,
-        relay::{Job, relayed},
+        relay::{Job, Run, relayed},
     },
 };
 use rand::{SeedableRng, rngs::StdRng};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, mpsc},
     thread,
     time::{Duration, SystemTime},
@@ -44,17 +44,27 @@ type Result<T> = std::result::Result<T, BoxError>;
 type Errand = Box<dyn for<'a> FnOnce(&'a mut Backend) -> LocalBoxFuture<'a, ()> + Send>;
 
 /// What the runs count.
-pub(crate) const LIMITS: [&str; 6] =
-    [COMMIT_WAITS, OTHER_WAITS, TIMES_OUT_FOR_COMMIT, TIMES_OUT_FOR_ROWS, OUTLASTS_SENDER, UPGRADE];
+pub(crate) const LIMITS: [&str; 7] = [
+    COMMIT_WAITS,
+    OTHER_WAITS,
+    TIMES_OUT_FOR_COMMIT,
+    TIMES_OUT_FOR_ROWS,
+    OUTLASTS_SENDER,
+    DUPLICATE,
+    UPGRADE,
+];
 const COMMIT_WAITS: &str = "a commit that waits for an open commit";
 const OTHER_WAITS: &str = "a repair or upkeep that waits for another transaction";
 const TIMES_OUT_FOR_COMMIT: &str = "a commit that fails beside an open commit";
 const TIMES_OUT_FOR_ROWS: &str = "a commit that fails beside locked rows";
 const OUTLASTS_SENDER: &str = "an open commit that its sender has given up";
+const DUPLICATE: &str = "a commit that arrives again";
 const UPGRADE: &str = "an upgrade of the tables";
 
 /// The simulated time that a wait for a lock takes before it fails. The functions allow 10 ms to 500 ms.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+/// How many duplicates can be on their way. Each costs as much as a commit.
+const MAX_DUPLICATES: usize = 8;
 
 /// Like `in_memory`, in a new copy of the template.
 pub(crate) fn open(
@@ -73,6 +83,7 @@ pub(crate) fn open(
         runtimes: BTreeMap::new(),
         open_commit: None,
         has_locked_rows: false,
+        duplicates: VecDeque::new(),
         upgrade_at: template.has_upgrade.then_some(start + upgrade_after),
     };
     let model = server.ask(async |backend| backend.driver(CLIENT).await)?;
@@ -126,6 +137,8 @@ struct Server {
     /// There is at most one. It outlasts its process.
     open_commit: Option<OpenCommit>,
     has_locked_rows: bool,
+    /// Commits that have been answered, and when each arrives again.
+    duplicates: VecDeque<(SystemTime, Run)>,
     upgrade_at: Option<SystemTime>,
 }
 
@@ -170,6 +183,12 @@ impl Server {
             self.has_locked_rows = false;
             self.ask(async |backend| backend.unlock_rows().await)?;
         }
+        let has_rival = self.open_commit.is_some() || self.has_locked_rows;
+        while !has_rival && let Some((_, duplicate)) = self.duplicates.pop_front_if(|(at, _)| now >= *at) {
+            reach(DUPLICATE);
+            let conduct = Conduct { stays_open: false, times_out: false };
+            self.ask(async move |backend| backend.run(CLIENT, now, duplicate, conduct).await)?;
+        }
         if self.upgrade_at.take_if(|at| now >= *at).is_some() {
             reach(UPGRADE);
             LOG.with_borrow_mut(|log| log.note("the tables of the last release are upgraded"));
@@ -185,7 +204,7 @@ impl Server {
         let host = LOG.with_borrow(|log| log.host);
         let is_commit = job.verb == Verb::Commit;
         self.reconnect(host, is_commit)?;
-        if let Some(key) = job.key.clone() {
+        if let Some(key) = job.key {
             self.lock_rows(key)?;
         }
         let rival = self.open_commit;
@@ -193,7 +212,13 @@ impl Server {
         let is_rival_stubborn = self.has_locked_rows || rival.is_some_and(|commit| !commit.yields);
         let conduct = Conduct { stays_open: opening.is_some(), times_out: is_commit && is_rival_stubborn };
         let now = self.clock.time();
-        let ending = self.ask(async move |backend| backend.run(host, now, job, conduct).await)?;
+        let ending = self.ask(async move |backend| backend.run(host, now, job.run, conduct).await)?;
+        // A commit that has failed is known to have changed nothing, so it must not come again.
+        if let Some(duplicate) = job.duplicate
+            && ending == Ending::Succeeded
+        {
+            self.send_again(host, duplicate);
+        }
 
         match (ending, opening) {
             (Ending::Open, Some((length, yields))) => {
@@ -216,6 +241,17 @@ impl Server {
                 Ok(LOCK_TIMEOUT)
             }
             _ => Ok(Duration::ZERO),
+        }
+    }
+
+    fn send_again(&mut self, host: Host, duplicate: Run) {
+        let delay = self
+            .faults
+            .find(host, |kind| if let Kind::DuplicateCommits { after } = kind { Some(after) } else { None });
+        if let Some(delay) = delay
+            && self.duplicates.len() < MAX_DUPLICATES
+        {
+            self.duplicates.push_back((self.clock.time() + delay, duplicate));
         }
     }
 
@@ -262,6 +298,8 @@ impl Server {
         self.catch_up()?;
         let only_selects = statements.iter().all(|statement| statement.trim_start().starts_with("SELECT"));
         if !only_selects {
+            // After a restore, the owner rows would allow them again.
+            self.duplicates.clear();
             self.open_commit = None;
             self.has_locked_rows = false;
             self.ask(async |backend| backend.end_rivals().await)?;

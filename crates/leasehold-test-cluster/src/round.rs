@@ -35,6 +35,7 @@ pub(crate) struct Repertoire {
     moments: Vec<Moment>,
     opens_commits: bool,
     locks_rows: bool,
+    duplicates_commits: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -68,7 +69,8 @@ impl Repertoire {
         let kinds = Kind::NAMES.into_iter().sample(rng, count);
         let opens_commits = is_postgres && rng.random_bool(0.8);
         let locks_rows = is_postgres && rng.random_bool(0.6);
-        Self { kinds, moments, opens_commits, locks_rows }
+        let duplicates_commits = is_postgres && rng.random_bool(0.7);
+        Self { kinds, moments, opens_commits, locks_rows, duplicates_commits }
     }
 
     fn fault(&self, rng: &mut StdRng, replicas: Host) -> Fault {
@@ -96,12 +98,11 @@ impl Repertoire {
             }
         }
         plan.extend(rng.random_bool(0.1).then_some((Duration::ZERO, Planned::RollingRestart)));
-        plan.extend(self.plan_rivals(rng));
+        plan.extend(self.plan_for_postgres(rng));
         plan
     }
 
-    /// The faults that make transactions of PostgreSQL overlap.
-    fn plan_rivals(&self, rng: &mut StdRng) -> Vec<(Duration, Planned)> {
+    fn plan_for_postgres(&self, rng: &mut StdRng) -> Vec<(Duration, Planned)> {
         let mut plan = Vec::new();
         if self.opens_commits {
             plan.push((Duration::ZERO, Planned::Blind(Fault::brief_open_commits(rng), None)));
@@ -109,6 +110,9 @@ impl Repertoire {
                 let at = millis(rng, 20..=6000);
                 plan.extend(aim_at(Moment::OpenCommit, rng).into_iter().map(|planned| (at, planned)));
             }
+        }
+        if self.duplicates_commits {
+            plan.push((Duration::ZERO, Planned::Blind(Fault::duplicate_commits(rng), None)));
         }
         if self.locks_rows {
             for _ in 0..rng.random_range(1..=2) {

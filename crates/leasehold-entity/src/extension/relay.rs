@@ -32,8 +32,31 @@ pub struct Job {
     pub verb: Verb,
     /// For a commit, the last entity that it changes.
     pub key: Option<Arc<str>>,
-    /// Carries it out, and returns whether it has succeeded.
-    pub run: Box<dyn FnOnce(Driver) -> BoxFuture<'static, bool> + Send>,
+    pub run: Run,
+    /// For a commit without a claim: sends it once more, and drops the answer.
+    pub duplicate: Option<Run>,
+}
+
+/// Carries a request out, and returns whether it has succeeded.
+pub type Run = Box<dyn FnOnce(Driver) -> BoxFuture<'static, bool> + Send>;
+
+impl Job {
+    fn new<T: Send + 'static, F: Future<Output = Result<T, Fault>> + Send + 'static>(
+        verb: Verb,
+        request: impl FnOnce(Arc<dyn Database>) -> F + Send + 'static,
+    ) -> (Self, oneshot::Receiver<Result<T, Fault>>) {
+        let (sender, answer) = oneshot::channel();
+        let run: Run = Box::new(|driver| {
+            Box::pin(async move {
+                let answer = request(driver.0).await;
+                let has_succeeded = answer.is_ok();
+                // The process that has asked may have crashed.
+                let _ = sender.send(answer);
+                has_succeeded
+            })
+        });
+        (Self { verb, key: None, run, duplicate: None }, answer)
+    }
 }
 
 /// A storage that gives its requests to `relay`. If the future of that ends before the job, the outcome is unknown. `model` only
@@ -56,23 +79,21 @@ impl Relayed {
     fn send<T: Send + 'static, F: Future<Output = Result<T, Fault>> + Send + 'static>(
         &self,
         verb: Verb,
-        key: Option<Arc<str>>,
         request: impl FnOnce(Arc<dyn Database>) -> F + Send + 'static,
     ) -> Answer<'_, T> {
-        let (sender, mut answer) = oneshot::channel();
-        let run = |driver: Driver| -> BoxFuture<'static, bool> {
-            Box::pin(async move {
-                let answer = request(driver.0).await;
-                let has_succeeded = answer.is_ok();
-                // The process that has asked may have crashed.
-                let _ = sender.send(answer);
-                has_succeeded
-            })
-        };
+        let (job, answer) = Job::new(verb, request);
+        self.relay(job, answer)
+    }
+
+    fn relay<T: Send + 'static>(
+        &self,
+        job: Job,
+        mut answer: oneshot::Receiver<Result<T, Fault>>,
+    ) -> Answer<'_, T> {
         Box::pin(async move {
             // No real request is answered within one poll.
             tokio::task::yield_now().await;
-            (self.relay)(Job { verb, key, run: Box::new(run) }).await;
+            (self.relay)(job).await;
             match answer.try_recv() {
                 Ok(Ok(value)) => Ok(value),
                 Ok(Err(Fault { kind, why })) => {
@@ -90,7 +111,7 @@ impl Database for Relayed {
     }
 
     fn id(&self) -> Answer<'_, String> {
-        self.send(Verb::Other, None, |database| async move { database.id().await })
+        self.send(Verb::Other, |database| async move { database.id().await })
     }
 
     fn table(&self, name: &str) -> String {
@@ -103,12 +124,12 @@ impl Database for Relayed {
 
     fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
         let name = name.to_owned();
-        self.send(Verb::Other, None, |database| async move { database.has_table(&name).await })
+        self.send(Verb::Other, |database| async move { database.has_table(&name).await })
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
         let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
-        self.send(Verb::Other, None, move |database| async move {
+        self.send(Verb::Other, move |database| async move {
             let values: Vec<_> = values.iter().map(String::as_str).collect();
             database.query(sql, &values).await
         })
@@ -123,42 +144,52 @@ impl Database for Relayed {
         let kind = kind.to_owned();
         let to = to.clone();
         let replacing = replacing.map(str::to_owned);
-        self.send(Verb::Other, None, |database| async move {
-            database.assign(&kind, &to, replacing.as_deref()).await
-        })
+        self.send(
+            Verb::Other,
+            |database| async move { database.assign(&kind, &to, replacing.as_deref()).await },
+        )
     }
 
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
-        let key = parts.iter().rev().find_map(last_key);
-        self.send(Verb::Commit, key, |database| async move { database.commit(parts).await })
+        let commit = || {
+            let parts = parts.clone();
+            Job::new(Verb::Commit, |database| async move { database.commit(parts).await })
+        };
+        let (mut job, answer) = commit();
+        job.key = parts.iter().rev().find_map(last_key);
+        if parts.iter().all(|part| part.previous.is_some()) {
+            let (duplicate, _) = commit();
+            job.duplicate = Some(duplicate.run);
+        }
+        self.relay(job, answer)
     }
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
-        self.send(Verb::Read, None, |database| async move { database.read(reads).await })
+        self.send(Verb::Read, |database| async move { database.read(reads).await })
     }
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
-        self.send(Verb::SearchAlarms, None, |database| async move { database.due(search).await })
+        self.send(Verb::SearchAlarms, |database| async move { database.due(search).await })
     }
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
-        self.send(Verb::SearchAlarms, None, |database| async move { database.search(search).await })
+        self.send(Verb::SearchAlarms, |database| async move { database.search(search).await })
     }
 
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
-        self.send(Verb::SearchAlarms, None, |database| async move { database.due_tasks(search).await })
+        self.send(Verb::SearchAlarms, |database| async move { database.due_tasks(search).await })
     }
 
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
-        self.send(Verb::Other, None, |database| async move { database.mark(marks).await })
+        self.send(Verb::Other, |database| async move { database.mark(marks).await })
     }
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
-        self.send(Verb::Other, None, |database| async move { database.count(kind).await })
+        self.send(Verb::Other, |database| async move { database.count(kind).await })
     }
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
-        self.send(Verb::Other, None, move |database| async move { database.sweep(swept, limit).await })
+        self.send(Verb::Other, move |database| async move { database.sweep(swept, limit).await })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
     database::Template,
     faults::{Host, LockedTable},
 };
-use leasehold_entity::extension::relay::{Driver, Job};
+use leasehold_entity::extension::relay::{Driver, Run};
 use std::{
     collections::BTreeMap,
     time::{Duration, SystemTime},
@@ -79,8 +79,7 @@ impl Backend {
     /// Replaces the first database that no other run uses. So even a run that is killed leaves nothing behind for long.
     pub(super) async fn open(template: &Template, seed: u64) -> Result<Self> {
         let lock = connect(&template.server).await?;
-        let first_free =
-            "SELECT 'leasehold_run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
+        let first_free = "SELECT 'leasehold_run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
         let name = select(&lock, first_free).await?.ok_or("too many runs use the server")?;
         lock.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
         lock.batch_execute(&format!("CREATE DATABASE {name} TEMPLATE {}", template.name)).await?;
@@ -136,11 +135,11 @@ impl Backend {
         &mut self,
         host: Host,
         time: SystemTime,
-        job: Job,
+        job: Run,
         conduct: Conduct,
     ) -> Result<Ending> {
         self.set(time, conduct.times_out).await?;
-        let job = (job.run)(self.driver(host).await?);
+        let job = job(self.driver(host).await?);
         let ending = |has_succeeded| if has_succeeded { Ending::Succeeded } else { Ending::Failed };
         if conduct.stays_open {
             self.control

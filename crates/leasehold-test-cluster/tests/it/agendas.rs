@@ -20,7 +20,7 @@ use leasehold_entity::{extension::admin::Admin, prelude::*};
 use leasehold_service::CallError;
 use leasehold_test_cluster::{
     Cluster,
-    extension::{is_postgres, sql},
+    extension::{is_postgres, lock_rows, sql},
 };
 use model::{Letter, Model};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -100,7 +100,20 @@ impl Client<'_> {
                 sleep(SECOND).await;
             }
         };
-        tokio::join!(self.call(until, of_calls), self.operate(until, of_operator), audits);
+        tokio::join!(self.call(until, of_calls), self.operate(until, of_operator), audits, self.lock(until));
+    }
+
+    /// Trouble that is not the fault of the work must not use up its attempts.
+    async fn lock(&self, until: Instant) {
+        while self.shared.record().phase == Phase::Faults && Instant::now() < until {
+            lock_rows(self.cluster, 700 * MS).await;
+            // The faults that stand for a damaged row have the second text.
+            let blamed = count(
+                "@message WHERE error NOT LIKE '%planned%' AND error NOT LIKE '%the simulated database%'",
+            );
+            assert_eq!(blamed, 0, "I27: a lock or an outage has counted as a failure of the work");
+            sleep(700 * MS).await;
+        }
     }
 
     /// A lone call is committed in another way than several.

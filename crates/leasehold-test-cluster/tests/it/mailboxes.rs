@@ -13,7 +13,7 @@ use leasehold_entity::{
     extension::admin::{Action, Admin, Error, Message, Selection},
     prelude::*,
 };
-use leasehold_test_cluster::Cluster;
+use leasehold_test_cluster::{Cluster, extension::keep_commits_open};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, ops::Range, time::Duration};
@@ -126,9 +126,12 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         operator.admin.send(bystander.kind(), bystander.key, "\"Unknown\"").await?;
     }
 
+    // No other fault keeps the owner from working beside this repair.
+    keep_commits_open(cluster);
+    operator.repair_flood(target, FEW..FEW + FLOOD, takes, rng).await;
     let rounds = async {
         let began = Instant::now();
-        let mut first = FEW;
+        let mut first = FEW + FLOOD;
         while began.elapsed() < WORKS_FOR {
             operator.repair_flood(target, first..first + FLOOD, takes, rng).await;
             first += FLOOD;

@@ -41,6 +41,10 @@ fn a_seed_repeats_all_of_its_events() {
 fn safety_and_progress_hold_under_seeded_faults() {
     let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
     let (mut faults, mut unreached) = (0, extension::faults().chain(LIMITS).collect::<Vec<_>>());
+    #[cfg(feature = "_postgres")]
+    if databases::is_on_postgres(0) {
+        unreached.extend(extension::faults_of_postgres());
+    }
     for first in (setting("LEASEHOLD_FIRST_SEED").unwrap_or(QUICK_SEEDS)..).step_by(SEEDS as usize) {
         let findings = databases::run(first..first + SEEDS, simulate);
         faults += findings.faults;

@@ -27,7 +27,8 @@ impl Server {
     /// time. Its statistics and the rows of the last runs then outlast the test.
     pub(super) fn start() -> Self {
         let mut own = None;
-        let url = std::env::var("LEASEHOLD_SEEDS_SERVER").unwrap_or_else(|_| own.insert(start_own()).0.socket_url());
+        let url = std::env::var("LEASEHOLD_SEEDS_SERVER")
+            .unwrap_or_else(|_| own.insert(start_own()).0.socket_url());
         let install = install_sql();
         let last_release = [ROLE, LAST_RELEASE, EMPTY].join(";");
         let current = Template::create(&url, "leasehold_current", &install, None).unwrap();
