@@ -1,9 +1,9 @@
 //! What a test is given.
 
 use crate::{
-    aim::Moment,
     faults::{Fault, Host, Kind, name},
     log::LOG,
+    moment::Moment,
     round::{self, Repertoire},
     world::{Machine, Main, Status, World},
 };
@@ -43,12 +43,8 @@ impl Deref for Cluster {
 impl Cluster {
     pub(crate) fn new(world: Rc<World>, client: Replica) -> Self {
         let mut rng = StdRng::seed_from_u64(world.trial.seed);
-        Self {
-            repertoire: Repertoire::choose(&mut rng, world.trial.postgres.is_some()),
-            rng: rng.into(),
-            world,
-            client,
-        }
+        let repertoire = Repertoire::choose(&mut rng, world.trial.postgres.is_some());
+        Self { world, client, repertoire, rng: rng.into() }
     }
 
     /// The seed of this run. Choose the workload by it.
@@ -71,16 +67,16 @@ impl Cluster {
         replicas: usize,
         main: impl AsyncFn(Replica) -> Result<T, BoxError> + 'static,
     ) {
-        let (main, program) = (erase(main), self.world.replicas());
+        let main = erase(main);
+        let program = self.world.replicas();
         assert!(
             replicas <= MAX_REPLICAS - usize::from(program),
             "a test cluster has at most {MAX_REPLICAS} replicas"
         );
-        self.world.machines.borrow_mut().extend((0..replicas).map(|_| Machine {
-            main: main.clone(),
-            program,
-            status: Status::Down,
-        }));
+        for _ in 0..replicas {
+            let machine = Machine { main: main.clone(), program, status: Status::Down };
+            self.world.machines.borrow_mut().push(machine);
+        }
         for host in program + 1..=self.world.replicas() {
             self.until_up(host).await;
         }
@@ -130,11 +126,9 @@ impl Cluster {
     pub fn slow_down(&self) {
         let mut rng = self.begin_round();
         for _ in 0..rng.random_range(1..=3) {
-            self.world.begin(
-                self.world.next_origin(),
-                Fault::slow(&mut rng, self.world.replicas(), 300),
-                None,
-            );
+            let origin = self.world.next_origin();
+            let fault = Fault::slow(&mut rng, self.world.replicas(), 300);
+            self.world.begin(origin, fault, None);
         }
     }
 
@@ -266,12 +260,14 @@ impl Cluster {
 
     /// Rounds of faults beside this may keep the replica down for any time.
     async fn until_up(&self, host: Host) {
-        let mut faults = self.world.faults.get();
+        let mut faults_before = self.world.faults.get();
         while timeout(START_WITHIN, self.world.until(host, Status::Up)).await.is_err() {
+            let faults = self.world.faults.get();
             assert!(
-                std::mem::replace(&mut faults, self.world.faults.get()) < faults,
+                faults > faults_before,
                 "`main` of r{host} keeps failing or does not return; let it return what must be kept"
             );
+            faults_before = faults;
         }
     }
 }

@@ -1,17 +1,17 @@
 //! What the faults do to a request for the database.
 
 use crate::{
-    aim::{self, Moment},
+    aim,
     faults::{Active, CLIENT, Host, Kind, millis},
     lock,
     log::LOG,
+    moment::Moment,
 };
 use leasehold_entity::{
     Storage,
     extension::{self, Failure, Fate, Request, Verb},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
@@ -24,21 +24,12 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time enough for a pause or a crash to fall between a request and its answer.
 const LATENCY: Duration = Duration::from_millis(4);
 
-/// A database on a PostgreSQL server, of which a run takes a copy in place of SQLite.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Template {
-    /// The address of a superuser, with the name of any database at its end.
-    pub(crate) server: String,
-    pub(crate) name: String,
-    pub(crate) has_upgrade: bool,
-}
-
 pub(crate) struct Database {
     storage: Storage,
     faults: Active,
     /// The key that was written last while no row was bad.
     last_key: Arc<Mutex<Option<Arc<str>>>>,
-    /// By key: the replica that has last read or written it.
+    /// The replica that has last read or written each key.
     owners: Arc<Mutex<HashMap<Arc<str>, Host>>>,
 }
 
@@ -47,35 +38,30 @@ impl Database {
         Self { storage, faults, last_key: Arc::default(), owners: Arc::default() }
     }
 
-    /// Its tasks run on the current runtime. `changes` tells of each fault that begins or ends.
+    /// The tasks of the returned storage run on the current runtime. `changes` tells of each fault that begins or ends.
     pub(crate) fn connect(&self, host: Host, seed: u64, mut changes: watch::Receiver<()>) -> Storage {
-        let (storage, faults) = (self.intercept(host, seed), self.faults.clone());
+        let storage = self.intercept(host, seed);
+        let faults = self.faults.clone();
         let own = storage.clone();
         changes.mark_changed();
         tokio::spawn(async move {
             let mut _taken = None;
             while changes.changed().await.is_ok() {
-                _taken = has_back_pressure(&faults, host).then(|| extension::fill_room(&own));
+                _taken =
+                    if has_back_pressure(&faults, host) { Some(extension::fill_room(&own)) } else { None };
             }
         });
         storage
     }
 
     fn intercept(&self, host: Host, seed: u64) -> Storage {
-        let (faults, last_key, rng) =
-            (self.faults.clone(), self.last_key.clone(), Mutex::new(StdRng::seed_from_u64(seed)));
+        let faults = self.faults.clone();
+        let last_key = self.last_key.clone();
+        let rng = Mutex::new(StdRng::seed_from_u64(seed));
         let owners = self.owners.clone();
         extension::intercept(&self.storage, move |request| {
             LOG.with_borrow_mut(|log| log.witness((request.verb as u8, &request.keys, request.bytes)));
-            if request.carries.result {
-                aim::reach(Moment::TaskEnd);
-            } else if request.verb == Verb::Commit && (!request.keys.is_empty() || request.carries.checkpoint)
-            {
-                aim::reach(Moment::BeforeCommit);
-                if has_back_pressure(&faults, host) {
-                    aim::reach(Moment::BackPressure);
-                }
-            }
+            aim_before_request(&faults, host, request);
             lock(&owners).extend(request.keys.iter().map(|key| (key.clone(), host)));
             let receiver = request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
             let receiver = receiver.filter(|owner| *owner != host);
@@ -86,12 +72,19 @@ impl Database {
             if bad_row.is_none() && request.verb == Verb::Commit && !request.keys.is_empty() {
                 *last_key = request.keys.last().cloned();
             }
-            match bad_row.filter(|_| last_key.as_ref().is_some_and(|key| request.keys.contains(key))) {
-                Some(true) if request.verb == Verb::Commit => refusal(LATENCY, Failure::Rejected),
-                // Like a damaged page.
-                Some(false) => refusal(LATENCY, Failure::Unavailable),
-                _ => aim_before_answer(request, receiver, fate(&faults, host, request, &mut lock(&rng))),
+            let touches_last_key = last_key.as_ref().is_some_and(|key| request.keys.contains(key));
+            if touches_last_key && let Some(is_rejected) = bad_row {
+                if !is_rejected {
+                    // The row fails like one on a damaged page.
+                    return refusal(LATENCY, Failure::Unavailable);
+                }
+                if request.verb == Verb::Commit {
+                    return refusal(LATENCY, Failure::Rejected);
+                }
             }
+            let fate = fate(&faults, host, request, &mut lock(&rng));
+            aim_before_answer(request, receiver, &fate);
+            fate
         })
     }
 }
@@ -100,24 +93,35 @@ fn has_back_pressure(faults: &Active, host: Host) -> bool {
     faults.has(host, |kind| matches!(kind, Kind::BackPressure { .. }))
 }
 
-/// `receiver` is the other replica to which it sends a message.
-fn aim_before_answer(request: &Request, receiver: Option<Host>, fate: Fate) -> Fate {
+/// Reaches the moments that lie before the database gets a request.
+fn aim_before_request(faults: &Active, host: Host, request: &Request) {
+    let has_changes = !request.keys.is_empty() || request.carries.checkpoint;
+    if request.carries.result {
+        aim::reach(Moment::TaskEnd);
+    } else if request.verb == Verb::Commit && has_changes {
+        aim::reach(Moment::BeforeCommit);
+        if has_back_pressure(faults, host) {
+            aim::reach(Moment::BackPressure);
+        }
+    }
+}
+
+/// Reaches the moments between a request that succeeds and its answer. `receiver` is the other replica to which the request sends a message.
+fn aim_before_answer(request: &Request, receiver: Option<Host>, fate: &Fate) {
+    let Fate { runs_after: Some(runs_after), failure: None, .. } = *fate else { return };
     let moments = [
         (request.carries.receipt, Moment::BeforeReply),
         (request.carries.checkpoint, Moment::AfterSave),
         (receiver.is_some(), Moment::BeforeDelivery),
     ];
-    for (_, moment) in
-        moments.into_iter().filter(|(is_carried, moment)| *is_carried && aim::is_awaited(*moment))
-    {
-        if let Some(runs_after) = fate.runs_after.filter(|_| fate.failure.is_none()) {
+    for (is_carried, moment) in moments {
+        if is_carried && aim::is_awaited(moment) {
             tokio::spawn(async move {
                 tokio::time::sleep(runs_after + Duration::from_millis(1)).await;
                 aim::reach_with(moment, receiver);
             });
         }
     }
-    fate
 }
 
 const fn refusal(answers_after: Duration, failure: Failure) -> Fate {
@@ -135,35 +139,46 @@ fn fate(faults: &Active, host: Host, request: &Request, rng: &mut StdRng) -> Fat
     }) {
         return refusal(LATENCY, Failure::Unavailable);
     }
-    let slow = faults.find(host, |kind| {
+    let Pace { takes, statement_timeout } = pace(faults, host, request);
+    if let Some(limit) = statement_timeout
+        && takes > limit
+    {
+        return refusal(limit, Failure::Cancelled);
+    }
+    if takes > RESPONSE_TIMEOUT || faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: true }) {
+        return unanswered(Some(takes));
+    }
+    if faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: false }) {
+        return Fate { answers_after: takes, ..unanswered(Some(takes / 2)) };
+    }
+    if faults.has(host, |kind| kind == Kind::LossyDatabase) && rng.random_bool(0.25) {
+        // The request is lost, or its answer is lost, or it runs after its sender has given up.
+        let late = takes + millis(rng, 1..=10_000);
+        let choices = [None, Some(takes), Some(late)];
+        let runs_after = choices[rng.random_range(0..3)];
+        return Fate { answers_after: takes, ..unanswered(runs_after) };
+    }
+    Fate { runs_after: Some(takes / 2), answers_after: takes, failure: None }
+}
+
+/// How long a request takes, and after which time the database cancels it.
+struct Pace {
+    takes: Duration,
+    statement_timeout: Option<Duration>,
+}
+
+fn pace(faults: &Active, host: Host, request: &Request) -> Pace {
+    let slow_database = faults.find(host, |kind| {
         let Kind::SlowDatabase { latency, per_row, per_kib, statement_timeout } = kind else { return None };
-        Some((
-            latency + per_row * request.keys.len() as u32 + per_kib * (request.bytes >> 10) as u32,
-            statement_timeout,
-        ))
+        let rows = request.keys.len() as u32;
+        let kib = (request.bytes >> 10) as u32;
+        Some(Pace { takes: latency + per_row * rows + per_kib * kib, statement_timeout })
     });
     let slow_commit = faults.find(host, |kind| match kind {
         Kind::SlowCommits { latency } | Kind::BackPressure { latency } if request.verb == Verb::Commit => {
-            Some((latency, None))
+            Some(Pace { takes: latency, statement_timeout: None })
         }
         _ => None,
     });
-    let (takes, statement_timeout) = slow_commit.or(slow).unwrap_or((LATENCY, None));
-    match statement_timeout {
-        Some(limit) if takes > limit => refusal(limit, Failure::Cancelled),
-        _ if takes > RESPONSE_TIMEOUT
-            || faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: true }) =>
-        {
-            unanswered(Some(takes))
-        }
-        _ if faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: false }) => {
-            Fate { answers_after: takes, ..unanswered(Some(takes / 2)) }
-        }
-        _ if faults.has(host, |kind| kind == Kind::LossyDatabase) && rng.random_bool(0.25) => {
-            let runs_after =
-                [None, Some(takes), Some(takes + millis(rng, 1..=10_000))][rng.random_range(0..3)];
-            Fate { answers_after: takes, ..unanswered(runs_after) }
-        }
-        _ => Fate { runs_after: Some(takes / 2), answers_after: takes, failure: None },
-    }
+    slow_commit.or(slow_database).unwrap_or(Pace { takes: LATENCY, statement_timeout: None })
 }

@@ -3,7 +3,7 @@
 
 #[cfg(target_os = "linux")]
 pub use crate::replay::{clock_gettime, getrandom};
-pub use crate::{aim::Moment, database::Template, search::Findings};
+pub use crate::{findings::Findings, moment::Moment, trial::Template};
 
 use crate::{Cluster, aim::CALLED_OFF, faults::Kind, log::LOG, search, world};
 use leasehold::{
@@ -97,7 +97,7 @@ pub fn faults() -> impl Iterator<Item = &'static str> {
     Kind::NAMES.into_iter().chain(Moment::ALL.map(Moment::name)).chain([CALLED_OFF])
 }
 
-/// The same for what only PostgreSQL has.
+/// Like [`faults`], for what only PostgreSQL has.
 #[cfg(feature = "_postgres")]
 pub fn faults_of_postgres() -> impl Iterator<Item = &'static str> {
     crate::postgres::LIMITS.into_iter().chain([Moment::OpenCommit.name()])

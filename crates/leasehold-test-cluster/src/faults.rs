@@ -17,14 +17,14 @@ pub(crate) const CLIENT: Host = 0;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Fault {
-    /// `None` for all.
+    /// The host that has the fault, or `None` for all.
     pub(crate) host: Option<Host>,
     pub(crate) kind: Kind,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
-    /// Without its host, nothing tells the store and the peers.
+    /// If the host crashes with the process, nothing tells the store and the peers.
     Crash {
         with_host: bool,
     },
@@ -35,7 +35,7 @@ pub(crate) enum Kind {
     SlowLinks {
         latency: Duration,
     },
-    /// Its connections are reset, and a new one takes so long, as when a name is resolved slowly.
+    /// The host's connections are reset, and a new one takes so long, as when a name is resolved slowly.
     SlowConnections {
         takes: Duration,
     },
@@ -67,25 +67,25 @@ pub(crate) enum Kind {
     SlowCommits {
         latency: Duration,
     },
-    /// The same, and the room for uncommitted changes is full, so turns wait for it.
+    /// Commits are slow, and the room for uncommitted changes is full, so turns wait for it.
     BackPressure {
         latency: Duration,
     },
     DatabaseDown {
         hangs: bool,
     },
-    /// It carries out each request, and no answer arrives. Unless it hangs, the connection breaks at once.
+    /// The database carries out each request, and no answer arrives. Unless it hangs, the connection breaks at once.
     MuteDatabase {
         hangs: bool,
     },
     DatabaseRefuses(Verb),
-    /// It loses requests and answers, and commits late.
+    /// The database loses requests and answers, and commits late.
     LossyDatabase,
-    /// The row of the entity that was written last.
+    /// The database refuses the row of the entity that was written last.
     BadRow {
         is_rejected: bool,
     },
-    /// Of the time of day.
+    /// The host's time of day is ahead by so much, or behind if that is negative.
     ClockOffset {
         millis: i64,
     },
@@ -116,7 +116,7 @@ pub(crate) enum LockedTable {
 }
 
 impl Kind {
-    /// Of the faults that both databases have.
+    /// The names of the faults that both databases have.
     pub(crate) const NAMES: [&str; 21] = [
         "Crash",
         "Pause",
@@ -149,9 +149,9 @@ impl Kind {
 /// Where a fault comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// With its number in the plan of the run.
+    /// The seed has planned the fault, under this number.
     Seed(u32),
-    /// With a number that tells it from an equal one. A new round does not end it.
+    /// The test has asked for the fault. The number tells it from an equal one. A new round does not end it.
     Script(u32),
 }
 
@@ -163,20 +163,50 @@ impl Origin {
 
 /// The faults that are in force.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Active(pub(crate) Arc<Mutex<Vec<(Origin, Fault)>>>);
+pub(crate) struct Active(Arc<Mutex<Vec<InForce>>>);
+
+#[derive(Debug)]
+struct InForce {
+    origin: Origin,
+    fault: Fault,
+}
 
 impl Active {
+    pub(crate) fn add(&self, origin: Origin, fault: Fault) {
+        lock(&self.0).push(InForce { origin, fault });
+    }
+
+    /// Removes the faults that are over, and returns them.
+    pub(crate) fn remove(&self, is_over: impl Fn(Origin, Fault) -> bool) -> Vec<Fault> {
+        let mut all = lock(&self.0);
+        let ended = all.extract_if(.., |entry| is_over(entry.origin, entry.fault));
+        ended.map(|entry| entry.fault).collect()
+    }
+
+    /// The faults of `host`, from the oldest to the latest.
+    pub(crate) fn kinds_of(&self, host: Host) -> Vec<Kind> {
+        lock(&self.0).iter().filter(|entry| entry.fault.hits(host)).map(|entry| entry.fault.kind).collect()
+    }
+
+    /// Whether the script of the test has given `host` a fault.
+    pub(crate) fn is_scripted(&self, host: Host) -> bool {
+        lock(&self.0).iter().any(|entry| entry.origin.is_script() && entry.fault.host == Some(host))
+    }
+
+    /// By how many milliseconds the time of day of `host` is ahead.
+    pub(crate) fn clock_offset(&self, host: Host) -> i64 {
+        let millis = |kind| if let Kind::ClockOffset { millis } = kind { Some(millis) } else { None };
+        self.find(host, millis).unwrap_or(0)
+    }
+
     /// The latest fault of `host` for which `pick` has a value.
     pub(crate) fn find<T>(&self, host: Host, pick: impl Fn(Kind) -> Option<T>) -> Option<T> {
         let all = lock(&self.0);
-        all.iter()
-            .rev()
-            .filter(|(_, fault)| fault.host.is_none_or(|of| of == host))
-            .find_map(|(_, fault)| pick(fault.kind))
+        all.iter().rev().filter(|entry| entry.fault.hits(host)).find_map(|entry| pick(entry.fault.kind))
     }
 
     pub(crate) fn has(&self, host: Host, is_wanted: impl Fn(Kind) -> bool) -> bool {
-        self.find(host, |kind| is_wanted(kind).then_some(())).is_some()
+        self.find(host, |kind| if is_wanted(kind) { Some(()) } else { None }).is_some()
     }
 }
 
@@ -185,6 +215,10 @@ pub(crate) fn millis(rng: &mut StdRng, range: RangeInclusive<u64>) -> Duration {
 }
 
 impl Fault {
+    fn hits(self, host: Host) -> bool {
+        self.host.is_none_or(|own| own == host)
+    }
+
     /// A fault under which everything still works.
     pub(crate) fn slow(rng: &mut StdRng, replicas: Host, most_millis: u64) -> Self {
         let kind = match rng.random_range(0..3) {
@@ -194,27 +228,33 @@ impl Fault {
                 latency: millis(rng, 0..=most_millis.min(500)),
                 per_row: millis(rng, 0..=60),
                 per_kib: millis(rng, 0..=20),
-                statement_timeout: rng.random_bool(0.5).then_some(Duration::from_secs(1)),
+                statement_timeout: if rng.random_bool(0.5) { Some(Duration::from_secs(1)) } else { None },
             },
         };
-        Self { host: rng.random_bool(0.5).then(|| rng.random_range(1..=replicas)), kind }
+        let host = if rng.random_bool(0.5) { Some(rng.random_range(1..=replicas)) } else { None };
+        Self { host, kind }
     }
 
     pub(crate) fn any(rng: &mut StdRng, replicas: Host) -> Self {
-        let (host, flag) = (rng.random_range(1..=replicas), rng.random());
+        let host = rng.random_range(1..=replicas);
+        // The flag chooses between the two variants that many kinds have.
+        let flag = rng.random();
         let (kind, may_hit_all) = match rng.random_range(0..27) {
             0..3 => return Self::slow(rng, replicas, if flag { 300 } else { 1000 }),
             3 | 4 => (Kind::Crash { with_host: flag }, false),
             5 | 6 => (Kind::Pause, false),
             7 | 8 => (Kind::Shutdown { within: millis(rng, 1000..=20_000) }, false),
             9 | 10 => {
-                let (stops_itself, breaks_connections) = (rng.random(), rng.random_bool(0.7));
+                let stops_itself = rng.random();
+                let breaks_connections = rng.random_bool(0.7);
                 (Kind::Firewall { is_silent: flag, stops_itself, breaks_connections }, false)
             }
             11 => (Kind::CutLinks, true),
             12 => {
-                let other =
-                    (u16::from(host) + u16::from(rng.random_range(1..=replicas))) % (u16::from(replicas) + 1);
+                // The other end is any other host, which may be the client.
+                let hosts = u16::from(replicas) + 1;
+                let distance = u16::from(rng.random_range(1..=replicas));
+                let other = (u16::from(host) + distance) % hosts;
                 (Kind::CutLinkTo(other as Host), false)
             }
             13 | 14 => (Kind::StoreDown { hangs: flag }, true),
@@ -235,7 +275,8 @@ impl Fault {
             25 => (Kind::SlowConnections { takes: millis(rng, 4000..=8000) }, true),
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
-        Self { host: Some(host).filter(|_| !may_hit_all || rng.random_bool(0.7)), kind }
+        let hits_one = !may_hit_all || rng.random_bool(0.7);
+        Self { host: if hits_one { Some(host) } else { None }, kind }
     }
 
     /// Commits that stay open for so short a time that everything still works.
@@ -262,7 +303,7 @@ impl Fault {
         Self { host: None, kind: Kind::LockedRows(*table.expect("there are some")) }
     }
 
-    /// Whether the client must be served in spite of it, if the `spared` replicas are at worst slow.
+    /// Whether the client must be served in spite of this fault, if the `spared` replicas are at worst slow.
     pub(crate) fn may_last(self, spared: &[Host], has_witness: bool) -> bool {
         match self.kind {
             Kind::SlowLinks { .. }

@@ -14,8 +14,10 @@ mod database;
 #[doc(hidden)]
 pub mod extension;
 mod faults;
+mod findings;
 mod journal;
 mod log;
+mod moment;
 mod network;
 mod panics;
 #[cfg(feature = "_postgres")]
@@ -25,9 +27,14 @@ mod replay;
 mod report;
 mod round;
 mod search;
+mod simulation;
+mod store;
 mod subprocess;
+mod supervisor;
+mod trap;
 mod trial;
 mod watchdog;
+mod wiring;
 mod world;
 
 pub use cluster::Cluster;

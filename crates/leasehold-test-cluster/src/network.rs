@@ -33,7 +33,7 @@ pub(crate) struct Wires {
     pub(crate) listeners: Mutex<HashMap<Host, UnboundedSender<Box<dyn Io>>>>,
 }
 
-/// From the range for documentation. Nothing binds or dials it.
+/// The address of a host is from the range for documentation. Nothing binds or dials it.
 pub(crate) const fn address(host: Host) -> SocketAddrV4 {
     SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, host), 7000)
 }
@@ -46,75 +46,105 @@ impl Wires {
                 || self.faults.has(from, |kind| is_alone(kind) || kind == Kind::CutLinkTo(to)))
     }
 
+    /// The longer delay that `pick` finds at the two ends of a link. A host reaches itself without one.
+    fn delay(&self, from: Host, to: Host, pick: impl Fn(Kind) -> Option<Duration>) -> Option<Duration> {
+        if from == to {
+            return None;
+        }
+        self.faults.find(from, &pick).max(self.faults.find(to, &pick))
+    }
+
     fn latency(&self, from: Host, to: Host) -> Duration {
-        let of = |host| {
-            self.faults
-                .find(host, |kind| if let Kind::SlowLinks { latency } = kind { Some(latency) } else { None })
-        };
-        of(from).max(of(to)).filter(|_| from != to).unwrap_or_default()
+        let pick = |kind| if let Kind::SlowLinks { latency } = kind { Some(latency) } else { None };
+        self.delay(from, to, pick).unwrap_or_default()
     }
 
     /// How long a new connection takes, if a fault makes that slow.
-    fn slow_dial(&self, (from, to): (Host, Host)) -> Option<Duration> {
-        let of = |host| {
-            self.faults.find(host, |kind| {
-                if let Kind::SlowConnections { takes } = kind { Some(takes) } else { None }
-            })
-        };
-        of(from).max(of(to)).filter(|_| from != to)
+    fn slow_dial(&self, Dial { from, to }: Dial) -> Option<Duration> {
+        let pick = |kind| if let Kind::SlowConnections { takes } = kind { Some(takes) } else { None };
+        self.delay(from, to, pick)
     }
 
     /// How long so many bytes keep a link busy.
     fn transmission(&self, from: Host, to: Host, bytes: usize) -> Duration {
-        let of = |host| {
-            self.faults.find(host, |kind| match kind {
-                Kind::NarrowLinks { bytes_per_second } => {
-                    Some(Duration::from_secs(bytes as u64) / bytes_per_second)
-                }
-                _ => None,
-            })
-        };
-        of(from).max(of(to)).filter(|_| from != to).unwrap_or_default()
-    }
-
-    /// If the firewall of `to` stops a connection: whether it does so in silence.
-    fn firewall(&self, from: Host, to: Host, is_open: bool) -> Option<bool> {
-        self.faults.find(to, |kind| match kind {
-            Kind::Firewall { is_silent, stops_itself, breaks_connections } => {
-                ((from != to || stops_itself) && (!is_open || breaks_connections)).then_some(is_silent)
+        let pick = |kind| match kind {
+            Kind::NarrowLinks { bytes_per_second } => {
+                Some(Duration::from_secs(bytes as u64) / bytes_per_second)
             }
             _ => None,
-        })
+        };
+        self.delay(from, to, pick).unwrap_or_default()
+    }
+
+    /// What the firewall of the dialled host does to a connection.
+    fn firewall(&self, Dial { from, to }: Dial, connection: Connection) -> Verdict {
+        let verdict = self.faults.find(to, |kind| {
+            let Kind::Firewall { is_silent, stops_itself, breaks_connections } = kind else { return None };
+            let stops_host = from != to || stops_itself;
+            let stops_connection = connection == Connection::New || breaks_connections;
+            if !stops_host || !stops_connection {
+                return None;
+            }
+            Some(if is_silent { Verdict::Drop } else { Verdict::Reject })
+        });
+        verdict.unwrap_or(Verdict::Accept)
     }
 }
 
+/// Which host has dialled which.
+#[derive(Clone, Copy)]
+struct Dial {
+    from: Host,
+    to: Host,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Connection {
+    New,
+    Open,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Accept,
+    /// The firewall is silent, so the sender tries again.
+    Drop,
+    Reject,
+}
+
 #[derive(Debug)]
-pub(crate) struct HostSockets(pub(crate) Arc<Wires>, pub(crate) Host);
+pub(crate) struct HostSockets {
+    pub(crate) wires: Arc<Wires>,
+    pub(crate) host: Host,
+}
 
 impl Sockets for HostSockets {
     fn listen(&self) -> UnboundedReceiver<Box<dyn Io>> {
         let (sender, accepted) = unbounded_channel();
-        lock(&self.0.listeners).insert(self.1, sender);
+        lock(&self.wires.listeners).insert(self.host, sender);
         accepted
     }
 
     fn dial(&self, address: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>> {
-        let (wires, from, address) = (&self.0, self.1, address.parse::<SocketAddrV4>());
+        let wires = &self.wires;
+        let from = self.host;
+        let address = address.parse::<SocketAddrV4>();
         Box::pin(async move {
             let to = address.map_err(io::Error::other)?.ip().octets()[3];
+            let dialled = Dial { from, to };
             while wires.is_cut(from, to)
                 || wires.is_cut(to, from)
-                || wires.firewall(from, to, false) == Some(true)
+                || wires.firewall(dialled, Connection::New) == Verdict::Drop
             {
                 sleep(RETRANSMIT_EVERY).await;
             }
-            let slow = wires.slow_dial((from, to));
+            let slow = wires.slow_dial(dialled);
             sleep(slow.unwrap_or_else(|| 2 * wires.latency(from, to))).await;
-            let ((up, from_dialler), (down, from_listener)) = (unbounded_channel(), unbounded_channel());
+            let (up, from_dialler) = unbounded_channel();
+            let (down, from_listener) = unbounded_channel();
             let end = |own, peer, sent, received| -> Box<dyn Io> {
-                let (wires, dialled) = (wires.clone(), (from, to));
                 Box::new(End {
-                    wires,
+                    wires: wires.clone(),
                     own,
                     peer,
                     dialled,
@@ -126,34 +156,36 @@ impl Sockets for HostSockets {
                     busy_until: Instant::now(),
                 })
             };
-            let listener = lock(&wires.listeners)
-                .get(&to)
-                .cloned()
-                .filter(|_| wires.firewall(from, to, false).is_none());
-            let accepted =
-                listener.and_then(|listener| listener.send(end(to, from, Some(down), from_dialler)).ok());
-            accepted.ok_or(io::ErrorKind::ConnectionRefused)?;
+            if wires.firewall(dialled, Connection::New) != Verdict::Accept {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let listener = lock(&wires.listeners).get(&to).cloned();
+            let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
+            let accepted = end(to, from, Some(down), from_dialler);
+            listener.send(accepted).map_err(|_| io::ErrorKind::ConnectionRefused)?;
             Ok(end(from, to, Some(up), from_listener))
         })
     }
 }
 
-/// When it arrives, and its bytes. One without bytes ends the stream.
-type Segment = (Instant, VecDeque<u8>);
+/// The bytes of one write. A segment without bytes ends the stream.
+struct Segment {
+    arrival: Instant,
+    bytes: VecDeque<u8>,
+}
 
 struct End {
     wires: Arc<Wires>,
     own: Host,
     peer: Host,
-    /// From which host, and to which.
-    dialled: (Host, Host),
+    dialled: Dial,
     was_dialled_slowly: bool,
     sent: Option<UnboundedSender<Segment>>,
     received: UnboundedReceiver<Segment>,
     unread: Option<Segment>,
-    /// Made by the reader, so that it follows the clock of its process.
+    /// The reader makes this timer, so that it follows the clock of its process.
     timer: Option<Pin<Box<Sleep>>>,
-    /// When all that it has written will have left.
+    /// When all that this end has written will have left.
     busy_until: Instant,
 }
 
@@ -167,23 +199,32 @@ impl AsyncRead for End {
         if end.unread.is_none() {
             end.unread = ready!(end.received.poll_recv(cx));
         }
-        let (arrival, bytes) = end.unread.get_or_insert_with(|| (Instant::now(), VecDeque::new()));
+        // A closed channel reads as the end of the stream.
+        let Segment { arrival, bytes } =
+            end.unread.get_or_insert_with(|| Segment { arrival: Instant::now(), bytes: VecDeque::new() });
         loop {
             if !end.was_dialled_slowly && end.wires.slow_dial(end.dialled).is_some() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
-            match end.wires.firewall(end.dialled.0, end.dialled.1, true) {
-                Some(false) => return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
-                None if !end.wires.is_cut(end.peer, end.own) && *arrival <= Instant::now() => break,
-                _ if *arrival <= Instant::now() => *arrival = Instant::now() + RETRANSMIT_EVERY,
-                _ => {}
+            let verdict = end.wires.firewall(end.dialled, Connection::Open);
+            if verdict == Verdict::Reject {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
-            ready!(end.timer.insert(Box::pin(sleep_until(*arrival))).as_mut().poll(cx));
+            if *arrival <= Instant::now() {
+                if verdict == Verdict::Accept && !end.wires.is_cut(end.peer, end.own) {
+                    break;
+                }
+                *arrival = Instant::now() + RETRANSMIT_EVERY;
+            }
+            let timer = end.timer.insert(Box::pin(sleep_until(*arrival)));
+            ready!(timer.as_mut().poll(cx));
         }
-        let count =
-            io::Read::read(bytes, buffer.initialize_unfilled_to(bytes.len().min(buffer.remaining())))?;
+        let room = bytes.len().min(buffer.remaining());
+        let count = io::Read::read(bytes, buffer.initialize_unfilled_to(room))?;
         buffer.advance(count);
-        end.unread.take_if(|(_, bytes)| bytes.is_empty());
+        if bytes.is_empty() {
+            end.unread = None;
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -193,12 +234,16 @@ impl AsyncWrite for End {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         // The sender learns of a closed connection only by reading, because its link may be cut.
         let Self { wires, own, peer, sent, busy_until, .. } = self.get_mut();
-        if let Some(sent) = sent.as_ref().filter(|_| !bytes.is_empty()) {
+        if let Some(sent) = sent
+            && !bytes.is_empty()
+        {
             LOG.with_borrow_mut(|log| log.witness(bytes));
-            let (now, takes) = (Instant::now(), wires.transmission(*own, *peer, bytes.len()));
+            let now = Instant::now();
+            let takes = wires.transmission(*own, *peer, bytes.len());
             *busy_until =
                 if takes.is_zero() { now } else { (now.max(*busy_until) + takes).min(now + LONGEST_BACKLOG) };
-            let _ = sent.send((*busy_until + wires.latency(*own, *peer), bytes.to_vec().into()));
+            let arrival = *busy_until + wires.latency(*own, *peer);
+            let _ = sent.send(Segment { arrival, bytes: bytes.to_vec().into() });
         }
         Poll::Ready(Ok(bytes.len()))
     }

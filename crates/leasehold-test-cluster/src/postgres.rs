@@ -8,12 +8,14 @@ mod backend;
 mod template;
 
 use crate::{
-    aim::{self, Moment},
-    database::{RESPONSE_TIMEOUT, Template},
+    aim,
+    database::RESPONSE_TIMEOUT,
     faults::{Active, CLIENT, Host, Kind, millis},
     lock,
     log::LOG,
+    moment::Moment,
     replay,
+    trial::Template,
 };
 use backend::{Backend, Conduct, Ending};
 use futures_util::future::LocalBoxFuture;
@@ -84,7 +86,7 @@ pub(crate) fn open(
         open_commit: None,
         has_locked_rows: false,
         duplicates: VecDeque::new(),
-        upgrade_at: template.has_upgrade.then_some(start + upgrade_after),
+        upgrade_at: if template.has_upgrade { Some(start + upgrade_after) } else { None },
     };
     let model = server.ask(async |backend| backend.driver(CLIENT).await)?;
     let server = Arc::new(Mutex::new(server));

@@ -3,8 +3,9 @@
 //! A plan depends only on the seed, and each of its faults has a number. So a later run can leave some out, and keep the others.
 
 use crate::{
-    aim::{Moment, Trap, Victim},
     faults::{Fault, Host, Kind, Origin, millis},
+    moment::Moment,
+    trap::{Trap, Victim},
     world::{Status, World},
 };
 use futures_util::future::join_all;
@@ -24,7 +25,7 @@ use tokio::{
 const RESTART_STEP: Duration = Duration::from_secs(10);
 /// How long a fault waits for its moment.
 const ARMED_FOR: Duration = Duration::from_secs(12);
-/// The default of a lease.
+/// The default ttl of a lease.
 const TTL: Duration = Duration::from_secs(10);
 /// A longer ttl does not make the faults longer, or a run would take hours.
 const LONGEST_TTL: Duration = Duration::from_secs(20);
@@ -49,9 +50,9 @@ enum Length {
 }
 
 enum Planned {
-    /// Without a length, it lasts until the next round.
+    /// This fault waits for no moment. Without a length, it lasts until the next round.
     Blind(Fault, Option<Length>),
-    /// It begins so long after its moment.
+    /// This fault begins `delay` after its moment.
     Aimed {
         moment: Moment,
         delay: Duration,
@@ -62,10 +63,42 @@ enum Planned {
     RollingRestart,
 }
 
+/// An entry of the plan of a round.
+struct Step {
+    /// The time from the beginning of the round.
+    at: Duration,
+    planned: Planned,
+}
+
+impl Step {
+    fn each(at: Duration, faults: Vec<Planned>) -> impl Iterator<Item = Self> {
+        faults.into_iter().map(move |planned| Self { at, planned })
+    }
+}
+
+/// What a single aimed fault does, to whom, and for how long.
+struct Strike {
+    victim: Victim,
+    kind: Kind,
+    length: Length,
+}
+
+/// The replicas that the lasting faults of a round leave working.
+struct Spared {
+    hosts: Vec<Host>,
+    /// Whether two replicas of each program are spared.
+    has_witness: bool,
+}
+
 impl Repertoire {
     pub(crate) fn choose(rng: &mut StdRng, is_postgres: bool) -> Self {
         let count = rng.random_range(4..=Kind::NAMES.len());
-        let moments = Moment::ALL.into_iter().filter(|_| rng.random_bool(0.75)).collect();
+        let mut moments = Vec::new();
+        for moment in Moment::ALL {
+            if rng.random_bool(0.75) {
+                moments.push(moment);
+            }
+        }
         let kinds = Kind::NAMES.into_iter().sample(rng, count);
         let opens_commits = is_postgres && rng.random_bool(0.8);
         let locks_rows = is_postgres && rng.random_bool(0.6);
@@ -82,49 +115,59 @@ impl Repertoire {
         }
     }
 
-    /// Each with its time in the round.
-    fn plan(&self, world: &World, rng: &mut StdRng) -> Vec<(Duration, Planned)> {
-        let ((spared, has_witness), mut at, mut plan) = (spare(world, rng), Duration::ZERO, Vec::new());
+    fn plan(&self, world: &World, rng: &mut StdRng) -> Vec<Step> {
+        let spared = spare(world, rng);
+        let mut at = Duration::ZERO;
+        let mut plan = Vec::new();
         for _ in 0..rng.random_range(1..=6) {
             let fault = self.fault(rng, world.replicas());
-            let lasts = fault.may_last(&spared, has_witness) && rng.random_bool(0.4);
+            let lasts = fault.may_last(&spared.hosts, spared.has_witness) && rng.random_bool(0.4);
             at += millis(rng, 0..=2000);
-            plan.push((at, Planned::Blind(fault, (!lasts).then(|| Length::of(fault.kind, rng)))));
+            let length = if lasts { None } else { Some(Length::of(fault.kind, rng)) };
+            plan.push(Step { at, planned: Planned::Blind(fault, length) });
         }
         for &moment in &self.moments {
-            let (at, aimed) = (millis(rng, 0..=6000), aim_at(moment, rng));
+            let at = millis(rng, 0..=6000);
+            let aimed = aim_at(moment, rng);
             if rng.random_bool(0.5) {
-                plan.extend(aimed.into_iter().map(|planned| (at, planned)));
+                plan.extend(Step::each(at, aimed));
             }
         }
-        plan.extend(rng.random_bool(0.1).then_some((Duration::ZERO, Planned::RollingRestart)));
+        if rng.random_bool(0.1) {
+            plan.push(Step { at: Duration::ZERO, planned: Planned::RollingRestart });
+        }
         plan.extend(self.plan_for_postgres(rng));
         plan
     }
 
-    fn plan_for_postgres(&self, rng: &mut StdRng) -> Vec<(Duration, Planned)> {
+    fn plan_for_postgres(&self, rng: &mut StdRng) -> Vec<Step> {
         let mut plan = Vec::new();
         if self.opens_commits {
-            plan.push((Duration::ZERO, Planned::Blind(Fault::brief_open_commits(rng), None)));
+            let fault = Fault::brief_open_commits(rng);
+            plan.push(Step { at: Duration::ZERO, planned: Planned::Blind(fault, None) });
             if rng.random_bool(0.7) {
                 let at = millis(rng, 20..=6000);
-                plan.extend(aim_at(Moment::OpenCommit, rng).into_iter().map(|planned| (at, planned)));
+                plan.extend(Step::each(at, aim_at(Moment::OpenCommit, rng)));
             }
         }
         if self.duplicates_commits {
-            plan.push((Duration::ZERO, Planned::Blind(Fault::duplicate_commits(rng), None)));
+            let fault = Fault::duplicate_commits(rng);
+            plan.push(Step { at: Duration::ZERO, planned: Planned::Blind(fault, None) });
         }
         if self.locks_rows {
             for _ in 0..rng.random_range(1..=2) {
                 let length = Length::Fixed(millis(rng, 200..=6000));
-                plan.push((millis(rng, 0..=8000), Planned::Blind(Fault::locked_rows(rng), Some(length))));
+                let at = millis(rng, 0..=8000);
+                let fault = Fault::locked_rows(rng);
+                plan.push(Step { at, planned: Planned::Blind(fault, Some(length)) });
             }
         }
         plan
     }
 
     pub(crate) async fn play(&self, world: &World, rng: &mut StdRng) {
-        let (plan, rest) = (self.plan(world, rng), millis(rng, 0..=8000));
+        let plan = self.plan(world, rng);
+        let rest = millis(rng, 0..=8000);
         play_all(world, plan).await;
         sleep(rest).await;
     }
@@ -132,16 +175,20 @@ impl Repertoire {
 
 /// Plays only the faults for one moment.
 pub(crate) async fn play_at(moment: Moment, world: &World, rng: &mut StdRng) {
-    play_all(world, aim_at(moment, rng).into_iter().map(|planned| (Duration::ZERO, planned)).collect()).await;
+    let plan = Step::each(Duration::ZERO, aim_at(moment, rng)).collect();
+    play_all(world, plan).await;
 }
 
-async fn play_all(world: &World, plan: Vec<(Duration, Planned)>) {
-    let plan: Vec<_> = plan.into_iter().map(|planned| (world.next_origin(), planned)).collect();
-    join_all(plan.into_iter().map(async |(origin, (at, planned))| {
-        sleep(at).await;
-        planned.play(world, origin).await;
-    }))
-    .await;
+async fn play_all(world: &World, plan: Vec<Step>) {
+    let mut plays = Vec::new();
+    for step in plan {
+        let origin = world.next_origin();
+        plays.push(async move {
+            sleep(step.at).await;
+            step.planned.play(world, origin).await;
+        });
+    }
+    join_all(plays).await;
 }
 
 /// The fault for a moment, and those without which it would do no harm.
@@ -152,7 +199,8 @@ fn aim_at(moment: Moment, rng: &mut StdRng) -> Vec<Planned> {
         Moment::Grant | Moment::Renewal
             if rng.random_bool(if moment == Moment::Grant { 0.5 } else { 0.2 }) =>
         {
-            let (which, outage) = (rng.random::<u16>().into(), Kind::StoreDown { hangs: rng.random() });
+            let which = rng.random::<u16>().into();
+            let outage = Kind::StoreDown { hangs: rng.random() };
             let pause = Length::Ttls { which, times: rng.random_range(0.1..0.8) };
             vec![
                 now(Victim::Itself, Kind::Pause, pause),
@@ -164,13 +212,15 @@ fn aim_at(moment: Moment, rng: &mut StdRng) -> Vec<Planned> {
             let length =
                 Length::Ttls { which: rng.random::<u16>().into(), times: rng.random_range(1.0..2.0) };
             let outage = Kind::StoreDown { hangs: rng.random() };
-            [Kind::MuteDatabase { hangs: false }, outage].map(|kind| now(Victim::Itself, kind, length)).into()
+            let mute = Kind::MuteDatabase { hangs: false };
+            vec![now(Victim::Itself, mute, length), now(Victim::Itself, outage, length)]
         }
         // Back-pressure keeps a leader quiescing for so long that the fault can come at any step of that.
         Moment::BackPressure | Moment::HandoffQuiescing
             if moment == Moment::BackPressure || rng.random_bool(0.7) =>
         {
-            let (latency, (victim, kind, length)) = (millis(rng, 1000..=4000), strike(moment, rng));
+            let latency = millis(rng, 1000..=4000);
+            let Strike { victim, kind, length } = strike(moment, rng);
             let pressure = Fault { host: None, kind: Kind::BackPressure { latency } };
             vec![
                 Planned::Blind(pressure, Some(Length::Fixed(ARMED_FOR))),
@@ -180,49 +230,54 @@ fn aim_at(moment: Moment, rng: &mut StdRng) -> Vec<Planned> {
         // The next owner claims the shard while the commit of the former one is open.
         Moment::OpenCommit => {
             let open = Planned::Blind(Fault::long_open_commits(rng), Some(Length::Fixed(ARMED_FOR)));
-            let (victim, kind, length) = strike(moment, rng);
+            let Strike { victim, kind, length } = strike(moment, rng);
             vec![open, now(victim, kind, length)]
         }
         _ => {
-            let (victim, kind, length) = strike(moment, rng);
+            let Strike { victim, kind, length } = strike(moment, rng);
+            let mut faults = vec![now(victim, kind, length)];
             // A message is late only if its receiver neither gets the hint nor finds it by a search.
-            let refusal = (victim == Victim::LinkToPeer)
-                .then(|| now(Victim::Peer, Kind::DatabaseRefuses(Verb::SearchAlarms), length));
-            [now(victim, kind, length)].into_iter().chain(refusal).collect()
+            if victim == Victim::LinkToPeer {
+                faults.push(now(Victim::Peer, Kind::DatabaseRefuses(Verb::SearchAlarms), length));
+            }
+            faults
         }
     }
 }
 
 /// A single fault for a moment.
-fn strike(moment: Moment, rng: &mut StdRng) -> (Victim, Kind, Length) {
-    let (crash, stop) =
-        (Kind::Crash { with_host: rng.random() }, Kind::Shutdown { within: millis(rng, 1000..=20_000) });
-    let own = [crash, crash, crash, Kind::Pause, Kind::Pause, stop, Kind::CutLinks];
+fn strike(moment: Moment, rng: &mut StdRng) -> Strike {
+    let crash = Kind::Crash { with_host: rng.random() };
+    let stop = Kind::Shutdown { within: millis(rng, 1000..=20_000) };
+    let kinds = [crash, crash, crash, Kind::Pause, Kind::Pause, stop, Kind::CutLinks];
+    let any_kind = |rng: &mut StdRng| *kinds.choose(rng).expect("there are some");
     let (victim, kind) = match moment {
         // A proxy repeats a call for 30 s by default, so only a longer outage leaves its caller in doubt.
         Moment::BeforeReply if rng.random_bool(0.5) => {
-            return (Victim::All, Kind::CutLinks, Length::Fixed(millis(rng, 31_000..=35_000)));
+            let length = Length::Fixed(millis(rng, 31_000..=35_000));
+            return Strike { victim: Victim::All, kind: Kind::CutLinks, length };
         }
-        // This calls the handoff off.
+        // A successor that stops calls the handoff off.
         Moment::HandoffReady | Moment::HandoffQuiescing if rng.random_bool(0.6) => (Victim::Peer, stop),
         Moment::BeforeDelivery if rng.random_bool(0.7) => {
-            return (Victim::LinkToPeer, Kind::CutLinks, Length::Fixed(millis(rng, 2000..=5000)));
+            let length = Length::Fixed(millis(rng, 2000..=5000));
+            return Strike { victim: Victim::LinkToPeer, kind: Kind::CutLinks, length };
         }
         Moment::Grant | Moment::Renewal => (Victim::Itself, Kind::Pause),
         Moment::BackPressure => (Victim::Itself, stop),
         // The store ends the leases at once, so the successor comes in time.
         Moment::OpenCommit if rng.random_bool(0.5) => (Victim::Itself, Kind::Crash { with_host: false }),
-        Moment::OpenCommit => (Victim::Itself, *own.choose(rng).expect("there are some")),
-        Moment::BeforeDelivery => (Victim::Peer, *own.choose(rng).expect("there are some")),
+        Moment::OpenCommit => (Victim::Itself, any_kind(rng)),
+        Moment::BeforeDelivery => (Victim::Peer, any_kind(rng)),
         Moment::BeforeCommit | Moment::BeforeReply | Moment::AfterSave | Moment::TaskEnd | Moment::JobEnd => {
-            (Victim::Itself, *own.choose(rng).expect("there are some"))
+            (Victim::Itself, any_kind(rng))
         }
-        _ => (
-            if rng.random() { Victim::Itself } else { Victim::Peer },
-            *own.choose(rng).expect("there are some"),
-        ),
+        _ => {
+            let victim = if rng.random() { Victim::Itself } else { Victim::Peer };
+            (victim, any_kind(rng))
+        }
     };
-    (victim, kind, Length::of(kind, rng))
+    Strike { victim, kind, length: Length::of(kind, rng) }
 }
 
 impl Length {
@@ -240,12 +295,9 @@ impl Length {
             Self::Fixed(length) => length,
             Self::Ttls { which, times } => {
                 let ttls = &world.aim.borrow().ttls;
-                ttls.iter()
-                    .cycle()
-                    .nth(which % ttls.len().max(1))
-                    .unwrap_or(&TTL)
-                    .min(&LONGEST_TTL)
-                    .mul_f64(times)
+                let index = which % ttls.len().max(1);
+                let ttl = ttls.iter().nth(index).copied().unwrap_or(TTL);
+                ttl.min(LONGEST_TTL).mul_f64(times)
             }
         }
     }
@@ -259,7 +311,8 @@ impl Planned {
                 length
             }
             Self::Aimed { moment, delay, victim, kind, length } => {
-                let ((sprung, has_sprung), is_delayed) = (oneshot::channel(), !delay.is_zero());
+                let (sprung, has_sprung) = oneshot::channel();
+                let is_delayed = !delay.is_zero();
                 world.aim.borrow_mut().traps.push(Trap { origin, moment, victim, kind, is_delayed, sprung });
                 let Ok(Ok(fault)) = timeout(ARMED_FOR, has_sprung).await else { return };
                 if is_delayed {
@@ -279,12 +332,10 @@ impl Planned {
 
 async fn restart_each(world: &World, origin: Origin) {
     for host in 1..=world.replicas() {
-        if world.begin(
-            origin,
-            Fault { host: Some(host), kind: Kind::Shutdown { within: RESTART_STEP } },
-            None,
-        ) {
-            // Another fault may keep it from stopping or from starting.
+        let stop = Fault { host: Some(host), kind: Kind::Shutdown { within: RESTART_STEP } };
+        let has_begun = world.begin(origin, stop, None);
+        if has_begun {
+            // Another fault may keep the replica from stopping or from starting.
             let _ = timeout(RESTART_STEP, world.until(host, Status::Down)).await;
             world.end(|other, _| other == origin);
             let _ = timeout(RESTART_STEP, world.until(host, Status::Up)).await;
@@ -292,15 +343,17 @@ async fn restart_each(world: &World, origin: Origin) {
     }
 }
 
-/// One or two replicas of each program, and whether there are two of each.
-fn spare(world: &World, rng: &mut StdRng) -> (Vec<Host>, bool) {
-    let (machines, wants_two) = (world.machines.borrow(), rng.random());
-    let hosts: Vec<_> = (1..).zip(&*machines).filter(|(host, _)| !world.is_scripted(*host)).collect();
-    let (mut spared, mut has_two) = (Vec::new(), true);
-    for program in hosts.chunk_by(|(_, a), (_, b)| a.program == b.program) {
+/// Chooses one or two replicas of each program.
+fn spare(world: &World, rng: &mut StdRng) -> Spared {
+    let machines = world.machines.borrow();
+    let program_of = |host: Host| machines[usize::from(host) - 1].program;
+    let wants_two = rng.random();
+    let hosts: Vec<_> = (1..=world.replicas()).filter(|host| !world.active().is_scripted(*host)).collect();
+    let mut spared = Spared { hosts: Vec::new(), has_witness: true };
+    for program in hosts.chunk_by(|a, b| program_of(*a) == program_of(*b)) {
         let count = if wants_two && program.len() > 2 { 2 } else { 1 };
-        spared.extend(program.iter().map(|(host, _)| *host).sample(rng, count));
-        has_two &= count == 2;
+        spared.hosts.extend(program.iter().copied().sample(rng, count));
+        spared.has_witness &= count == 2;
     }
-    (spared, has_two)
+    spared
 }

@@ -2,18 +2,18 @@
 
 use crate::{
     Cluster,
-    database::Template,
+    findings::Findings,
     journal::Journal,
     lock, replay,
     report::{Extent, Failure, Reporter, SEED_VARIABLE},
+    simulation,
     subprocess::{self, Launcher},
-    trial::{Outcome, Trial},
+    trial::{Outcome, Template, Trial},
     watchdog,
 };
 use leasehold::BoxError;
-use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     ops::Range,
     sync::{Arc, Mutex},
     thread,
@@ -29,19 +29,6 @@ const SHRINKING_RUNS: usize = 40;
 pub(crate) enum Goal {
     AnyFailure,
     SmallFailure,
-}
-
-/// What the seeds up to the first failure have shown.
-#[derive(Debug, Default, Clone, Serialize, Deserialize)]
-pub struct Findings {
-    /// How many have begun.
-    pub faults: u64,
-    /// The report.
-    pub failure: Option<String>,
-    /// By seed: a hash of all its log messages, requests to the database and bytes on the links, with their times.
-    pub digests: BTreeMap<u64, u64>,
-    /// How often each fault has struck, and each limit was reached.
-    pub reached: BTreeMap<String, u64>,
 }
 
 #[track_caller]
@@ -89,7 +76,7 @@ fn run_chosen(trial: Trial, test: &(impl AsyncFn(&Cluster) -> Result<(), BoxErro
     } else {
         let run = || {
             if is_debugged {
-                trial.run(&Arc::default(), test)
+                simulation::run(&trial, &Arc::default(), test)
             } else {
                 run_beside_others(&trial, Extent::All, &reporter, test)
             }
@@ -112,7 +99,7 @@ fn run_seeds(
     test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync),
 ) -> Findings {
     let reporter = Reporter::new();
-    let launcher = replay::is_available().then(Launcher::new);
+    let launcher = if replay::is_available() { Some(Launcher::new()) } else { None };
     let run = |trial: &Trial| match &launcher {
         Some(launcher) => launcher.run(trial),
         None => run_beside_others(trial, Extent::Last, &reporter, test),
@@ -135,9 +122,11 @@ fn run_seeds(
         if outcome.failure.is_some() {
             // Unless a run repeats, it proves nothing that it passes without a fault. Each run that hangs takes the whole patience.
             let shrinks = goal == Goal::SmallFailure && launcher.is_some() && !outcome.has_hung;
-            let failure = Failure::new(trial, outcome, Extent::Last);
-            findings.failure =
-                Some(reporter.report(&if shrinks { repeat_and_shrink(failure, run) } else { failure }));
+            let mut failure = Failure::new(trial, outcome, Extent::Last);
+            if shrinks {
+                failure = repeat_and_shrink(failure, run);
+            }
+            findings.failure = Some(reporter.report(&failure));
             return findings;
         }
         if !outcome.output.trim().is_empty() {
@@ -160,7 +149,7 @@ fn run_beside_others(
         reporter.announce(&reporter.report(&Failure::new(trial.clone(), outcome, extent)));
         std::process::exit(TESTS_FAILED)
     };
-    watchdog::watch(&journal, on_hang, || trial.run(&journal, test))
+    watchdog::watch(&journal, on_hang, || simulation::run(trial, &journal, test))
 }
 
 fn chosen_trial() -> Option<Trial> {
@@ -172,21 +161,27 @@ fn chosen_trial() -> Option<Trial> {
     )
 }
 
-/// In the order of their seeds. All before a failure have run, so the first one does not depend on the number of cores.
+/// Returns the outcomes in the order of their seeds. All seeds before a failure have run, so the first one does not depend on the number of cores.
 fn run_until_failure(
     trials: impl Iterator<Item = Trial> + Send,
     run: &(impl Fn(&Trial) -> Outcome + Sync),
 ) -> Vec<(Trial, Outcome)> {
-    let (trials, outcomes) = (Mutex::new(Some(trials)), Mutex::new(Vec::new()));
+    let trials = Mutex::new(Some(trials));
+    let outcomes = Mutex::new(Vec::new());
     let work = || {
         for trial in std::iter::from_fn(|| lock(&trials).as_mut()?.next()) {
             let outcome = run(&trial);
-            lock(&trials).take_if(|_| outcome.failure.is_some());
+            if outcome.failure.is_some() {
+                *lock(&trials) = None;
+            }
             lock(&outcomes).push((trial, outcome));
         }
     };
     thread::scope(|scope| {
-        (0..thread::available_parallelism().map_or(1, Into::into)).for_each(|_| drop(scope.spawn(work)));
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        for _ in 0..cores {
+            scope.spawn(work);
+        }
     });
     let mut outcomes = std::mem::take(&mut *lock(&outcomes));
     outcomes.sort_by_key(|(trial, _)| trial.seed);
@@ -218,19 +213,22 @@ fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> F
 
 /// Leaves out all faults, then halves, quarters and so on, and keeps each change after which it fails in the same way.
 fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcome) -> (Trial, Outcome) {
-    let (wanted, mut runs) = (outcome.failure.as_deref().map(signature), 0..SHRINKING_RUNS);
+    let wanted = outcome.failure.as_deref().map(signature);
+    let mut runs = 0;
     let mut size = outcome.struck.len();
     while size > 0 {
         let before: Vec<_> = outcome.struck.iter().copied().collect();
-        // The last ones first: those after the cause can go without any effect on it.
+        // The last faults are left out first: those after the cause can go without any effect on it.
         for part in before.rchunks(size) {
             let kept: BTreeSet<_> =
                 outcome.struck.iter().copied().filter(|fault| !part.contains(fault)).collect();
-            if kept.len() < outcome.struck.len() && runs.next().is_some() {
+            if kept.len() < outcome.struck.len() && runs < SHRINKING_RUNS {
+                runs += 1;
                 let smaller = Trial { kept: Some(kept), ..trial.clone() };
                 let tried = run(&smaller);
                 if tried.failure.as_deref().map(signature) == wanted {
-                    (trial, outcome) = (smaller, tried);
+                    trial = smaller;
+                    outcome = tried;
                 }
             }
         }
@@ -243,16 +241,6 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
 /// How a failure begins, without its numbers.
 fn signature(failure: &str) -> String {
     failure.chars().filter(char::is_ascii_alphabetic).take(40).collect()
-}
-
-impl Findings {
-    fn add(&mut self, trial: &Trial, outcome: &Outcome) {
-        self.faults += outcome.faults;
-        self.digests.insert(trial.seed, outcome.digest);
-        for (what, count) in &outcome.reached {
-            *self.reached.entry(what.clone()).or_default() += count;
-        }
-    }
 }
 
 #[test]

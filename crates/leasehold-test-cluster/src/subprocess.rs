@@ -6,10 +6,11 @@
 use crate::{
     Cluster,
     faults::name,
+    findings::Findings,
     journal::{Detail, Journal},
     panics, replay,
     report::Reporter,
-    search::Findings,
+    simulation,
     trial::{Outcome, Trial},
     watchdog::{self, LOOK_EVERY},
 };
@@ -238,7 +239,7 @@ fn run_exactly(
 ) -> Outcome {
     panics::record_all_threads(journal);
     replay::begin(trial.seed);
-    trial.run(journal, test)
+    simulation::run(trial, journal, test)
 }
 
 /// Ends this process when its parent has ended, which closes the standard input. A parent that is killed leaves its folder behind.

@@ -1,34 +1,32 @@
 //! One run of a test: what decides it, and what comes of it.
 
-use crate::{
-    Cluster,
-    database::Template,
-    journal::{Journal, Line, Source},
-    log::{LOG, Log, Recorder},
-    panics::{self, Thread},
-    world::World,
-};
-use leasehold::{BoxError, extension::panic_text};
+use crate::journal::{Journal, Line, Source};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     hash::{DefaultHasher, Hash, Hasher},
-    panic::{AssertUnwindSafe, catch_unwind},
     str::FromStr,
-    sync::Arc,
     time::Duration,
 };
-use tracing::subscriber::NoSubscriber;
 
-/// As text, it is the seed, or the seed, a colon and the numbers of the kept faults: `7`, `7:3,9`, or `7:` without faults.
+/// As text, a trial is the seed, or the seed, a colon and the numbers of the kept faults: `7`, `7:3,9`, or `7:` without faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Trial {
     pub(crate) seed: u64,
     /// The planned faults that strike; `None` for all. The others only take their time.
     pub(crate) kept: Option<BTreeSet<u32>>,
-    /// `None` for SQLite. It follows from the seed, so the text leaves it out.
+    /// The database, or `None` for SQLite. It follows from the seed, so the text leaves it out.
     pub(crate) postgres: Option<Template>,
+}
+
+/// A database on a PostgreSQL server, of which a run takes a copy in place of SQLite.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Template {
+    /// The address of a superuser, with the name of any database at its end.
+    pub(crate) server: String,
+    pub(crate) name: String,
+    pub(crate) has_upgrade: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,40 +68,6 @@ impl Outcome {
     }
 }
 
-impl Trial {
-    /// Runs it on this thread.
-    pub(crate) fn run(
-        &self,
-        journal: &Arc<Journal>,
-        test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-    ) -> Outcome {
-        LOG.set(Log::new(journal.clone()));
-        panics::record_this_thread(journal, Thread::OfRun);
-        let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
-        let _recording = (!has_subscriber).then(|| tracing::subscriber::set_default(Recorder));
-        let world = World::new(self.clone());
-        let result = catch_unwind(AssertUnwindSafe(|| world.run(test)));
-        let log = LOG.take();
-        let failure = match result {
-            // A destructor or a blocking call may have panicked while the processes were ended.
-            Ok(Ok(())) => journal.panic.get().cloned(),
-            Ok(Err(error)) => Some(error.to_string()),
-            Err(panic) => Some(panic_text("the test", &*panic).to_string()),
-        };
-        Outcome {
-            faults: world.faults.get(),
-            struck: world.struck.take(),
-            lines: if failure.is_some() { journal.lines() } else { Vec::new() },
-            failure,
-            has_hung: false,
-            ended_at: log.now,
-            output: String::new(),
-            digest: log.digest(),
-            reached: log.reached,
-        }
-    }
-}
-
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(kept) = &self.kept else { return write!(f, "{}", self.seed) };
@@ -115,10 +79,13 @@ impl FromStr for Trial {
     type Err = std::num::ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (seed, kept) = text.split_once(':').map_or((text, None), |(seed, kept)| (seed, Some(kept)));
-        let numbers =
-            |kept: &str| kept.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::parse).collect();
-        Ok(Self { seed: seed.trim().parse()?, kept: kept.map(numbers).transpose()?, postgres: None })
+        let Some((seed, numbers)) = text.split_once(':') else {
+            return Ok(Self { seed: text.trim().parse()?, kept: None, postgres: None });
+        };
+        let seed = seed.trim().parse()?;
+        let numbers = numbers.split(',').map(str::trim).filter(|number| !number.is_empty());
+        let kept = numbers.map(str::parse).collect::<Result<_, _>>()?;
+        Ok(Self { seed, kept: Some(kept), postgres: None })
     }
 }
 

@@ -1,52 +1,37 @@
-//! What the processes of a run share, and the loop that runs them in turn.
+//! What the processes of a run share: the machines, the store and the faults that are in force.
 
 use crate::{
-    Cluster, Replica,
-    aim::{self, Aim, Moment},
-    database::Database,
     faults::{Active, CLIENT, Fault, Host, Kind, Origin, name},
-    lock,
     log::LOG,
-    network::{HostSockets, Wires, address},
-    process::Process,
-    replay::{self, BEGINNING},
+    moment::Moment,
+    network::Wires,
+    store,
+    trap::Aim,
     trial::Trial,
 };
 use futures_util::future::LocalBoxFuture;
-use leasehold::{
-    BoxError, MemoryStore, Node, TokioClock,
-    store::{LeaseStore, ManualClock, StoreErrorKind, WallClock},
-};
-use leasehold_entity::{
-    Storage,
-    extension::{Sql, in_memory},
-};
-use leasehold_service::{Network, extension};
-use leasehold_testkit::{Fault as StoreFault, Faults, FaultyStore, faults::Mix};
-use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use leasehold::{BoxError, MemoryStore, store::ManualClock};
+use leasehold_entity::{Replica, extension::Sql};
+use leasehold_testkit::Faults;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     any::Any,
     cell::{Cell, OnceCell, RefCell},
     collections::BTreeSet,
-    pin::pin,
     rc::{Rc, Weak},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 use tokio::{
-    sync::{Notify, oneshot, watch},
-    time::{Instant, sleep},
+    sync::{Notify, watch},
+    time::sleep,
 };
 
 /// How long each process runs before the next one does. A message takes up to this long.
 pub(crate) const TICK: Duration = Duration::from_millis(20);
-/// A test that takes longer hangs.
-const LONGEST_RUN: Duration = Duration::from_hours(1);
-/// The pause before a replica that has aborted, or whose start has failed, is started again.
-const RESTART_AFTER: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// For the hooks in nodes, stores and databases, which must be `Send`. A run stays on one thread.
+    /// The hooks in nodes, stores and databases must be `Send`, so they find the world here. A run stays on one thread.
     static CURRENT: RefCell<Weak<World>> = RefCell::default();
 }
 
@@ -66,7 +51,7 @@ pub(crate) enum Status {
 
 pub(crate) struct Machine {
     pub(crate) main: Rc<Main>,
-    /// The same for the replicas that were started together.
+    /// The replicas that were started together have the same number here.
     pub(crate) program: Host,
     pub(crate) status: Status,
 }
@@ -74,67 +59,32 @@ pub(crate) struct Machine {
 pub(crate) struct World {
     pub(crate) trial: Trial,
     pub(crate) wires: Arc<Wires>,
-    /// The one at index 0 is host 1.
+    /// The machine at index 0 is host 1.
     pub(crate) machines: RefCell<Vec<Machine>>,
     /// How many faults of the seed have begun, also those that the trial leaves out.
     pub(crate) faults: Cell<u64>,
-    /// The numbers of those that it keeps.
+    /// The numbers of the faults that have begun, and that the trial keeps.
     pub(crate) struck: RefCell<BTreeSet<u32>>,
     pub(crate) aim: RefCell<Aim>,
     planned: Cell<u32>,
     scripted: Cell<u32>,
     /// Ends the turn of the running process, so that a fault strikes at once.
-    interrupt: Notify,
+    pub(crate) interrupt: Notify,
     /// Tells of each fault that begins or ends.
-    changes: watch::Sender<()>,
-    has_aborted: Cell<bool>,
-    /// For all that is not a fault, so that the faults of a seed do not depend on it.
-    rng: RefCell<StdRng>,
+    pub(crate) changes: watch::Sender<()>,
+    pub(crate) has_aborted: Cell<bool>,
+    /// This generator decides all that is not a fault, so that the faults of a seed do not depend on those draws.
+    pub(crate) rng: RefCell<StdRng>,
     pub(crate) store: MemoryStore,
-    store_clock: ManualClock,
+    pub(crate) store_clock: ManualClock,
     store_faults: RefCell<Vec<(Host, Faults)>>,
-    /// The database, and the time of day of all. They follow the clock of the test's runtime, and so are made on it.
-    timed: OnceCell<(Database, Arc<dyn WallClock>)>,
     pub(crate) sql: OnceCell<Sql>,
-}
-
-enum Exit {
-    Stopped,
-    NotStarted(BoxError),
-    Ended,
-}
-
-/// The process of a machine.
-struct Running {
-    process: Process<'static, Exit>,
-    shut_down: Option<oneshot::Sender<Duration>>,
-}
-
-/// The time of day of a node.
-#[derive(Debug)]
-struct HostClock {
-    true_time: Arc<dyn WallClock>,
-    faults: Active,
-    host: Host,
-}
-
-impl WallClock for HostClock {
-    fn time(&self) -> SystemTime {
-        let offset = clock_offset(&self.faults, self.host);
-        let by = Duration::from_millis(offset.unsigned_abs());
-        if offset > 0 { self.true_time.time() + by } else { self.true_time.time() - by }
-    }
-}
-
-/// By how many milliseconds the time of day of a host is ahead.
-fn clock_offset(faults: &Active, host: Host) -> i64 {
-    let millis = |kind| if let Kind::ClockOffset { millis } = kind { Some(millis) } else { None };
-    faults.find(host, millis).unwrap_or(0)
 }
 
 impl World {
     pub(crate) fn new(trial: Trial) -> Rc<Self> {
-        let (store_clock, seed) = (ManualClock::default(), trial.seed);
+        let store_clock = ManualClock::default();
+        let seed = trial.seed;
         Rc::new(Self {
             trial,
             wires: Arc::default(),
@@ -151,7 +101,6 @@ impl World {
             store: MemoryStore::new(Arc::new(store_clock.clone())),
             store_clock,
             store_faults: RefCell::default(),
-            timed: OnceCell::new(),
             sql: OnceCell::new(),
         })
     }
@@ -171,11 +120,15 @@ impl World {
     }
 
     pub(crate) fn next_origin(&self) -> Origin {
-        Origin::Seed(self.planned.replace(self.planned.get() + 1))
+        let number = self.planned.get();
+        self.planned.set(number + 1);
+        Origin::Seed(number)
     }
 
     pub(crate) fn begin_scripted(&self, host: Host, kind: Kind) -> Origin {
-        let origin = Origin::Script(self.scripted.replace(self.scripted.get() + 1));
+        let number = self.scripted.get();
+        self.scripted.set(number + 1);
+        let origin = Origin::Script(number);
         self.begin(origin, Fault { host: Some(host), kind }, None);
         origin
     }
@@ -191,12 +144,14 @@ impl World {
         }
         LOG.with_borrow_mut(|log| {
             log.reach(&fault.kind.name());
-            moment.into_iter().for_each(|moment| log.reach(moment.name()));
+            if let Some(moment) = moment {
+                log.reach(moment.name());
+            }
             let number = if let Origin::Seed(number) = origin { Some(number) } else { None };
             let moment = moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default();
             log.note_fault(number, &format!("{fault}{moment}"));
         });
-        lock(&self.active().0).push((origin, fault));
+        self.active().add(origin, fault);
         self.on_change();
         if moment.is_some() {
             self.interrupt.notify_waiters();
@@ -205,9 +160,8 @@ impl World {
     }
 
     pub(crate) fn end(&self, is_over: impl Fn(Origin, Fault) -> bool) {
-        let ended: Vec<_> =
-            lock(&self.active().0).extract_if(.., |(origin, fault)| is_over(*origin, *fault)).collect();
-        for (_, fault) in &ended {
+        let ended = self.active().remove(is_over);
+        for fault in &ended {
             LOG.with_borrow_mut(|log| log.note(&format!("- {fault}")));
         }
         if !ended.is_empty() {
@@ -220,221 +174,40 @@ impl World {
         self.update_store_faults();
     }
 
-    pub(crate) fn is_scripted(&self, host: Host) -> bool {
-        lock(&self.active().0).iter().any(|(origin, fault)| origin.is_script() && fault.host == Some(host))
-    }
-
     /// Ends the running process. Returns false if that is the client.
     pub(crate) fn abort(&self) -> bool {
         let host = LOG.with_borrow(|log| log.host);
-        if host != CLIENT {
-            LOG.with_borrow_mut(|log| log.note(&format!("{} aborts", name(host))));
-            self.has_aborted.set(true);
-            self.interrupt.notify_waiters();
+        if host == CLIENT {
+            return false;
         }
-        host != CLIENT
+        LOG.with_borrow_mut(|log| log.note(&format!("{} aborts", name(host))));
+        self.has_aborted.set(true);
+        self.interrupt.notify_waiters();
+        true
     }
 
-    pub(crate) fn run(
-        self: &Rc<Self>,
-        test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-    ) -> Result<(), BoxError> {
+    /// Makes this the [`current`] world of the thread.
+    pub(crate) fn enter(self: &Rc<Self>) {
         CURRENT.set(Rc::downgrade(self));
-        let mut client = Process::new(async {
-            let (storage, clock, sql) = self.open_database().await?;
-            let _ = self.sql.set(sql);
-            let _ = self.timed.set((Database::new(storage, self.active().clone()), clock));
-            test(&Cluster::new(self.clone(), self.connect(CLIENT, self.node(CLIENT).await?).await?)).await
-        });
-        // The clock of each later process begins at std's time, so the run must not fall behind that.
-        let head_start = if replay::has_begun() { Duration::ZERO } else { Duration::from_hours(24 * 365) };
-        let began = client.now() + head_start;
-        let (mut now, mut replicas, mut order) = (began, Vec::new(), vec![CLIENT]);
-        while now - began < LONGEST_RUN {
-            while replicas.len() < self.machines.borrow().len() {
-                replicas.push((None, now));
-                order.push(replicas.len() as Host);
-            }
-            order.shuffle(&mut *self.rng.borrow_mut());
-            for &host in &order {
-                LOG.with_borrow_mut(|log| log.begin_turn(now - began, host));
-                replay::set_time(now);
-                replay::set_clock_offset(clock_offset(self.active(), host));
-                let mut result = None;
-                if host == CLIENT {
-                    result = client.run(now, now + TICK, &Notify::new());
-                } else {
-                    self.supervise(host, &mut replicas[usize::from(host) - 1], now)?;
-                }
-                if let Some(panic) = LOG.with_borrow(|log| log.journal.panic.get().cloned()) {
-                    return Err(panic.into());
-                }
-                if let Some(result) = result {
-                    return result;
-                }
-            }
-            now += TICK;
-            self.store_clock.advance(TICK);
-        }
-        Err(format!("the test has not ended after {LONGEST_RUN:?} of simulated time").into())
     }
 
-    async fn open_database(&self) -> Result<(Storage, Arc<dyn WallClock>, Sql), BoxError> {
-        let start = SystemTime::UNIX_EPOCH + BEGINNING;
-        #[cfg(feature = "_postgres")]
-        if let Some(template) = &self.trial.postgres {
-            return crate::postgres::open(template, self.trial.seed, self.active().clone(), start);
-        }
-        Ok(in_memory(start).await?)
-    }
-
-    /// Starts, runs, stops or kills the process of a replica, as the faults demand.
-    fn supervise(
-        self: &Rc<Self>,
-        host: Host,
-        (slot, not_before): &mut (Option<Running>, Instant),
-        now: Instant,
-    ) -> Result<(), BoxError> {
-        let faults = self.active();
-        let crash = faults
-            .find(host, |kind| if let Kind::Crash { with_host } = kind { Some(with_host) } else { None });
-        let within =
-            faults.find(host, |kind| if let Kind::Shutdown { within } = kind { Some(within) } else { None });
-        if let Some(with_host) = crash {
-            return self.kill(host, slot, with_host);
-        }
-        if slot.is_none() && within.is_none() && now >= *not_before {
-            let (shut_down, asked) = oneshot::channel();
-            let process = Process::new(self.clone().serve(host, asked));
-            *slot = Some(Running { process, shut_down: Some(shut_down) });
-            self.set_status(host, Status::Starting);
-        }
-        let Some(running) = slot.as_mut().filter(|_| !faults.has(host, |kind| kind == Kind::Pause)) else {
-            return Ok(());
-        };
-        if let Some(within) = within
-            && let Some(shut_down) = running.shut_down.take()
-        {
-            let _ = shut_down.send(within);
-        }
-        match running.process.run(now, now + TICK, &self.interrupt) {
-            _ if self.has_aborted.take() => {
-                *not_before = now + RESTART_AFTER;
-                return self.kill(host, slot, false);
-            }
-            None => return Ok(()),
-            Some(Exit::Stopped) => {}
-            Some(Exit::Ended) => return Err(format!("the node of {} has ended by itself", name(host)).into()),
-            Some(Exit::NotStarted(error)) if self.faults.get() == 0 => {
-                return Err(format!("{} did not start: {error}", name(host)).into());
-            }
-            Some(Exit::NotStarted(error)) => {
-                tracing::warn!(%error, "the start has failed, and is tried again");
-                *not_before = now + RESTART_AFTER;
-            }
-        }
-        *slot = None;
-        self.set_status(host, Status::Down);
-        Ok(())
-    }
-
-    fn kill(&self, host: Host, slot: &mut Option<Running>, with_host: bool) -> Result<(), BoxError> {
-        if slot.take().is_some() && !with_host {
-            self.store.crash(&name(host).as_str().try_into()?);
-        }
-        self.set_status(host, Status::Down);
-        Ok(())
-    }
-
-    fn set_status(&self, host: Host, status: Status) {
+    pub(crate) fn set_status(&self, host: Host, status: Status) {
         self.machines.borrow_mut()[usize::from(host) - 1].status = status;
     }
 
-    /// The main function of a replica's process.
-    async fn serve(self: Rc<Self>, host: Host, shut_down: oneshot::Receiver<Duration>) -> Exit {
-        let node = match self.node(host).await {
-            Ok(node) => node,
-            Err(error) => return Exit::NotStarted(error),
-        };
-        let main = self.machines.borrow()[usize::from(host) - 1].main.clone();
-        let serving = pin!(async {
-            let replica = self.connect(host, node.clone()).await?;
-            let _kept = (replica.clone(), main(replica).await?);
-            self.set_status(host, Status::Up);
-            node.stopped().await;
-            Ok(())
-        });
-        let (exit, within) = tokio::select! {
-            served = serving => (served.map_or_else(Exit::NotStarted, |()| Exit::Ended), RESTART_AFTER),
-            Ok(within) = shut_down => (Exit::Stopped, within),
-        };
-        let _ = node.shutdown(within).await;
-        exit
-    }
-
-    async fn node(&self, host: Host) -> Result<Node, BoxError> {
-        let mut capabilities = self.store.capabilities().clone();
-        capabilities.wake_up += 2 * TICK;
-        let (store, faults) = FaultyStore::with_capabilities(Arc::new(self.store.peer()), capabilities);
-        faults.on_grant(|| aim::reach(Moment::Grant));
-        faults.on_job_end(|| aim::reach(Moment::JobEnd));
+    /// Takes the plan of the store of a new process, in place of that of the host's former one.
+    pub(crate) fn set_store_plan(&self, host: Host, plan: Faults) {
         self.store_faults.borrow_mut().retain(|(other, _)| *other != host);
-        self.store_faults.borrow_mut().push((host, faults));
+        self.store_faults.borrow_mut().push((host, plan));
         self.update_store_faults();
-        let (_, wall_clock) = self.timed.get().expect("the client is made first");
-        let node = Node::builder(store).replica(name(host)).clock(Arc::new(TokioClock::new()));
-        let wall_clock = HostClock { true_time: wall_clock.clone(), faults: self.active().clone(), host };
-        Ok(node.wall_clock(Arc::new(wall_clock)).observe(aim::observe).start().await?)
-    }
-
-    async fn connect(&self, host: Host, node: Node) -> Result<Replica, BoxError> {
-        let network =
-            Network::builder(&node, extension::transport(Arc::new(HostSockets(self.wires.clone(), host))));
-        let network = if host == CLIENT { network } else { network.listen(address(host)) }.start().await?;
-        let (database, _) = self.timed.get().expect("the client is made first");
-        let storage = database.connect(host, self.rng.borrow_mut().random(), self.changes.subscribe());
-        Ok(Replica::new(node, network, storage))
     }
 
     /// Links and the database look the faults up, but a store is told.
     fn update_store_faults(&self) {
         for (host, plan) in &*self.store_faults.borrow() {
             plan.heal();
-            let mut mix = Mix { seed: self.rng.borrow_mut().random(), chance: 0.0, faults: Vec::new() };
-            let kinds = lock(&self.active().0)
-                .clone()
-                .into_iter()
-                .filter(|(_, fault)| fault.host.is_none_or(|of| of == *host));
-            let mut outage = None;
-            for (_, fault) in kinds {
-                match fault.kind {
-                    Kind::StoreDown { hangs: true } => outage = Some(StoreFault::Hang),
-                    Kind::StoreDown { hangs: false } => {
-                        outage = Some(StoreFault::Error(StoreErrorKind::Unreachable));
-                    }
-                    Kind::SlowStore { latency } => {
-                        mix.chance = 1.0;
-                        mix.faults.extend(
-                            (0..6).flat_map(|_| [StoreFault::Slow(latency), StoreFault::Late(latency)]),
-                        );
-                    }
-                    Kind::LossyStore => {
-                        mix.chance = mix.chance.max(0.25);
-                        let delay = Duration::from_secs(3);
-                        mix.faults.extend([
-                            StoreFault::LoseRequest,
-                            StoreFault::LoseReply,
-                            StoreFault::Straggle(delay),
-                            StoreFault::Late(delay),
-                        ]);
-                    }
-                    _ => {}
-                }
-            }
-            match outage {
-                Some(outage) => plan.everything(&outage),
-                None => plan.seeded(mix),
-            }
+            let seed = self.rng.borrow_mut().random();
+            store::impose(plan, &self.active().kinds_of(*host), seed);
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::Result;
 use crate::{
-    database::Template,
     faults::{Host, LockedTable},
+    trial::Template,
 };
 use leasehold_entity::extension::relay::{Driver, Run};
 use std::{

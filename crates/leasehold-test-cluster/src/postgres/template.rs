@@ -1,7 +1,7 @@
 //! The database of which each run gets a copy.
 
 use super::{Result, backend::connect};
-use crate::database::Template;
+use crate::trial::Template;
 
 impl Template {
     /// Makes or replaces the database `name` on a throw-away server, whose superuser has the address `url`. `tables` is the SQL that makes

@@ -1,0 +1,28 @@
+//! What a search returns.
+
+use crate::trial::{Outcome, Trial};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What the seeds up to the first failure have shown.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+pub struct Findings {
+    /// How many faults have begun.
+    pub faults: u64,
+    /// The report of the failure.
+    pub failure: Option<String>,
+    /// For each seed, a hash of all its log messages, requests to the database and bytes on the links, with their times.
+    pub digests: BTreeMap<u64, u64>,
+    /// How often each fault has struck, and each limit was reached.
+    pub reached: BTreeMap<String, u64>,
+}
+
+impl Findings {
+    pub(crate) fn add(&mut self, trial: &Trial, outcome: &Outcome) {
+        self.faults += outcome.faults;
+        self.digests.insert(trial.seed, outcome.digest);
+        for (what, count) in &outcome.reached {
+            *self.reached.entry(what.clone()).or_default() += count;
+        }
+    }
+}

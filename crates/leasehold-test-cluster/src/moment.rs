@@ -1,0 +1,74 @@
+//! The moments at which a fault does the most harm. They are short, so a fault at a random time seldom meets one.
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// Turns are on their way to the database.
+    BeforeCommit,
+    /// Turns are on their way to the database, and the next ones have no room.
+    BackPressure,
+    /// The database has committed a call, and its owner does not know that yet.
+    BeforeReply,
+    /// The database has committed a checkpoint, and its owner does not know that yet.
+    AfterSave,
+    /// A message is committed, and its receiver is on another replica.
+    BeforeDelivery,
+    /// A task has done its work, and its result is not committed.
+    TaskEnd,
+    /// A job has done its work, and its ledger does not show that.
+    JobEnd,
+    /// The store has granted a lease, and its holder does not know that yet.
+    Grant,
+    /// A holder has just been told that it can trust its lease.
+    Renewal,
+    HandoffProposed,
+    HandoffReady,
+    HandoffQuiescing,
+    HandoffJoined,
+    HandoffReleased,
+    HandoffAssumed,
+    /// Only on PostgreSQL. A commit has taken all its locks, and has not ended.
+    OpenCommit,
+}
+
+impl Moment {
+    /// The moments that both databases have.
+    pub(crate) const ALL: [Self; 15] = [
+        Self::BeforeCommit,
+        Self::BackPressure,
+        Self::BeforeReply,
+        Self::AfterSave,
+        Self::BeforeDelivery,
+        Self::TaskEnd,
+        Self::JobEnd,
+        Self::Grant,
+        Self::Renewal,
+        Self::HandoffProposed,
+        Self::HandoffReady,
+        Self::HandoffQuiescing,
+        Self::HandoffJoined,
+        Self::HandoffReleased,
+        Self::HandoffAssumed,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::BeforeCommit => "before a commit",
+            Self::BackPressure => "during back-pressure",
+            Self::BeforeReply => "between a commit and its reply",
+            Self::AfterSave => "after the save of a checkpoint",
+            Self::BeforeDelivery => "between the commit of a message and its delivery",
+            Self::TaskEnd => "at the end of a task",
+            Self::JobEnd => "at the end of a job",
+            Self::Grant => "between a grant and its answer",
+            Self::Renewal => "after a renewal",
+            Self::HandoffProposed => "as a handoff is proposed",
+            Self::HandoffReady => "as a successor is ready",
+            Self::HandoffQuiescing => "as a leader quiesces",
+            Self::HandoffJoined => "as the worker of a handoff has ended",
+            Self::HandoffReleased => "as a handoff releases its lease",
+            Self::HandoffAssumed => "as a successor takes over",
+            Self::OpenCommit => "while a commit is open",
+        }
+    }
+}

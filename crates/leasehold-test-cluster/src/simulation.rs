@@ -1,0 +1,108 @@
+//! The loop that runs the processes of a trial in turn.
+
+use crate::{
+    Cluster,
+    faults::{CLIENT, Host},
+    journal::Journal,
+    log::{LOG, Log, Recorder},
+    panics::{self, Thread},
+    process::Process,
+    replay,
+    supervisor::Supervisor,
+    trial::{Outcome, Trial},
+    wiring::Wiring,
+    world::{TICK, World},
+};
+use leasehold::{BoxError, extension::panic_text};
+use rand::seq::SliceRandom;
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::sync::Notify;
+use tracing::subscriber::NoSubscriber;
+
+/// A test that takes longer hangs.
+const LONGEST_RUN: Duration = Duration::from_hours(1);
+
+/// Runs a trial on this thread.
+pub(crate) fn run(
+    trial: &Trial,
+    journal: &Arc<Journal>,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
+) -> Outcome {
+    LOG.set(Log::new(journal.clone()));
+    panics::record_this_thread(journal, Thread::OfRun);
+    let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
+    let _recording = if has_subscriber { None } else { Some(tracing::subscriber::set_default(Recorder)) };
+    let wiring = Rc::new(Wiring::new(World::new(trial.clone())));
+    let result = catch_unwind(AssertUnwindSafe(|| take_turns(&wiring, test)));
+    let log = LOG.take();
+    let failure = match result {
+        // A destructor or a blocking call may have panicked while the processes were ended.
+        Ok(Ok(())) => journal.panic.get().cloned(),
+        Ok(Err(error)) => Some(error.to_string()),
+        Err(panic) => Some(panic_text("the test", &*panic).to_string()),
+    };
+    Outcome {
+        faults: wiring.world.faults.get(),
+        struck: wiring.world.struck.take(),
+        lines: if failure.is_some() { journal.lines() } else { Vec::new() },
+        failure,
+        has_hung: false,
+        ended_at: log.now,
+        output: String::new(),
+        digest: log.digest(),
+        reached: log.reached,
+    }
+}
+
+/// Gives each process one turn in each tick, in a random order, until the test ends.
+fn take_turns(
+    wiring: &Rc<Wiring>,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
+) -> Result<(), BoxError> {
+    let world = &wiring.world;
+    world.enter();
+    let mut client = Process::new(async {
+        let replica = wiring.connect_client().await?;
+        let cluster = Cluster::new(world.clone(), replica);
+        test(&cluster).await
+    });
+    // The clock of each later process begins at std's time, so the run must not fall behind that.
+    let head_start = if replay::has_begun() { Duration::ZERO } else { Duration::from_hours(24 * 365) };
+    let began = client.now() + head_start;
+    let mut now = began;
+    let mut supervisors = Vec::new();
+    let mut order = vec![CLIENT];
+    while now - began < LONGEST_RUN {
+        while supervisors.len() < world.machines.borrow().len() {
+            let host = supervisors.len() as Host + 1;
+            supervisors.push(Supervisor::new(host, now));
+            order.push(host);
+        }
+        order.shuffle(&mut *world.rng.borrow_mut());
+        for &host in &order {
+            LOG.with_borrow_mut(|log| log.begin_turn(now - began, host));
+            replay::set_time(now);
+            replay::set_clock_offset(world.active().clock_offset(host));
+            let mut result = None;
+            if host == CLIENT {
+                result = client.run(now, now + TICK, &Notify::new());
+            } else {
+                supervisors[usize::from(host) - 1].turn(wiring, now)?;
+            }
+            if let Some(panic) = LOG.with_borrow(|log| log.journal.panic.get().cloned()) {
+                return Err(panic.into());
+            }
+            if let Some(result) = result {
+                return result;
+            }
+        }
+        now += TICK;
+        world.store_clock.advance(TICK);
+    }
+    Err(format!("the test has not ended after {LONGEST_RUN:?} of simulated time").into())
+}

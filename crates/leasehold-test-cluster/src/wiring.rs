@@ -1,0 +1,119 @@
+//! Connects a process to the simulated store, clock, network and database.
+
+use crate::{
+    aim,
+    database::Database,
+    faults::{Active, CLIENT, Host, name},
+    moment::Moment,
+    network::{HostSockets, address},
+    replay::BEGINNING,
+    world::{TICK, World},
+};
+use leasehold::{
+    BoxError, Node, TokioClock,
+    store::{LeaseStore, WallClock},
+};
+use leasehold_entity::{
+    Replica, Storage,
+    extension::{Sql, in_memory},
+};
+use leasehold_service::{Network, extension};
+use leasehold_testkit::FaultyStore;
+use rand::RngExt;
+use std::{
+    cell::OnceCell,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+pub(crate) struct Wiring {
+    pub(crate) world: Rc<World>,
+    timed: OnceCell<Timed>,
+}
+
+/// These parts follow the clock of the test's runtime, and so are made on it.
+struct Timed {
+    database: Database,
+    true_time: Arc<dyn WallClock>,
+}
+
+impl Wiring {
+    pub(crate) const fn new(world: Rc<World>) -> Self {
+        Self { world, timed: OnceCell::new() }
+    }
+
+    /// Opens the database and connects the test's own process, which comes before all others.
+    pub(crate) async fn connect_client(&self) -> Result<Replica, BoxError> {
+        let (storage, true_time, sql) = self.open_database().await?;
+        let _ = self.world.sql.set(sql);
+        let database = Database::new(storage, self.world.active().clone());
+        let _ = self.timed.set(Timed { database, true_time });
+        let node = self.node(CLIENT).await?;
+        self.connect(CLIENT, node).await
+    }
+
+    pub(crate) async fn node(&self, host: Host) -> Result<Node, BoxError> {
+        let world = &self.world;
+        let mut capabilities = world.store.capabilities().clone();
+        capabilities.wake_up += 2 * TICK;
+        let (store, plan) = FaultyStore::with_capabilities(Arc::new(world.store.peer()), capabilities);
+        plan.on_grant(|| aim::reach(Moment::Grant));
+        plan.on_job_end(|| aim::reach(Moment::JobEnd));
+        world.set_store_plan(host, plan);
+        let true_time = self.timed().true_time.clone();
+        let wall_clock = HostClock { true_time, faults: world.active().clone(), host };
+        let builder = Node::builder(store)
+            .replica(name(host))
+            .clock(Arc::new(TokioClock::new()))
+            .wall_clock(Arc::new(wall_clock))
+            .observe(aim::observe);
+        Ok(builder.start().await?)
+    }
+
+    pub(crate) async fn connect(&self, host: Host, node: Node) -> Result<Replica, BoxError> {
+        let sockets = HostSockets { wires: self.world.wires.clone(), host };
+        let mut builder = Network::builder(&node, extension::transport(Arc::new(sockets)));
+        if host != CLIENT {
+            builder = builder.listen(address(host));
+        }
+        let network = builder.start().await?;
+        let seed = self.world.rng.borrow_mut().random();
+        let storage = self.timed().database.connect(host, seed, self.world.changes.subscribe());
+        Ok(Replica::new(node, network, storage))
+    }
+
+    async fn open_database(&self) -> Result<(Storage, Arc<dyn WallClock>, Sql), BoxError> {
+        let start = SystemTime::UNIX_EPOCH + BEGINNING;
+        #[cfg(feature = "_postgres")]
+        if let Some(template) = &self.world.trial.postgres {
+            return crate::postgres::open(
+                template,
+                self.world.trial.seed,
+                self.world.active().clone(),
+                start,
+            );
+        }
+        Ok(in_memory(start).await?)
+    }
+
+    fn timed(&self) -> &Timed {
+        self.timed.get().expect("the client is made first")
+    }
+}
+
+/// The time of day of a node.
+#[derive(Debug)]
+struct HostClock {
+    true_time: Arc<dyn WallClock>,
+    faults: Active,
+    host: Host,
+}
+
+impl WallClock for HostClock {
+    fn time(&self) -> SystemTime {
+        let offset = self.faults.clock_offset(self.host);
+        let by = Duration::from_millis(offset.unsigned_abs());
+        if offset > 0 { self.true_time.time() + by } else { self.true_time.time() - by }
+    }
+}
