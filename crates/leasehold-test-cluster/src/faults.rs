@@ -102,6 +102,10 @@ pub(crate) enum Kind {
     DuplicateCommits {
         after: Duration,
     },
+    /// Only on PostgreSQL. The answers of searches are late, so the work that they have found may be done or postponed by then.
+    LateSearches {
+        by: Duration,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -294,6 +298,10 @@ impl Fault {
 
     pub(crate) fn duplicate_commits(rng: &mut StdRng) -> Self {
         Self { host: None, kind: Kind::DuplicateCommits { after: millis(rng, 100..=1500) } }
+    }
+
+    pub(crate) fn late_searches(rng: &mut StdRng) -> Self {
+        Self { host: None, kind: Kind::LateSearches { by: millis(rng, 200..=1500) } }
     }
 
     pub(crate) fn locked_rows(rng: &mut StdRng) -> Self {

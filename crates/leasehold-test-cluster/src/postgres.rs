@@ -27,12 +27,12 @@ use leasehold_entity::{
     Storage, StorageError,
     extension::{
         Sql, Verb,
-        relay::{Job, Run, relayed},
+        relay::{Duplicate, Job, Run, relayed},
     },
 };
 use rand::{SeedableRng, rngs::StdRng};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     sync::{Arc, Mutex, mpsc},
     thread,
     time::{Duration, SystemTime},
@@ -65,8 +65,10 @@ const UPGRADE: &str = "an upgrade of the tables";
 
 /// The simulated time that a wait for a lock takes before it fails. The functions allow 10 ms to 500 ms.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
-/// How many duplicates can be on their way. Each costs as much as a commit.
-const MAX_DUPLICATES: usize = 8;
+/// While so many duplicates are on their way, only claims get one. Each costs as much as a commit.
+const MAX_DUPLICATES: usize = 16;
+/// The duplicate of a claim takes so many times as long as others, so that it can come after the next term's claim.
+const CLAIM_DELAYS: u32 = 10;
 
 /// Like `in_memory`, in a new copy of the template.
 pub(crate) fn open(
@@ -85,7 +87,7 @@ pub(crate) fn open(
         runtimes: BTreeMap::new(),
         open_commit: None,
         has_locked_rows: false,
-        duplicates: VecDeque::new(),
+        duplicates: Vec::new(),
         upgrade_at: if template.has_upgrade { Some(start + upgrade_after) } else { None },
     };
     let model = server.ask(async |backend| backend.driver(CLIENT).await)?;
@@ -122,11 +124,17 @@ fn start_backend(template: Template, seed: u64) -> Result<mpsc::Sender<Errand>> 
 
 /// Carries out a request, and lets the simulated time pass that a rival adds to it.
 async fn relay(server: Arc<Mutex<Server>>, job: Job) {
-    let takes = lock(&server).run(job).expect("the server works");
+    let takes = lock(&server).run(job).unwrap_or_else(|error| give_up(&error));
     if !takes.is_zero() {
         sleep(takes).await;
-        lock(&server).catch_up().expect("the server works");
+        lock(&server).catch_up().unwrap_or_else(|error| give_up(&error));
     }
+}
+
+fn give_up(error: &BoxError) -> ! {
+    panic!(
+        "the PostgreSQL server of this run has failed or is gone, which says nothing about the seed: {error:?}"
+    )
 }
 
 /// What the thread of the run knows of the server.
@@ -140,7 +148,7 @@ struct Server {
     open_commit: Option<OpenCommit>,
     has_locked_rows: bool,
     /// Commits that have been answered, and when each arrives again.
-    duplicates: VecDeque<(SystemTime, Run)>,
+    duplicates: Vec<(SystemTime, Run)>,
     upgrade_at: Option<SystemTime>,
 }
 
@@ -186,10 +194,8 @@ impl Server {
             self.ask(async |backend| backend.unlock_rows().await)?;
         }
         let has_rival = self.open_commit.is_some() || self.has_locked_rows;
-        while !has_rival && let Some((_, duplicate)) = self.duplicates.pop_front_if(|(at, _)| now >= *at) {
-            reach(DUPLICATE);
-            let conduct = Conduct { stays_open: false, times_out: false };
-            self.ask(async move |backend| backend.run(CLIENT, now, duplicate, conduct).await)?;
+        if !has_rival {
+            self.deliver_duplicates(now)?;
         }
         if self.upgrade_at.take_if(|at| now >= *at).is_some() {
             reach(UPGRADE);
@@ -200,12 +206,29 @@ impl Server {
         Ok(())
     }
 
+    fn deliver_duplicates(&mut self, now: SystemTime) -> Result<()> {
+        let due: Vec<_> = self.duplicates.extract_if(.., |(at, _)| now >= *at).collect();
+        for (_, duplicate) in due {
+            reach(DUPLICATE);
+            let conduct = Conduct { stays_open: false, times_out: false };
+            let ending = self.ask(async move |backend| backend.run(CLIENT, now, duplicate, conduct).await)?;
+            assert!(
+                ending == Ending::Succeeded,
+                "I15, I18: the database has accepted a commit or a claim a second time"
+            );
+        }
+        Ok(())
+    }
+
     /// Returns the simulated time that the request takes.
     fn run(&mut self, job: Job) -> Result<Duration> {
         self.catch_up()?;
         let host = LOG.with_borrow(|log| log.host);
         let is_commit = job.verb == Verb::Commit;
         self.reconnect(host, is_commit)?;
+        if job.resets_owners {
+            self.duplicates.clear();
+        }
         if let Some(key) = job.key {
             self.lock_rows(key)?;
         }
@@ -242,18 +265,26 @@ impl Server {
                 reach(if self.has_locked_rows { TIMES_OUT_FOR_ROWS } else { TIMES_OUT_FOR_COMMIT });
                 Ok(LOCK_TIMEOUT)
             }
+            _ if job.verb == Verb::SearchAlarms => Ok(self.lateness_of_search(host)),
             _ => Ok(Duration::ZERO),
         }
     }
 
-    fn send_again(&mut self, host: Host, duplicate: Run) {
+    fn lateness_of_search(&self, host: Host) -> Duration {
+        let lateness = |kind| if let Kind::LateSearches { by } = kind { Some(by) } else { None };
+        self.faults.find(host, lateness).unwrap_or_default()
+    }
+
+    fn send_again(&mut self, host: Host, duplicate: Duplicate) {
         let delay = self
             .faults
             .find(host, |kind| if let Kind::DuplicateCommits { after } = kind { Some(after) } else { None });
-        if let Some(delay) = delay
-            && self.duplicates.len() < MAX_DUPLICATES
-        {
-            self.duplicates.push_back((self.clock.time() + delay, duplicate));
+        let Some(delay) = delay else { return };
+        let now = self.clock.time();
+        if duplicate.has_claim {
+            self.duplicates.push((now + delay * CLAIM_DELAYS, duplicate.run));
+        } else if self.duplicates.len() < MAX_DUPLICATES {
+            self.duplicates.push((now + delay, duplicate.run));
         }
     }
 

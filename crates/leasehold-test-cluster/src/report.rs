@@ -11,6 +11,8 @@ pub(crate) const SEED_VARIABLE: &str = "LEASEHOLD_SEED";
 const LAST_MESSAGES: usize = 30;
 /// How many of their notable messages it shows after shrinking. The first ones are nearest to the cause.
 const NOTABLE_MESSAGES: usize = 200;
+/// A few equal lines are easier to read than a count.
+const MAX_REPETITIONS: usize = 3;
 
 /// Which messages of the libraries a report shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,7 +59,9 @@ impl Reporter {
     pub(crate) fn report(&self, failure: &Failure) -> String {
         let Failure { trial, outcome, struck_at_first, extent, warning } = failure;
         let mut report = format!("seed {} has failed", trial.seed);
-        if outcome.struck.len() < *struck_at_first {
+        if outcome.struck.is_empty() && *struck_at_first > 0 {
+            let _ = write!(report, ", also without any of its {struck_at_first} faults");
+        } else if outcome.struck.len() < *struck_at_first {
             let _ =
                 write!(report, ", also with only {} of its {struck_at_first} faults", outcome.struck.len());
         }
@@ -74,12 +78,15 @@ impl Reporter {
             let _ = writeln!(report, "{warning}");
         }
         let more = if shown.len() < outcome.lines.len() { ", and shows the whole log" } else { "" };
-        report + &format!("This runs it alone{more}:\n{}", self.command(trial))
+        fold_repetitions(&report) + &format!("This runs it alone{more}:\n{}", self.command(trial))
     }
 
     /// The command that runs only this trial of only this test.
     pub(crate) fn command(&self, trial: &Trial) -> String {
         let mut command = format!("{SEED_VARIABLE}={trial} cargo test");
+        if trial.postgres.is_some() {
+            command = format!("LEASEHOLD_DATABASE=postgres {command} --features _postgres");
+        }
         // Cargo and nextest also set this while a test runs.
         if let Ok(package) = std::env::var("CARGO_PKG_NAME") {
             let _ = write!(command, " -p {package}");
@@ -89,6 +96,20 @@ impl Reporter {
         }
         command
     }
+}
+
+/// A loop that hangs may have logged or printed one line a million times.
+fn fold_repetitions(text: &str) -> String {
+    let lines: Vec<_> = text.lines().collect();
+    let mut folded = String::new();
+    for equal in lines.chunk_by(|a, b| a == b) {
+        if equal.len() > MAX_REPETITIONS {
+            let _ = writeln!(folded, "{} ({} times)", equal[0], equal.len());
+        } else {
+            let _ = writeln!(folded, "{}", equal.join("\n"));
+        }
+    }
+    folded
 }
 
 fn stamp(at: Duration, text: &str) -> String {
@@ -111,4 +132,10 @@ fn select(lines: &[Line], extent: Extent) -> Vec<&Line> {
         later_messages -= usize::from(is_of_library(line));
     }
     shown
+}
+
+#[test]
+fn many_equal_lines_become_one() {
+    let text = format!("a\na\n{}a\n", "b\n".repeat(1000));
+    assert_eq!(fold_repetitions(&text), "a\na\nb (1000 times)\na\n");
 }

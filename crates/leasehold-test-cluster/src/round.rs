@@ -37,6 +37,7 @@ pub(crate) struct Repertoire {
     opens_commits: bool,
     locks_rows: bool,
     duplicates_commits: bool,
+    delays_searches: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -103,7 +104,8 @@ impl Repertoire {
         let opens_commits = is_postgres && rng.random_bool(0.8);
         let locks_rows = is_postgres && rng.random_bool(0.6);
         let duplicates_commits = is_postgres && rng.random_bool(0.7);
-        Self { kinds, moments, opens_commits, locks_rows, duplicates_commits }
+        let delays_searches = is_postgres && rng.random_bool(0.7);
+        Self { kinds, moments, opens_commits, locks_rows, duplicates_commits, delays_searches }
     }
 
     fn fault(&self, rng: &mut StdRng, replicas: Host) -> Fault {
@@ -153,6 +155,13 @@ impl Repertoire {
         if self.duplicates_commits {
             let fault = Fault::duplicate_commits(rng);
             plan.push(Step { at: Duration::ZERO, planned: Planned::Blind(fault, None) });
+        }
+        if self.delays_searches {
+            let fault = Fault::late_searches(rng);
+            plan.push(Step {
+                at: Duration::ZERO,
+                planned: Planned::Blind(fault, Some(Length::Fixed(ARMED_FOR))),
+            });
         }
         if self.locks_rows {
             for _ in 0..rng.random_range(1..=2) {

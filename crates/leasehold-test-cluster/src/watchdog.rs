@@ -67,8 +67,8 @@ pub(crate) fn watch<T>(
 fn outcome_of_hang(journal: &Journal, patience: Duration) -> Outcome {
     let host = name(journal.turn().unwrap_or_default().host);
     let mut failure = format!(
-        "{host} hangs: the simulated time has stood still for {patience:?} of real time. Look for a loop that never sleeps, a deadlock \
-         or a call that blocks. If the work needs that long, set {PATIENCE_VARIABLE} to more seconds"
+        "{host} hangs: the simulated time has stood still for {patience:?} of real time. Look for a loop that never sleeps, a deadlock, \
+         a call that blocks, or a timeout of std, which cannot expire meanwhile. LEASEHOLD_DEBUG=1 lets a debugger show where. If the work needs that long, set {PATIENCE_VARIABLE} to more seconds"
     );
     if let Some(panic) = journal.panic.get() {
         failure += &format!(". Before that, {panic}");

@@ -33,8 +33,17 @@ pub struct Job {
     /// For a commit, the last entity that it changes.
     pub key: Option<Arc<str>>,
     pub run: Run,
-    /// For a commit without a claim: sends it once more, and drops the answer.
-    pub duplicate: Option<Run>,
+    pub duplicate: Option<Duplicate>,
+    /// Whether it can make new owner rows for a kind, which would allow any earlier claim again.
+    pub resets_owners: bool,
+}
+
+/// A commit that is sent once more.
+#[allow(missing_debug_implementations, reason = "it is a function")]
+pub struct Duplicate {
+    pub has_claim: bool,
+    /// It succeeds unless the database writes one of its parts.
+    pub run: Run,
 }
 
 /// Carries a request out, and returns whether it has succeeded.
@@ -55,7 +64,7 @@ impl Job {
                 has_succeeded
             })
         });
-        (Self { verb, key: None, run, duplicate: None }, answer)
+        (Self { verb, key: None, run, duplicate: None, resets_owners: false }, answer)
     }
 }
 
@@ -144,24 +153,18 @@ impl Database for Relayed {
         let kind = kind.to_owned();
         let to = to.clone();
         let replacing = replacing.map(str::to_owned);
-        self.send(
-            Verb::Other,
-            |database| async move { database.assign(&kind, &to, replacing.as_deref()).await },
-        )
+        let resets_owners = replacing.is_some();
+        let (job, answer) = Job::new(Verb::Other, |database| async move {
+            database.assign(&kind, &to, replacing.as_deref()).await
+        });
+        self.relay(Job { resets_owners, ..job }, answer)
     }
 
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
-        let commit = || {
-            let parts = parts.clone();
-            Job::new(Verb::Commit, |database| async move { database.commit(parts).await })
-        };
-        let (mut job, answer) = commit();
-        job.key = parts.iter().rev().find_map(last_key);
-        if parts.iter().all(|part| part.previous.is_some()) {
-            let (duplicate, _) = commit();
-            job.duplicate = Some(duplicate.run);
-        }
-        self.relay(job, answer)
+        let key = parts.iter().rev().find_map(last_key);
+        let duplicate = duplicate(parts.clone());
+        let (job, answer) = Job::new(Verb::Commit, |database| async move { database.commit(parts).await });
+        self.relay(Job { key, duplicate, ..job }, answer)
     }
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
@@ -191,6 +194,24 @@ impl Database for Relayed {
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
         self.send(Verb::Other, move |database| async move { database.sweep(swept, limit).await })
     }
+}
+
+/// The claim of a checkpoint has none, because it makes its owner row again after a deletion.
+fn duplicate(parts: Arc<[Part]>) -> Option<Duplicate> {
+    let is_claim = |part: &Part| part.previous.is_none();
+    if parts.iter().any(|part| is_claim(part) && &*part.kind == CHECKPOINT) {
+        return None;
+    }
+    let has_claim = parts.iter().any(is_claim);
+    let run: Run = Box::new(|driver| {
+        Box::pin(async move {
+            match driver.0.commit(parts.clone()).await {
+                Ok(unwritten) => unwritten.len() == parts.len(),
+                Err(_) => true,
+            }
+        })
+    });
+    Some(Duplicate { has_claim, run })
 }
 
 fn last_key(part: &Part) -> Option<Arc<str>> {

@@ -13,6 +13,8 @@ use leasehold_test_cluster::{
 };
 use std::ops::Range;
 
+/// This variable names a file that takes the place of the SQL of the installation. So a fault can be planted without a build.
+const INSTALL_SQL: &str = "LEASEHOLD_INSTALL_SQL";
 /// The tables whose rows must be the same after two runs of a seed.
 const TABLES: [&str; 8] =
     ["state", "alarm", "receipt", "message", "owner", "suspect", "history", "history_floor"];
@@ -30,9 +32,7 @@ pub(crate) fn run(
         witness_rows()
     });
     if let Some(report) = &findings.failure {
-        let is_postgres = findings.digests.keys().last().is_some_and(|seed| is_on_postgres(*seed));
-        let database = if is_postgres { "postgres and the feature `_postgres`" } else { "sqlite" };
-        panic!("{report}\nThat command needs LEASEHOLD_DATABASE={database}.");
+        panic!("{report}");
     }
     findings
 }
@@ -56,15 +56,17 @@ pub(crate) fn is_on_postgres(seed: u64) -> bool {
 
 fn choose() -> impl Fn(u64) -> Option<Template> + Sync {
     let needs_server = is_on_postgres(0);
+    // A planted fault would seem to have survived.
+    assert!(
+        needs_server || std::env::var_os(INSTALL_SQL).is_none(),
+        "{INSTALL_SQL} is set, but no seed runs on PostgreSQL"
+    );
     #[cfg(feature = "_postgres")]
     let server = needs_server.then(postgres::Server::start);
     #[cfg(feature = "_postgres")]
     return move |seed| server.as_ref().filter(|_| is_on_postgres(seed)).map(|server| server.template(seed));
     #[cfg(not(feature = "_postgres"))]
-    {
-        assert!(!needs_server);
-        |_| None
-    }
+    return |_| None;
 }
 
 /// A difference in the server shows at the latest in its rows.

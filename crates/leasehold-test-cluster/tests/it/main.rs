@@ -39,7 +39,12 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// So many seeds, times `LEASEHOLD_SEED_FACTOR`. `LEASEHOLD_FIRST_SEED` chooses others.
 fn seeds(count: u64) -> std::ops::Range<u64> {
-    let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
     let first = setting("LEASEHOLD_FIRST_SEED").unwrap_or(0);
     first..first + count * setting("LEASEHOLD_SEED_FACTOR").unwrap_or(1)
+}
+
+/// The number in an environment variable.
+fn setting(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok().filter(|text| !text.trim().is_empty())?;
+    Some(text.trim().parse().unwrap_or_else(|_| panic!("{name} is {text:?}, which is no whole number")))
 }

@@ -88,6 +88,7 @@ struct Owner<'a> {
     steps: u32,
 }
 
+#[derive(Debug)]
 struct Receipt {
     reply: Stored,
     /// The earliest and the latest time at which it may expire.
@@ -259,8 +260,9 @@ impl Owner<'_> {
         assert_eq!(
             found,
             self.receipts.len(),
-            "I15: the receipts of {:?} are not these:{conditions}",
-            self.entity
+            "I15: the receipts of {:?} differ from {:#?}",
+            self.entity,
+            self.receipts
         );
         let states = count(&self.entity.rows("state"));
         assert_eq!(states, usize::from(!self.numbers.is_empty()), "I14: the row of {:?}", self.entity);

@@ -6,7 +6,7 @@ mod messages;
 mod progress;
 mod service;
 
-use crate::{MS, SECOND, databases};
+use crate::{MS, SECOND, databases, setting};
 use history::Client;
 use leasehold::BoxError;
 use leasehold_test_cluster::{Cluster, extension};
@@ -39,7 +39,6 @@ fn a_seed_repeats_all_of_its_events() {
 #[test]
 #[ignore = "takes long"]
 fn safety_and_progress_hold_under_seeded_faults() {
-    let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
     let (mut faults, mut unreached) = (0, extension::faults().chain(LIMITS).collect::<Vec<_>>());
     #[cfg(feature = "_postgres")]
     if databases::is_on_postgres(0) {

@@ -1,5 +1,6 @@
 //! The server of one search, with the tables of this release and those of the last one.
 
+use super::INSTALL_SQL;
 use leasehold_entity::Storage;
 use leasehold_test_cluster::extension::Template;
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
@@ -31,8 +32,8 @@ impl Server {
             .unwrap_or_else(|_| own.insert(start_own()).0.socket_url());
         let install = install_sql();
         let last_release = [ROLE, LAST_RELEASE, EMPTY].join(";");
-        let current = Template::create(&url, "leasehold_current", &install, None).unwrap();
-        let earlier = Template::create(&url, "leasehold_earlier", &last_release, Some(&install)).unwrap();
+        let current = create(&url, "leasehold_current", &install, None);
+        let earlier = create(&url, "leasehold_earlier", &last_release, Some(&install));
         Self { current, earlier, _own: own }
     }
 
@@ -56,10 +57,17 @@ fn start_own() -> (PostgresServer, Runtime) {
     (runtime.block_on(postgres.start()).unwrap(), runtime)
 }
 
-/// `LEASEHOLD_INSTALL_SQL` names a file that takes its place. So a fault can be planted without a build.
 fn install_sql() -> String {
-    match std::env::var_os("LEASEHOLD_INSTALL_SQL") {
-        Some(path) => std::fs::read_to_string(path).unwrap(),
-        None => Storage::postgres_sql("leasehold").unwrap(),
+    match std::env::var(INSTALL_SQL) {
+        Ok(path) => std::fs::read_to_string(&path)
+            .unwrap_or_else(|error| panic!("{INSTALL_SQL} names {path}: {error}")),
+        Err(_) => Storage::postgres_sql("leasehold").unwrap(),
     }
+}
+
+fn create(url: &str, name: &str, tables: &str, upgrade: Option<&str>) -> Template {
+    Template::create(url, name, tables, upgrade).unwrap_or_else(|error| {
+        let cause = error.source().map(ToString::to_string).unwrap_or_default();
+        panic!("the database {name} was not made: {error}: {cause}\nCheck {INSTALL_SQL} and LEASEHOLD_SEEDS_SERVER, if they are set.")
+    })
 }
