@@ -216,10 +216,11 @@ impl Cluster {
         }
     }
 
-    pub(crate) async fn lock_rows(&self, length: Duration) {
+    /// On PostgreSQL, keeps one fault in force for this time.
+    pub(crate) async fn strike_postgres(&self, choose: fn(&mut StdRng) -> Fault, length: Duration) {
         if self.world.trial.postgres.is_some() {
             let origin = self.world.next_origin();
-            let fault = Fault::locked_rows(&mut self.rng.borrow_mut());
+            let fault = choose(&mut self.rng.borrow_mut());
             self.world.begin(origin, fault, None);
             sleep(length).await;
             self.world.end(|other, _| other == origin);

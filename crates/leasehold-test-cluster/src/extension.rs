@@ -5,7 +5,13 @@
 pub use crate::replay::{clock_gettime, getrandom};
 pub use crate::{findings::Findings, moment::Moment, trial::Template};
 
-use crate::{Cluster, aim::CALLED_OFF, faults::Kind, log::LOG, search, world};
+use crate::{
+    Cluster,
+    aim::CALLED_OFF,
+    faults::{Fault, Kind},
+    log::LOG,
+    search, world,
+};
 use leasehold::{
     BoxError,
     store::driver::{Collection, Condition, Driver, Selection, Swap},
@@ -53,7 +59,12 @@ pub fn keep_commits_open(cluster: &Cluster) {
 
 /// On PostgreSQL, a user's transaction locks rows of an entity that is being written. Returns when that has ended.
 pub async fn lock_rows(cluster: &Cluster, length: Duration) {
-    cluster.lock_rows(length).await;
+    cluster.strike_postgres(Fault::locked_rows, length).await;
+}
+
+/// On PostgreSQL, the answers of searches are late. Returns when that has ended.
+pub async fn delay_searches(cluster: &Cluster, length: Duration) {
+    cluster.strike_postgres(Fault::late_searches, length).await;
 }
 
 /// Adds a number to the digest, by which two runs are compared.

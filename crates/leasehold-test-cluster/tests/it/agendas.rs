@@ -20,7 +20,7 @@ use leasehold_entity::{extension::admin::Admin, prelude::*};
 use leasehold_service::CallError;
 use leasehold_test_cluster::{
     Cluster,
-    extension::{is_postgres, lock_rows, sql},
+    extension::{delay_searches, is_postgres, lock_rows, sql},
 };
 use model::{Letter, Model};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -29,6 +29,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const CALM_FOR: Duration = Duration::from_secs(6);
+const LATE_FOR: Duration = Duration::from_secs(15);
 const FAULTS_FOR: Duration = Duration::from_secs(25);
 
 #[test]
@@ -74,6 +75,10 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let mut models: Models = Address::all().into_iter().map(|at| (at, Model::new(at, calm_until))).collect();
     client.work(CALM_FOR, &mut models, rng).await;
     shared.record().phase = Phase::Faults;
+    if is_postgres() {
+        // Beside other faults, few turns would come between a search and its read.
+        tokio::join!(delay_searches(cluster, LATE_FOR), client.work(LATE_FOR, &mut models, rng));
+    }
     with_faults(cluster, FAULTS_FOR, client.work(FAULTS_FOR, &mut models, rng)).await;
 
     shared.record().phase = Phase::End;

@@ -147,14 +147,15 @@ impl Record {
         let id = self.next_id();
         let name = NAMES.choose(&mut self.rng).unwrap();
         let delay = *[Duration::ZERO, 40 * MS, 700 * MS, 2 * SECOND, HOUR].choose(&mut self.rng).unwrap();
-        match self.rng.random_range(0..24) {
+        match self.rng.random_range(0..30) {
             0..3 => Deed::Timer { name, id, delay },
             3..5 => Deed::TimerAt { name, id, delay },
             5..9 => Deed::Start { name, id, takes: delay },
             9..12 => Deed::Cancel(name),
-            12..15 => Deed::Alarm(delay),
-            15 => Deed::CancelAlarm,
-            16 => Deed::Delete,
+            // An alarm is often replaced while it is due, and so between its search and its read.
+            12..21 => Deed::Alarm(delay),
+            21 => Deed::CancelAlarm,
+            22 => Deed::Delete,
             _ => Deed::Send { to: *Address::all().choose(&mut self.rng).unwrap(), id },
         }
     }
