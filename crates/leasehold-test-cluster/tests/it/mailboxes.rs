@@ -71,17 +71,24 @@ impl<const SIDE: usize> Entity for Clerk<SIDE> {
     }
 }
 
-/// Its first run fails, and only an operator ends its pause.
+/// Its first run fails or hangs, and only an operator ends its pause.
 #[derive(Serialize, Deserialize)]
 struct Stubborn<const SIDE: usize>(u32);
 
 impl<const SIDE: usize> Task for Stubborn<SIDE> {
     const KIND: &str = "stubborn";
+    const TIMEOUT: Duration = SECOND;
     type Entity = Clerk<SIDE>;
 
     async fn run(self, run: &Run<Clerk<SIDE>>) -> Result<Msg, BoxError> {
         run.retry_in(HOUR);
-        if run.failures() == 0 { Err("planned".into()) } else { Ok(Msg::Item(self.0)) }
+        if run.failures() > 0 {
+            return Ok(Msg::Item(self.0));
+        }
+        if self.0.is_multiple_of(2) {
+            sleep(HOUR).await;
+        }
+        Err("planned".into())
     }
 }
 

@@ -50,6 +50,7 @@ struct Shelf<const VERSION: u32>(Items);
 impl<const VERSION: u32> Entity for Shelf<VERSION> {
     const KIND: &str = "shelf";
     const VERSION: u32 = VERSION;
+    const READS_UP_TO: u32 = 2;
     type Protocol = Msg;
     type Shared = ();
 
@@ -177,7 +178,21 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         let items = until_ok("I20", async || call!(later.key(&key), Msg::Read)).await;
         check_items(items, calls.iter().filter(|(item, _)| key_of(*item) == key));
     }
-    check_tables(cluster, shards).await
+    check_tables(cluster, shards).await?;
+
+    // After a rollback, the former version reads the newer states, and they keep their version.
+    let rolled_back = async move |replica: Replica| {
+        let host = replica.storage.host::<Shelf<1>>(());
+        Ok(replica.serve_entities(replica.node.shards("later", shards).ttl(TTL), host).await?)
+    };
+    cluster.roll_out(["r3"], rolled_back).await;
+    for item in lone_items(102) {
+        let shelf = later.key(key_of(item)).once("rolled back");
+        let position = until_ok("I20", async || call!(shelf, Msg::Add, item)).await;
+        assert!(position >= 2, "I14: the rollback has lost the items of {}", key_of(item));
+    }
+    assert_eq!(count("@state WHERE version = 2"), KEYS as usize, "the rollback has lowered a version");
+    Ok(())
 }
 
 fn check_items<'a>(mut items: Items, calls: impl Iterator<Item = &'a (u32, Result<usize, CallError>)>) {
