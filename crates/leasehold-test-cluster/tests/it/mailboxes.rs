@@ -15,8 +15,8 @@ use leasehold_entity::{
 };
 use leasehold_test_cluster::{Cluster, extension::keep_commits_open};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, ops::Range, time::Duration};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use std::{cell::Cell, collections::BTreeSet, ops::Range, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const WORKS_FOR: Duration = Duration::from_secs(25);
@@ -73,7 +73,16 @@ impl<const SIDE: usize> Entity for Clerk<SIDE> {
 
 /// Its first run fails or hangs, and only an operator ends its pause.
 #[derive(Serialize, Deserialize)]
-struct Stubborn<const SIDE: usize>(u32);
+struct Stubborn<const SIDE: usize>(#[serde(deserialize_with = "read_after_deploy")] u32);
+
+/// The first tasks of a run are unreadable, as for the former program during a deploy. That must not use up their first run.
+fn read_after_deploy<'de, D: Deserializer<'de>>(json: D) -> Result<u32, D::Error> {
+    thread_local! {
+        static READS: Cell<u32> = const { Cell::new(0) };
+    }
+    READS.set(READS.get() + 1);
+    if READS.get() <= FEW { Err(D::Error::custom("a later program")) } else { u32::deserialize(json) }
+}
 
 impl<const SIDE: usize> Task for Stubborn<SIDE> {
     const KIND: &str = "stubborn";
