@@ -87,8 +87,17 @@ async fn a_hold_that_gives_up_after_a_lost_answer_ends_soon_and_says_that_the_le
             stage.faults.always(Verb::Acquire, Fault::Error(leasehold::store::StoreErrorKind::Unreachable));
             stage.faults.next(Verb::Acquire, first);
             let begun = Instant::now();
-            let error = a.lease("l").ttl(60 * SECOND).wait(wait).hold(|_| async {}).await.unwrap_err();
+            let sent_before_limit = async {
+                sleep(wait.saturating_sub(MS / 2)).await;
+                stage.faults.count(Verb::Acquire)
+            };
+            let hold = a.lease("l").ttl(60 * SECOND).wait(wait).hold(|_| async {});
+            let (sent_before_limit, held) = tokio::join!(biased; sent_before_limit, hold);
+            let error = held.unwrap_err();
             assert!(begun.elapsed() < 6 * SECOND, "{case}: {:?}", begun.elapsed());
+            // The pauses are random, so a repetition can be on its way just when the time is over.
+            let is_cut_off = !wait.is_zero() && stage.faults.count(Verb::Acquire) > sent_before_limit;
+            let is_granted = is_granted || is_cut_off;
             let leasehold::HoldError::NotAcquired { defeat, .. } = &error else { panic!("{case}: {error}") };
             let says = error.to_string().contains("may be held until its ttl ends");
             assert_eq!((defeat.may_be_held(), says), (is_granted, is_granted), "{case}: {error}");
