@@ -61,7 +61,7 @@ fn a_page_that_waits_for_the_database_holds_up_no_other() {
     let console = Console::start(&["--database", &url]);
     server.sql("BEGIN; LOCK leasehold_entity.state; PREPARE TRANSACTION 'slow'");
     let is_waiting = || {
-        server.sql("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'SELECT key FROM%'") == "t"
+        server.sql("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%SELECT key FROM%'") == "t"
     };
     let mut slow = TcpStream::connect(&console.address).unwrap();
     slow.write_all(b"GET /kind?name=order HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
