@@ -12,8 +12,10 @@ spec:
     matchLabels: { app: scheduler }
   template:
     metadata:
-      labels: { app: scheduler }
-      # The usual scrape configuration for pods reads these. With the Prometheus Operator, make a PodMonitor for the port `metrics`.
+      # The alerts tell the deployments of a namespace apart by `job`. Without this label, all pods of the cluster share one job.
+      labels: { app: scheduler, job: scheduler }
+      # The usual scrape configuration for pods reads these. With the Prometheus Operator, make a PodMonitor for the port `metrics`,
+      # with `jobLabel: job`.
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9464" }
     spec:
       serviceAccountName: leasehold

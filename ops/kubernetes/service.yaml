@@ -16,8 +16,10 @@ spec:
     matchLabels: { app: shop }
   template:
     metadata:
-      labels: { app: shop }
-      # The usual scrape configuration for pods reads these. With the Prometheus Operator, make a PodMonitor for the port `metrics`.
+      # The alerts tell the deployments of a namespace apart by `job`. Without this label, all pods of the cluster share one job.
+      labels: { app: shop, job: shop }
+      # The usual scrape configuration for pods reads these. With the Prometheus Operator, make a PodMonitor for the port `metrics`,
+      # with `jobLabel: job`.
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9464" }
     spec:
       automountServiceAccountToken: false

@@ -212,6 +212,26 @@ tests:
               runbook_url: docs/runbook.md#leaseholdstalewritesrefused
       - { alertname: LeaseholdStaleWritesRefused, eval_time: 30m, exp_alerts: [] }
 
+  # Each counter last grew at minute 0. The replica `restarted` is another process from minute 31 on, and has counted as much again.
+  - name: a failed scrape repeats no alert, but the first count of a new process is told
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_fence_refusals_total{job="same",instance="a",resource="ledger"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_slot_runs_total{job="same",instance="a",lease="l",outcome="missed"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_entity_disk_full_total{job="same",instance="a"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_entity_retries_total{job="same",instance="a",lease="l",trigger="task",streak="long"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_fence_refusals_total{job="restarted",instance="a",resource="ledger"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_slot_runs_total{job="restarted",instance="a",lease="l",outcome="missed"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_entity_disk_full_total{job="restarted",instance="a"}', values: "1x29 stale 1x30" }
+      - { series: 'leasehold_entity_retries_total{job="restarted",instance="a",lease="l",trigger="task",streak="long"}', values: "1x29 stale 1x30" }
+      - { series: 'target_info{job="same",instance="a",service_instance_id="1"}', values: "1x29 stale 1x30" }
+      - { series: 'target_info{job="restarted",instance="a",service_instance_id="2"}', values: "1x29 stale" }
+      - { series: 'target_info{job="restarted",instance="a",service_instance_id="3"}', values: "_x31 1x30" }
+    promql_expr_test:
+      - expr: count by (job) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 55m
+        exp_samples: [{ labels: '{job="restarted"}', value: 4 }]
+
   - name: a slot was missed, and others were run
     interval: 1m
     input_series:

@@ -1,7 +1,7 @@
 # Recording rules and alerts for leasehold's metrics. Load it with `rule_files`; docs/runbook.md says what to do.
 # Each `runbook_url` is a path in the repository: put the address of your copy in front.
 #
-# Leases are told apart by their name and the scrape's `job`: two deployments that use the same name need two jobs.
+# Each deployment needs a `job` of its own, at least within its `namespace`, if there is that label. Keep both in each `by` and `on`.
 # Right for scrape intervals up to a minute.
 groups:
   - name: leasehold
@@ -13,27 +13,33 @@ groups:
         expr: leasehold_leader * (changes(leasehold_trust_remaining_seconds[2m]) > bool 0)
 
       - record: lease:leasehold_leaders:live
-        expr: sum by (job, lease) (replica:leasehold_leader:live)
+        expr: sum by (namespace, job, lease) (replica:leasehold_leader:live)
 
       # Each term has a higher fence than the one before, so its changes are counted right though processes come and go.
       - record: lease:leasehold_fence:max
-        expr: max by (job, lease) (max_over_time(leasehold_fence[15m]))
+        expr: max by (namespace, job, lease) (max_over_time(leasehold_fence[15m]))
 
       # What is left of the lease, as a part of it. Renewals come at a third: it should stay above a half.
       - record: replica:leasehold_trust:ratio
         expr: |
-          leasehold_trust_remaining_seconds / on (job, instance, lease) group_left () leasehold_ttl_seconds
+          leasehold_trust_remaining_seconds / on (namespace, job, instance, lease) group_left () leasehold_ttl_seconds
           and (replica:leasehold_leader:live == 1 or leasehold_trust_remaining_seconds > 0 and leasehold_shards)
 
       # The mean, for it is exact: a quantile would be as coarse as the buckets are.
       - record: lease:leasehold_renewal_gap:ratio
         expr: |
-          sum by (job, lease) (rate(leasehold_renewal_gap_seconds_sum[5m]))
-          / sum by (job, lease) (rate(leasehold_renewal_gap_seconds_count[5m]))
-          / max by (job, lease) (leasehold_ttl_seconds)
+          sum by (namespace, job, lease) (rate(leasehold_renewal_gap_seconds_sum[5m]))
+          / sum by (namespace, job, lease) (rate(leasehold_renewal_gap_seconds_count[5m]))
+          / max by (namespace, job, lease) (leasehold_ttl_seconds)
 
       - record: lease:leasehold_shards:max
-        expr: max by (job, lease) (leasehold_shards)
+        expr: max by (namespace, job, lease) (leasehold_shards)
+
+      # A counter begins with its first event, which is no increase. So some alerts also take a counter that was missing when
+      # their window began. But a failed scrape leaves it missing too. It is therefore old if it had the same value in the hour
+      # before, unless another process has taken the place since. The 80 minutes are that hour and the longest window.
+      - record: instance:leasehold_processes:count
+        expr: count by (namespace, job, instance) (last_over_time(target_info[80m]))
 
       - alert: LeaseholdNoLeader
         # The second part: the lease has vanished within the last hour, and no target of its job is up. A pod that is evicted or
@@ -43,10 +49,10 @@ groups:
           lease:leasehold_leaders:live == 0
           or
           (last_over_time(lease:leasehold_leaders:live[1h]) * 0 unless lease:leasehold_leaders:live)
-          and on (job) last_over_time(up[1h]) unless on (job) up == 1
+          and on (namespace, job) last_over_time(up[1h]) unless on (namespace, job) up == 1
           or
           (max_over_time(count_over_time(lease:leasehold_leaders:live[30m:1m])[1h:1m]) >= 30) * 0
-          unless lease:leasehold_leaders:live unless on (job) (up or leasehold_acquire_attempts_total)
+          unless lease:leasehold_leaders:live unless on (namespace, job) (up or leasehold_acquire_attempts_total)
         for: 2m
         labels:
           severity: critical
@@ -70,7 +76,7 @@ groups:
         # Shards have no fence gauge, and each deploy moves them all. So only their failures count, more than two for each.
         expr: |
           changes(lease:leasehold_fence:max[15m]) > 5
-          or round(sum by (job, lease) (increase(leasehold_transitions_total{cause=~"crashed|expired"}[15m])))
+          or round(sum by (namespace, job, lease) (increase(leasehold_transitions_total{cause=~"crashed|expired"}[15m])))
           > 2 * lease:leasehold_shards:max
         labels:
           severity: warning
@@ -78,7 +84,7 @@ groups:
           summary: "The leader of {{ $labels.lease }} changes all the time"
           description: >-
             {{ $value }} new terms of {{ $labels.lease }} in 15 minutes
-            {{- $causes := printf "topk(1, sum by (cause) (increase(leasehold_transitions_total{job=%q,lease=%q}[15m])) > 0)" $labels.job $labels.lease | query }}
+            {{- $causes := printf "topk(1, sum by (cause) (increase(leasehold_transitions_total{namespace=%q,job=%q,lease=%q}[15m])) > 0)" $labels.namespace $labels.job $labels.lease | query }}
             {{- with $causes }}; most often the term before was: {{ . | first | label "cause" }}{{ end }}.
           runbook_url: docs/runbook.md#leaseholdflapping
 
@@ -102,10 +108,17 @@ groups:
           runbook_url: docs/runbook.md#leaseholdrenewalslate
 
       - alert: LeaseholdStaleWritesRefused
-        # A counter begins with its first refusal, which would be no increase.
         expr: |
-          sum by (job, resource) (
-            (leasehold_fence_refusals_total unless leasehold_fence_refusals_total offset 10m)
+          sum by (namespace, job, resource) (
+            (
+              leasehold_fence_refusals_total
+              unless leasehold_fence_refusals_total offset 10m
+              unless (
+                leasehold_fence_refusals_total
+                == last_over_time(leasehold_fence_refusals_total[1h] offset 10m)
+                unless on (namespace, job, instance) instance:leasehold_processes:count > 1
+              )
+            )
             or increase(leasehold_fence_refusals_total[10m])
           ) > 0
         labels:
@@ -116,11 +129,17 @@ groups:
           runbook_url: docs/runbook.md#leaseholdstalewritesrefused
 
       - alert: LeaseholdSlotMissed
-        # A counter begins with its first slot, which would be no increase.
         expr: |
-          sum by (job, lease, outcome) (
-            (leasehold_slot_runs_total{outcome=~"missed|crashed|failed"}
-             unless leasehold_slot_runs_total{outcome=~"missed|crashed|failed"} offset 15m)
+          sum by (namespace, job, lease, outcome) (
+            (
+              leasehold_slot_runs_total{outcome=~"missed|crashed|failed"}
+              unless leasehold_slot_runs_total{outcome=~"missed|crashed|failed"} offset 15m
+              unless (
+                leasehold_slot_runs_total{outcome=~"missed|crashed|failed"}
+                == last_over_time(leasehold_slot_runs_total{outcome=~"missed|crashed|failed"}[1h] offset 15m)
+                unless on (namespace, job, instance) instance:leasehold_processes:count > 1
+              )
+            )
             or increase(leasehold_slot_runs_total{outcome=~"missed|crashed|failed"}[15m])
           ) > 0
         labels:
@@ -132,9 +151,9 @@ groups:
 
       - alert: LeaseholdScheduleOverdue
         expr: |
-          (time() - max by (job, lease) (leasehold_schedule_oldest_undecided_seconds) > 3600)
-          unless (time() - max by (job, lease) (leasehold_schedule_last_success_seconds) < 3600)
-          unless max by (job, lease) (leasehold_schedule_paused) == 1
+          (time() - max by (namespace, job, lease) (leasehold_schedule_oldest_undecided_seconds) > 3600)
+          unless (time() - max by (namespace, job, lease) (leasehold_schedule_last_success_seconds) < 3600)
+          unless max by (namespace, job, lease) (leasehold_schedule_paused) == 1
         for: 5m
         labels:
           severity: warning
@@ -144,7 +163,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdscheduleoverdue
 
       - alert: LeaseholdScheduleMismatch
-        expr: max by (job, lease) (leasehold_schedule_mismatch) == 1
+        expr: max by (namespace, job, lease) (leasehold_schedule_mismatch) == 1
         for: 1h
         labels:
           severity: warning
@@ -167,13 +186,13 @@ groups:
         # An average, because a shard that keeps failing is held for a moment at each attempt.
         # The other parts are for a group whose replicas have all vanished, as in LeaseholdNoLeader.
         expr: |
-          max by (job, lease) (avg_over_time((leasehold_shards_vacant > bool 0)[2m:10s]) and leasehold_shards_vacant) > 0.5
+          max by (namespace, job, lease) (avg_over_time((leasehold_shards_vacant > bool 0)[2m:10s]) and leasehold_shards_vacant) > 0.5
           or
           (max_over_time(lease:leasehold_shards:max[1h]) unless max_over_time(lease:leasehold_shards:max[1m]))
-          and on (job) last_over_time(up[1h]) unless on (job) up == 1
+          and on (namespace, job) last_over_time(up[1h]) unless on (namespace, job) up == 1
           or
           max_over_time(count_over_time(lease:leasehold_shards:max[30m:1m])[1h:1m]) >= 30
-          unless lease:leasehold_shards:max unless on (job) (up or leasehold_acquire_attempts_total)
+          unless lease:leasehold_shards:max unless on (namespace, job) (up or leasehold_acquire_attempts_total)
         for: 1m
         labels:
           severity: critical
@@ -183,7 +202,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdshardsvacant
 
       - alert: LeaseholdStoreFails
-        expr: max by (job, replica, cause) (leasehold_obstructed) == 1
+        expr: max by (namespace, job, replica, cause) (leasehold_obstructed) == 1
         for: 2m
         labels:
           severity: critical
@@ -193,7 +212,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdstorefails
 
       - alert: LeaseholdReplicaUnfit
-        expr: max by (job, replica, cause) (leasehold_unfit) == 1
+        expr: max by (namespace, job, replica, cause) (leasehold_unfit) == 1
         for: 2m
         labels:
           severity: warning
@@ -203,7 +222,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdreplicaunfit
 
       - alert: LeaseholdCertificateExpiring
-        expr: min by (job, replica) (leasehold_certificate_remaining_seconds and leasehold_certificate_expiring == 1)
+        expr: min by (namespace, job, replica) (leasehold_certificate_remaining_seconds and leasehold_certificate_expiring == 1)
         for: 5m
         labels:
           severity: warning
@@ -215,7 +234,7 @@ groups:
       - alert: LeaseholdCrashLoop
         # The window bridges the time in which the process is down.
         expr: |
-          max by (job, lease, replica) (
+          max by (namespace, job, lease, replica) (
             max_over_time(leasehold_shards_crashes[10m]) >= 2 or max_over_time(leasehold_shards_quarantined[10m]) == 1
           )
         labels:
@@ -226,7 +245,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdcrashloop
 
       - alert: LeaseholdReplicaDown
-        expr: up == 0 and on (job, instance) max_over_time(leasehold_shards[1d])
+        expr: up == 0 and on (namespace, job, instance) max_over_time(leasehold_shards[1d])
         for: 5m
         labels:
           severity: warning
@@ -239,10 +258,10 @@ groups:
         # Overload, failed turns and invalid requests have their own alerts. `for` is longer than the window, so that one failover
         # does not count.
         expr: |
-          sum by (job, lease, error_type) (
+          sum by (namespace, job, lease, error_type) (
             rate(leasehold_call_duration_seconds_count{outcome!="ok", error_type!~"overloaded|turn|cancelled"}[2m])
             unless rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[2m])
-          ) / on (job, lease) group_left () sum by (job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.05
+          ) / on (namespace, job, lease) group_left () sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.05
         for: 3m
         labels:
           severity: critical
@@ -254,9 +273,9 @@ groups:
       - alert: LeaseholdCallsInvalid
         # Any client can send a bad key, id or body, so this is not critical. A high share suggests a deploy with other types.
         expr: |
-          sum by (job, lease) (
+          sum by (namespace, job, lease) (
             rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[2m])
-          ) / sum by (job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.5
+          ) / sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.5
         for: 5m
         labels:
           severity: warning
@@ -268,8 +287,8 @@ groups:
       - alert: LeaseholdOverloaded
         # Not a ratio, because one busy key may be a small part of all calls. A caller's own limits refuse calls too.
         expr: |
-          sum by (job, lease) (rate(leasehold_calls_refused_total{error_type="overloaded"}[2m])) > 0
-          or sum by (job, lease) (rate(leasehold_call_duration_seconds_count{error_type="overloaded"}[2m])) > 0
+          sum by (namespace, job, lease) (rate(leasehold_calls_refused_total{error_type="overloaded"}[2m])) > 0
+          or sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count{error_type="overloaded"}[2m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -280,8 +299,8 @@ groups:
 
       - alert: LeaseholdEntityCommitsFail
         expr: |
-          sum by (job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="error"}[2m])) > 0
-          unless sum by (job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="ok"}[2m])) > 0
+          sum by (namespace, job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="error"}[2m])) > 0
+          unless sum by (namespace, job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="ok"}[2m])) > 0
         for: 1m
         labels:
           severity: critical
@@ -290,11 +309,18 @@ groups:
           description: "For two minutes, every commit of {{ $labels.instance }} has failed, so its calls wait."
           runbook_url: docs/runbook.md#leaseholdentitycommitsfail
 
-      # A counter begins with its first refusal, which would be no increase.
       - alert: LeaseholdEntityDiskFull
         expr: |
-          sum by (job) (
-            (leasehold_entity_disk_full_total unless leasehold_entity_disk_full_total offset 2m)
+          sum by (namespace, job) (
+            (
+              leasehold_entity_disk_full_total
+              unless leasehold_entity_disk_full_total offset 2m
+              unless (
+                leasehold_entity_disk_full_total
+                == last_over_time(leasehold_entity_disk_full_total[1h] offset 2m)
+                unless on (namespace, job, instance) instance:leasehold_processes:count > 1
+              )
+            )
             or increase(leasehold_entity_disk_full_total[2m])
           ) > 0
         labels:
@@ -306,8 +332,8 @@ groups:
 
       - alert: LeaseholdEntityAlarmsLate
         expr: |
-          sum by (job, lease) (rate(leasehold_entity_alarm_delay_seconds_sum[5m]))
-          / sum by (job, lease) (rate(leasehold_entity_alarm_delay_seconds_count[5m])) > 60
+          sum by (namespace, job, lease) (rate(leasehold_entity_alarm_delay_seconds_sum[5m]))
+          / sum by (namespace, job, lease) (rate(leasehold_entity_alarm_delay_seconds_count[5m])) > 60
         for: 5m
         labels:
           severity: warning
@@ -318,7 +344,7 @@ groups:
 
       # Each replica counts the messages of all shards, so these two take the maximum.
       - alert: LeaseholdEntityDeadLetters
-        expr: max by (job, lease) (leasehold_entity_dead_letters) > 0
+        expr: max by (namespace, job, lease) (leasehold_entity_dead_letters) > 0
         labels:
           severity: warning
         annotations:
@@ -327,7 +353,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdentitydeadletters
 
       - alert: LeaseholdEntityMessagesLate
-        expr: max by (job, lease) (leasehold_entity_backlog_age_seconds) > 60
+        expr: max by (namespace, job, lease) (leasehold_entity_backlog_age_seconds) > 60
         for: 5m
         labels:
           severity: warning
@@ -337,7 +363,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdentitymessageslate
 
       - alert: LeaseholdEntityTasksWait
-        expr: max by (job, lease) (leasehold_entity_tasks_waiting_age_seconds) > 60
+        expr: max by (namespace, job, lease) (leasehold_entity_tasks_waiting_age_seconds) > 60
         for: 5m
         labels:
           severity: warning
@@ -347,7 +373,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdentitytaskswait
 
       - alert: LeaseholdEntityTasksHang
-        expr: sum by (job, lease) (leasehold_entity_tasks_slow) > 0
+        expr: sum by (namespace, job, lease) (leasehold_entity_tasks_slow) > 0
         for: 1m
         labels:
           severity: warning
@@ -358,7 +384,7 @@ groups:
 
       # Only a replica that serves a group reports its backlog.
       - alert: LeaseholdEntityKindUnserved
-        expr: max by (lease) (leasehold_entity_unserved_age_seconds) > 60 unless on (lease) leasehold_entity_backlog
+        expr: max by (namespace, lease) (leasehold_entity_unserved_age_seconds) > 60 unless on (namespace, lease) leasehold_entity_backlog
         for: 5m
         labels:
           severity: warning
@@ -369,8 +395,8 @@ groups:
 
       - alert: LeaseholdEntityTurnsFail
         expr: |
-          sum by (job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count{outcome="failed"}[2m]))
-          / sum by (job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count[2m])) > 0.1
+          sum by (namespace, job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count{outcome="failed"}[2m]))
+          / sum by (namespace, job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count[2m])) > 0.1
         for: 5m
         labels:
           severity: warning
@@ -381,10 +407,17 @@ groups:
 
       - alert: LeaseholdEntityKeepsFailing
         # One is enough, however many others succeed. The window is longer than a task that times out, with its pause.
-        # A counter begins with its first retry, which would be no increase.
         expr: |
-          sum by (job, lease, trigger) (
-            (leasehold_entity_retries_total{streak="long"} unless leasehold_entity_retries_total{streak="long"} offset 20m)
+          sum by (namespace, job, lease, trigger) (
+            (
+              leasehold_entity_retries_total{streak="long"}
+              unless leasehold_entity_retries_total{streak="long"} offset 20m
+              unless (
+                leasehold_entity_retries_total{streak="long"}
+                == last_over_time(leasehold_entity_retries_total{streak="long"}[1h] offset 20m)
+                unless on (namespace, job, instance) instance:leasehold_processes:count > 1
+              )
+            )
             or increase(leasehold_entity_retries_total{streak="long"}[20m])
           ) > 0
         labels:

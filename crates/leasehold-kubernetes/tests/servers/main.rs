@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
 mod access;
+mod alerts;
 mod client_go;
 mod conformance;
 mod costs;

@@ -7,18 +7,18 @@ use leasehold_testkit::{
     kube_apiserver::KubeApiServer,
     steps::{eventually, round, win},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 const RIGHTS: &str = include_str!("../../../../ops/kubernetes/rights.yaml");
-const SCHEDULER: &str = include_str!("../../../../ops/kubernetes/scheduler.yaml");
-const SERVICE: &str = include_str!("../../../../ops/kubernetes/service.yaml");
+pub(crate) const SCHEDULER: &str = include_str!("../../../../ops/kubernetes/scheduler.yaml");
+pub(crate) const SERVICE: &str = include_str!("../../../../ops/kubernetes/service.yaml");
 
 fn objects(text: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(text).unwrap()
 }
 
-fn of_kind(text: &str, kind: &str) -> Value {
+pub(crate) fn of_kind(text: &str, kind: &str) -> Value {
     objects(text).into_iter().find(|object| object["kind"] == kind).unwrap()
 }
 
@@ -70,7 +70,7 @@ fn the_deployment_belongs_to_the_rights_and_names_its_pods() {
     let replica = env.iter().find(|one| one["name"] == "LEASEHOLD_REPLICA").unwrap();
     assert_eq!(replica["valueFrom"]["fieldRef"]["fieldPath"], "metadata.name");
     let service = of_kind(SCHEDULER, "Service");
-    assert_eq!(service["spec"]["selector"], pod["metadata"]["labels"]);
+    assert_eq!(service["spec"]["selector"], json!({ "app": pod["metadata"]["labels"]["app"] }));
 }
 
 #[test]

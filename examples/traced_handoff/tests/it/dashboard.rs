@@ -11,7 +11,8 @@ use std::{sync::Arc, time::Duration};
 
 /// What Grafana puts in for its variables when all is chosen.
 fn filled(expr: &str) -> String {
-    let filled = expr.replace("$__rate_interval", "10s").replace("$job", ".*").replace("$lease", ".*");
+    let filled = expr.replace("$__rate_interval", "10s");
+    let filled = filled.replace("$namespace", ".*").replace("$job", ".*").replace("$lease", ".*");
     assert!(!filled.contains('$'), "an unknown variable: {expr}");
     filled
 }

@@ -123,7 +123,8 @@ impl Monitoring {
 /// With what Grafana puts in for its variables.
 fn query(panel: &Value) -> String {
     let query = panel["targets"][0]["expr"].as_str().unwrap();
-    query.replace("$__rate_interval", "2m").replace("$job", ".*").replace("$lease", ".*")
+    let query = query.replace("$__rate_interval", "2m");
+    query.replace("$namespace", ".*").replace("$job", ".*").replace("$lease", ".*")
 }
 
 /// A query that finds the value of a coloured number only if it is green.
