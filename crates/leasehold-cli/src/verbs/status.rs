@@ -5,7 +5,7 @@ pub(super) mod groups;
 pub(super) mod named;
 mod report;
 pub(super) mod schedules;
-mod semaphores;
+pub(super) mod semaphores;
 pub(super) mod table;
 
 use crate::{

@@ -11,6 +11,7 @@ mod pages;
 mod palette;
 mod server;
 mod sources;
+mod table;
 
 use crate::{
     cli::{Common, TraceUrl, Ui},

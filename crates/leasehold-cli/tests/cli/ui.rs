@@ -4,12 +4,13 @@ mod browser;
 mod chromium;
 mod entities;
 mod leases;
+mod limits;
 mod outages;
 mod read_only;
 mod requests;
 mod service;
 
-use crate::launch::{Running, leasehold};
+use crate::launch::{Running, leasehold, program, succeeds, with_env_of};
 use leasehold_testkit::steps::blocking_poll;
 use std::{
     io::{Read, Write},
@@ -101,11 +102,14 @@ impl Answer {
         unescape(rest.split_once("</code>").unwrap().0)
     }
 
-    /// Runs that command, as it is shown, in a shell.
+    /// Runs that command, as it is shown, in bash, and returns its output.
     #[track_caller]
-    fn run(&self, purpose: &str) {
+    fn run(&self, purpose: &str) -> String {
         let script = format!("leasehold() {{ \"$0\" \"$@\"; }}; {}", self.command(purpose));
-        crate::launch::succeeds(&mut crate::launch::in_shell(&script, &leasehold()));
+        let mut bash = program("bash");
+        bash.args(["-c", &script, env!("CARGO_BIN_EXE_leasehold")]);
+        with_env_of(&mut bash, &leasehold());
+        succeeds(&mut bash)
     }
 }
 

@@ -174,7 +174,9 @@ impl Row {
     fn cells(&self, member: Option<&Member>) -> [String; 6] {
         let shards = member.map_or(&self.vacant, |member| &member.shards);
         let mut named: Vec<_> = shards.iter().take(MAX_NAMED_SHARDS).map(Shard::to_string).collect();
-        named.extend((shards.len() > MAX_NAMED_SHARDS).then(|| "…".to_owned()));
+        if shards.len() > MAX_NAMED_SHARDS {
+            named.push(format!("… ({} more; --json lists all)", shards.len() - MAX_NAMED_SHARDS));
+        }
         [
             self.group.clone(),
             member.map_or_else(none, |member| member.replica.clone()),

@@ -29,7 +29,7 @@ struct Holder {
 }
 
 /// The semaphore and the place that a lease stands for.
-pub(super) fn place(record: &LeaseRecord) -> Option<(&str, u16)> {
+pub(crate) fn place(record: &LeaseRecord) -> Option<(&str, u16)> {
     let (name, place) = record.name.as_str().rsplit_once("/place/")?;
     Some((name, place.parse().ok()?))
 }

@@ -119,20 +119,6 @@ pub(super) fn note(text: &str) -> Markup {
     html! { p.note { (text) } }
 }
 
-/// A table, or a sentence if it has no rows.
-pub(super) fn table(headings: &[&str], rows: impl IntoIterator<Item = Markup>, if_empty: &str) -> Markup {
-    let rows = Vec::from_iter(rows);
-    if rows.is_empty() {
-        return note(if_empty);
-    }
-    html! {
-        div.table { table {
-            thead { tr { @for heading in headings { th scope="col" { (heading) } } } }
-            tbody { @for row in &rows { (row) } }
-        } }
-    }
-}
-
 /// Names and values, below each other.
 pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
     html! { dl { @for (name, value) in facts { dt { (name) } dd { (value) } } } }
@@ -181,9 +167,9 @@ pub(super) fn text(stored: &str) -> String {
     escape::line(&clip(stored, MAX_CELL))
 }
 
-/// The same for an error, which may quote an address with its password.
+/// An error of bounded length, with its lines. It may quote an address with its password.
 pub(super) fn error(why: &str) -> String {
-    text(&masked(why))
+    escape::lines(&clip(&masked(why), MAX_CELL))
 }
 
 pub(super) fn clip(text: &str, bytes: usize) -> String {

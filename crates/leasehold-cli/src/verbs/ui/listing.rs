@@ -1,6 +1,6 @@
 //! Reads a bounded number of leases and groups, as the rows of `status --json`.
 
-use super::{Console, group_search::Progress, sources::Problem};
+use super::{Console, group_search::Progress, html, sources::Problem};
 use crate::verbs::status::{
     Row,
     groups::{self, Group},
@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use leasehold::{
     SharedStore, StoreHandle,
     shards::MAX_SHARDS,
-    store::{LeaseRecord, StoreError, StoreErrorKind, driver::PAGE},
+    store::{LeaseRecord, LeaseState, StoreError, StoreErrorKind, driver::PAGE},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,11 +27,14 @@ const MAX_GRIDS: usize = 12;
 type Read = Result<LeaseRecord, StoreError>;
 
 pub(super) struct Listing {
+    /// In the order of [`Concern`], and then of their names.
     pub(super) leases: Vec<Row>,
-    /// Whether there may be further leases.
-    pub(super) has_more: bool,
+    /// How many leases outside of groups were read.
+    pub(super) count: usize,
+    /// Whether the store has no further leases.
+    pub(super) is_complete: bool,
     pub(super) grids: Vec<Grid>,
-    /// The groups that have no grid.
+    /// The groups that have no grid. Those with vacant shards come first.
     pub(super) other_groups: Vec<String>,
     /// Of the search for groups, if this listing has not reached the end of the store.
     pub(super) search: Option<Progress>,
@@ -43,6 +46,8 @@ pub(super) struct Listing {
 pub(super) struct Grid {
     pub(super) row: groups::Row,
     pub(super) shards: Vec<Shard>,
+    /// How many partitions are left out beyond [`MAX_SHARDS`]. Those that have a holder go first.
+    pub(super) left_out: usize,
     pub(super) damaged: Vec<String>,
 }
 
@@ -51,6 +56,27 @@ pub(super) struct Shard {
     /// `None` if it was never led, or is damaged.
     pub(super) lease: Option<Row>,
     pub(super) is_damaged: bool,
+}
+
+/// Why a lease is of interest. The most urgent reason comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Concern {
+    /// Its last term has ended badly, and nobody has taken it since.
+    Abandoned,
+    InUse,
+    Released,
+}
+
+impl Concern {
+    fn of(record: &LeaseRecord) -> Self {
+        if record.state != LeaseState::Vacant {
+            Self::InUse
+        } else if html::tone(record.predecessor.end_reason().as_str()) == "bad" {
+            Self::Abandoned
+        } else {
+            Self::Released
+        }
+    }
 }
 
 impl Listing {
@@ -69,6 +95,10 @@ impl Listing {
             progress
         });
 
+        let with_vacancy = groups_with_vacancy(&marked, &read);
+        let mut names = Vec::from_iter(names);
+        names.sort_by_key(|name| !with_vacancy.contains(name.as_str()));
+
         let (mut grids, mut other_groups, mut shards) = (Vec::new(), Vec::new(), 0);
         for name in names {
             if grids.len() >= MAX_GRIDS || shards >= MAX_SHARDS as usize {
@@ -83,6 +113,8 @@ impl Listing {
             shards += grid.as_ref().map_or(0, |grid| grid.shards.len());
             grids.extend(grid);
         }
+        // A grid keeps its place while its shards move.
+        grids.sort_by(|a, b| a.row.group.cmp(&b.row.group));
 
         let is_in_group = |record: &LeaseRecord| {
             let mut owners = Group::possible_owners(&record.name).filter_map(|name| marked.get(name));
@@ -92,15 +124,30 @@ impl Listing {
                 })
         };
         let mut records = Vec::from_iter(read.iter().flatten().filter(|record| !is_in_group(record)));
-        records.sort_by(|a, b| a.name.cmp(&b.name));
-        let has_more = !is_complete || records.len() > MAX_LEASES;
+        records.sort_by_key(|&record| (Concern::of(record), &record.name));
+        let count = records.len();
         records.truncate(MAX_LEASES);
         let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
         let rosters = if names.is_empty() { Default::default() } else { store.rosters(&names).await? };
         let leases = records.iter().map(|record| Row::of(record, rosters.of(&record.name))).collect();
         let damaged = read.iter().filter_map(|read| read.as_ref().err()).map(ToString::to_string).collect();
-        Ok(Self { leases, has_more, grids, other_groups, search, damaged })
+        Ok(Self { leases, count, is_complete, grids, other_groups, search, damaged })
     }
+}
+
+/// A shard that is not in `read` counts as vacant.
+fn groups_with_vacancy<'a>(groups: &'a BTreeMap<String, Group>, read: &[Read]) -> BTreeSet<&'a str> {
+    let mut parts = BTreeMap::<&str, Vec<LeaseRecord>>::new();
+    for record in read.iter().flatten() {
+        for owner in Group::possible_owners(&record.name) {
+            parts.entry(owner).or_default().push(record.clone());
+        }
+    }
+    let has_vacancy = |group: &&Group| {
+        let records = parts.get(group.name.as_str()).map(Vec::as_slice).unwrap_or_default();
+        !group.row(records, &[]).vacant.is_empty()
+    };
+    groups.values().filter(has_vacancy).map(|group| group.name.as_str()).collect()
 }
 
 /// The first pages of the store, and whether they are all.
@@ -147,12 +194,14 @@ impl Grid {
         let leases: BTreeMap<_, _> =
             records.iter().filter_map(|record| Some((group.shard(record)?, record))).collect();
         let led = row.replicas.iter().flat_map(|member| &member.shards);
-        let all = BTreeSet::from_iter(led.chain(&row.vacant).chain(&unreadable));
-        let shards = all.into_iter().take(MAX_SHARDS as usize).map(|shard| Shard {
+        let mut all = unreadable.iter().chain(&row.vacant).chain(led);
+        let shown = BTreeSet::from_iter(all.by_ref().take(MAX_SHARDS as usize));
+        let left_out = all.count();
+        let shards = shown.into_iter().map(|shard| Shard {
             label: shard.to_string(),
             lease: leases.get(shard).map(|record| Row::of(record, &[])),
             is_damaged: unreadable.contains(shard),
         });
-        Ok(Self { shards: shards.collect(), row, damaged })
+        Ok(Self { shards: shards.collect(), left_out, row, damaged })
     }
 }

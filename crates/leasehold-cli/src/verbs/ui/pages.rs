@@ -2,6 +2,7 @@
 
 pub(super) mod entity;
 pub(super) mod groups;
+mod keys;
 pub(super) mod kinds;
 pub(super) mod leases;
 mod messages;

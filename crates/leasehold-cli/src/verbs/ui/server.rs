@@ -9,7 +9,7 @@ use super::{
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderValue, Method, StatusCode, Uri, header, uri::Authority},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, uri::Authority},
     response::{Html, IntoResponse, Response},
 };
 use std::{net::IpAddr, sync::Arc};
@@ -33,8 +33,10 @@ pub(super) fn router(console: Arc<Console>) -> Router {
 
 async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
-    let hosts = Vec::from_iter(request.headers.get_all(header::HOST));
-    let mut response = if !matches!(hosts[..], [host] if is_loopback(host)) {
+    let host = host_of(&request.headers);
+    let mut response = if host.is_none() {
+        (StatusCode::BAD_REQUEST, "A request must have one valid header `Host`.\n").into_response()
+    } else if !host.as_ref().is_some_and(is_loopback) {
         (StatusCode::FORBIDDEN, "The console answers only to the hosts localhost, 127.0.0.1 and [::1].\n")
             .into_response()
     } else if ![Method::GET, Method::HEAD].contains(&request.method) {
@@ -68,12 +70,16 @@ async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
     (page.status(), Html(page.render(&console.sources).into_string())).into_response()
 }
 
+/// `None` if the header is missing, repeated or invalid. HTTP/1.1 demands the status 400 then.
+fn host_of(headers: &HeaderMap) -> Option<Authority> {
+    let [host] = Vec::from_iter(headers.get_all(header::HOST))[..] else { return None };
+    Authority::try_from(host.as_bytes()).ok().filter(|host| !host.as_str().contains('@'))
+}
+
 /// Another site can make its own name resolve to loopback, and then read the pages. Any port is right, because a port forward may
 /// have its own.
-fn is_loopback(host: &HeaderValue) -> bool {
-    let Ok(authority) = Authority::try_from(host.as_bytes()) else { return false };
-    let name = authority.host();
+fn is_loopback(host: &Authority) -> bool {
+    let name = host.host();
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
-    !authority.as_str().contains('@')
-        && (name.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback()))
+    name.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
 }

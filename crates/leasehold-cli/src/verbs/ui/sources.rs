@@ -3,7 +3,11 @@
 use crate::{config, session};
 use leasehold::{
     SharedStore,
-    store::{StoreError, StoreErrorKind, sync::lock},
+    store::{
+        StoreError, StoreErrorKind,
+        driver::address::{MAX_PATIENCE, normalize},
+        sync::lock,
+    },
 };
 use leasehold_entity::extension::admin::{self, Admin};
 use std::{sync::Arc, time::Duration};
@@ -15,6 +19,8 @@ use tokio::{
 /// An [`Admin`] finds out which tables there are when it is opened, and an upgrade or a restore changes that.
 const REOPEN_AFTER: Duration = Duration::from_mins(1);
 const MAX_CONNECTIONS: usize = 8;
+/// How long the drivers wait for one answer, unless the address says otherwise.
+const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// To the database, with the time at which it was opened.
 type Connection = (Arc<Admin>, Instant);
@@ -55,9 +61,9 @@ pub(super) struct Source {
 }
 
 impl Source {
-    fn new(url: &str) -> Self {
+    fn new(url: &str, time_limit: Duration) -> Self {
         let url = session::without_migration(url).unwrap_or_else(|| url.to_owned());
-        Self { url: session::allow_read_only(&url) }
+        Self { url: with_response_timeout(&session::allow_read_only(&url), time_limit) }
     }
 
     /// The address without its login and parameters, where all secrets are.
@@ -78,6 +84,20 @@ impl Source {
     }
 }
 
+/// Lets one answer of a server take as long as the page may wait, unless the address has its own limit.
+fn with_response_timeout(url: &str, time_limit: Duration) -> String {
+    // An invalid address is refused when it is opened.
+    let Ok(normal) = normalize(url) else { return url.to_owned() };
+    let query = normal.split_once('?').map(|(_, query)| query);
+    let has_limit = query.unwrap_or_default().split('&').any(|pair| pair.starts_with("response_timeout="));
+    let has_server = !normal.starts_with("sqlite:") && !normal.starts_with("memory:");
+    if has_limit || !has_server || time_limit <= DEFAULT_RESPONSE_TIMEOUT {
+        return url.to_owned();
+    }
+    let separator = if query.is_some() { '&' } else { '?' };
+    format!("{normal}{separator}response_timeout={}ms", time_limit.min(MAX_PATIENCE).as_millis())
+}
+
 pub(super) struct Sources {
     pub(super) store: Option<Source>,
     pub(super) database: Option<Source>,
@@ -90,10 +110,10 @@ pub(super) struct Sources {
 
 impl Sources {
     pub(super) fn new(store: Option<String>, database: Option<String>, time_limit: Duration) -> Self {
-        let database = database.map(|url| leasehold::store::driver::address::normalize(&url).unwrap_or(url));
+        let database = database.map(|url| normalize(&url).unwrap_or(url));
         Self {
-            store: store.as_deref().map(Source::new),
-            database: database.as_deref().map(Source::new),
+            store: store.map(|url| Source::new(&url, time_limit)),
+            database: database.map(|url| Source::new(&url, time_limit)),
             time_limit,
             open_store: Mutex::default(),
             idle: std::sync::Mutex::default(),

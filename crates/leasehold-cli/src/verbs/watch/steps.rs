@@ -23,6 +23,8 @@ pub(super) struct Steps {
     inbox: Option<Inbox>,
     /// The last two leaders, because the last step of a handoff arrives after the next term was seen.
     asked: BTreeMap<LeaseName, [Option<(ReplicaId, Fence)>; 2]>,
+    /// Whether the user was told that further leases are not followed.
+    has_reported_limit: bool,
 }
 
 /// One step, with its term.
@@ -44,7 +46,7 @@ impl Steps {
                 None
             }
         };
-        Self { store: session.handle.clone(), me, inbox, asked: BTreeMap::new() }
+        Self { store: session.handle.clone(), me, inbox, asked: BTreeMap::new(), has_reported_limit: false }
     }
 
     /// Asks the leader, once in each term, to send its steps.
@@ -52,6 +54,11 @@ impl Steps {
         let Some(claim) = record.claim().filter(|_| self.inbox.is_some()) else { return };
         let term = (claim.replica.clone(), claim.fence);
         if !self.asked.contains_key(&record.name) && self.asked.len() >= MAX_FOLLOWED {
+            if !std::mem::replace(&mut self.has_reported_limit, true) {
+                say::note(format_args!(
+                    "the steps of handoffs are shown only for the first {MAX_FOLLOWED} held leases; name a lease to see its steps"
+                ));
+            }
             return;
         }
         let asked = self.asked.entry(record.name.clone()).or_default();

@@ -38,6 +38,21 @@ fn a_stuck_key_is_found_and_the_commands_repair_it() {
 }
 
 #[test]
+fn the_overview_finds_a_key_with_or_without_a_state() {
+    let (service, console, _store) = start(1);
+    service.send("o-170", &Step::Note("tea".into()));
+    service.send("o-17", &Step::Fail);
+    console.wait_for("/", 200, "order orders 0 0 0 0 1");
+    let found = console.wait_for("/?prefix=o-17", 200, "Kind Keys order o-17 o-170");
+    assert!(!found.has(200, &["Kinds No name matches"]).text.contains("There are no"), "{}", found.text);
+    let entity = console.get(&found.link("o-17"));
+    assert!(entity.has(200, &["no stored state"]).html.contains("@db/app\nin a second line"));
+    for prefix in ["o-18".to_owned(), "x".repeat(1000)] {
+        console.get(&format!("/?prefix={prefix}")).has(200, &["No key matches"]);
+    }
+}
+
+#[test]
 fn a_history_comes_in_pages_and_links_its_traces() {
     let (service, console, store) = start(1);
     service.send("17", &Step::Note(HOSTILE.into()));

@@ -32,6 +32,24 @@ fn a_lease_shows_its_holder_and_its_last_term_and_the_command_ends_the_term() {
 }
 
 #[test]
+fn a_handoff_is_offered_only_where_it_can_work() {
+    let (store, script) = (Store::new(), "echo held; exec sleep 1000");
+    let _place = Running::until(store.with_script(&["run", "exports"], &["--limit=2"], script), "held");
+    let _job =
+        Running::until(store.with_script(&["slot", "nightly"], &["--at=2026-03-01T02:00Z"], script), "held");
+    let _leader = Running::until(store.elect(&["--replica=a"], script), "held");
+    let successor = Running::start(store.elect(&["--replica=b"], script));
+    store.wait_for_candidates(1);
+    let console = Console::start(&["--store", &store.url()]);
+    for name in ["exports/place/0", "nightly"] {
+        let page = console.get(&format!("/lease?name={name}"));
+        assert!(!page.has(200, &["End the term by force"]).text.contains("handoff"), "{}", page.text);
+    }
+    console.get("/lease?name=job").run("Hand over, if it is an election");
+    successor.expect_line("held");
+}
+
+#[test]
 fn a_group_shows_a_handoff_and_a_crash() {
     let store = Store::new();
     let console = Console::start(&["--store", &store.url()]);
@@ -133,7 +151,7 @@ fn with_many_leases(count: u32) {
     let searched = || Some(console.get("/")).filter(|page| page.text.contains("every five minutes"));
     let overview = blocking_poll_within(Duration::from_mins(5), searched).expect("the search ends");
     overview.has(200, &["a leads 2", "a-000199", "only the first leases"]);
-    assert!(overview.html.len() < 100_000, "{} bytes", overview.html.len());
+    assert!(overview.html.len() < 150_000, "{} bytes", overview.html.len());
     let last = format!("a-{count:06}");
     assert!(
         !console

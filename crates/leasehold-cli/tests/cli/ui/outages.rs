@@ -53,21 +53,25 @@ fn a_silent_store_does_not_hide_the_database_nor_the_reverse() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_page_that_waits_for_the_database_holds_up_no_other() {
+fn a_page_waits_for_a_slow_statement_and_holds_up_no_other() {
     let server = block_on(Postgres::new().config("max_prepared_transactions", "1").start()).unwrap();
-    let url = format!("{}?response_timeout=60s", server.url());
-    succeeds(leasehold().args(["doctor", "--migrate", "--database", &url]));
+    let url = server.url();
+    succeeds(leasehold().args(["doctor", "--migrate", "--database", &site::patient(&url)]));
     server.sql("INSERT INTO leasehold_entity.assignment VALUES ('order', 'orders', 4)");
     let console = Console::start(&["--database", &url]);
     server.sql("BEGIN; LOCK leasehold_entity.state; PREPARE TRANSACTION 'slow'");
-    let is_waiting = || {
-        server.sql("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%SELECT key FROM%'") == "t"
+    let has_waited = |time: &str| {
+        let sql = format!(
+            "SELECT count(*) > 0 FROM pg_stat_activity
+            WHERE wait_event_type = 'Lock' AND query LIKE '%SELECT key FROM%' AND now() - query_start >= '{time}'"
+        );
+        server.sql(&sql) == "t"
     };
     let mut slow = TcpStream::connect(&console.address).unwrap();
     slow.write_all(b"GET /kind?name=order HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    eventually("the list of keys waits", is_waiting);
+    eventually("the list of keys waits", || has_waited("0"));
     console.get("/").has(200, &["order orders 0"]);
-    assert!(is_waiting());
+    eventually("it outlasts the default of `response_timeout`", || has_waited("5.5 s"));
     server.sql("ROLLBACK PREPARED 'slow'");
     assert!(std::io::read_to_string(slow).unwrap().starts_with("HTTP/1.1 200"));
 }

@@ -32,18 +32,19 @@ fn only_reads_that_name_a_loopback_host_are_answered() {
     for host in ["localhost", "LOCALHOST:1", "127.0.0.1:9999", "[::1]:80"] {
         assert!(get(host).has(200, &["private"]).head.contains("default-src 'none'"));
     }
-    for host in [
-        "example.test",
-        "localhost.example.test",
-        "127.0.0.1.example.test:80",
-        "a@localhost",
-        "",
-        "localhost\r\nHost: a",
-    ] {
+    let refused = [
+        ("example.test", 403),
+        ("localhost.example.test", 403),
+        ("127.0.0.1.example.test:80", 403),
+        ("a@localhost", 400),
+        ("", 400),
+        ("localhost\r\nHost: a", 400),
+    ];
+    for (host, status) in refused {
         let answer = get(host);
-        assert!(answer.status == 403 && !answer.html.contains("private"), "{host}: {answer:?}");
+        assert!(answer.status == status && !answer.html.contains("private"), "{host}: {answer:?}");
     }
-    console.send("GET / HTTP/1.0").has(403, &[]);
+    console.send("GET / HTTP/1.1").has(400, &["one valid header"]);
     console.send("POST / HTTP/1.1\r\nHost: localhost").has(405, &["read-only"]);
 
     console.get("/nowhere").has(404, &["no such page"]);

@@ -35,7 +35,9 @@ impl Entity for Order {
                 (self.notes, self.total) = (vec![note], u128::MAX);
             }
             Step::Remind => turn.timer("reminder", Duration::from_hours(24), Step::Fail),
-            Step::Fail => return Err(format!("{HOSTILE} at postgres://app:canary@db/app").into()),
+            Step::Fail => {
+                return Err(format!("{HOSTILE} at postgres://app:canary@db/app\nin a second line").into());
+            }
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use crate::{
             command::{self, Commands},
             html::{self, Page, badge, or_none},
             sources::Problem,
+            table::{row, table},
         },
     },
 };
@@ -149,24 +150,29 @@ fn indent(json: &str) -> String {
 
 fn turns(entity: &Entity, history: &[HistoryRow], next: Option<i64>, trace_url: Option<&TraceUrl>) -> Markup {
     let rows = history.iter().map(|turn| {
-        html! {
-            tr {
-                th scope="row" { (turn.sequence) }
-                td.short { (html::time(Some(turn.at_ms))) }
-                td { (html::text(&turn.trigger)) }
-                td { (or_none(turn.variant.as_ref())) }
-                td { @if let (Some(kind), Some(key)) = (&turn.sender_kind, &turn.sender_key) { (messages::sender(kind, key)) } @else { "-" } }
-                td { code { (or_none(turn.values.as_ref())) } }
-                td { @match turn.trace_id.as_ref().and_then(|id| Some((id, trace_url?.of(id)?))) {
-                    Some((id, url)) => a href=(url) rel="noreferrer" target="_blank" { code { (html::text(id)) } },
-                    None => code { (or_none(turn.trace_id.as_ref())) },
-                } }
+        let sender = match (&turn.sender_kind, &turn.sender_key) {
+            (Some(kind), Some(key)) => messages::sender(kind, key),
+            _ => html! { "-" },
+        };
+        let trace = match turn.trace_id.as_ref().and_then(|id| Some((id, trace_url?.of(id)?))) {
+            Some((id, url)) => {
+                html! { a href=(url) rel="noreferrer" target="_blank" { code { (html::text(id)) } } }
             }
-        }
+            None => html! { code { (or_none(turn.trace_id.as_ref())) } },
+        };
+        row![
+            turn.sequence,
+            html::time(Some(turn.at_ms)),
+            html::text(&turn.trigger),
+            or_none(turn.variant.as_ref()),
+            sender,
+            html! { code { (or_none(turn.values.as_ref())) } },
+            trace,
+        ]
     });
     let headings = ["Turn", "Time (UTC)", "Trigger", "Variant", "Sender", "Values", "Trace"];
     html! {
-        (html::table(&headings, rows, "No turns are recorded. A kind keeps a history only if its service turns that on."))
+        (table(&headings, rows, "No turns are recorded. A kind keeps a history only if its service turns that on."))
         @if let Some(before) = next.map(|next| next.to_string()) {
             @let earlier = html::href("/entity", &[("kind", &entity.kind), ("key", &entity.key), ("before", &before)]);
             p { a href={ (earlier) "#history" } { "Earlier turns" } }

@@ -10,6 +10,7 @@ use crate::verbs::{
         listing::{Grid, Listing, MAX_LEASES, Shard},
         palette::Palette,
         sources::Problem,
+        table::{row, table},
     },
 };
 use leasehold::store::name::masked;
@@ -27,7 +28,7 @@ const NAME_IN_CELL: usize = 5;
 
 type Colours<'a> = BTreeMap<&'a str, usize>;
 
-pub(super) fn summary(listing: &Listing, palette: &Palette) -> Markup {
+pub(super) fn summary(listing: &Listing, palette: &Palette, if_empty: &str) -> Markup {
     let colours = colours(&listing.grids, palette);
     html! {
         div.groups {
@@ -36,12 +37,14 @@ pub(super) fn summary(listing: &Listing, palette: &Palette) -> Markup {
             }
         }
         @if !listing.other_groups.is_empty() {
-            p { "Further groups:" }
+            p { "These further groups have no grid here. Those with vacant shards come first." }
             ul.keys { @for name in listing.other_groups.iter().take(MAX_LEASES) { li { (html::link("/group", &masked(name))) } } }
-            @if listing.other_groups.len() > MAX_LEASES { (html::note("There are more. Filter by the beginning of a name to see them.")) }
+            @if listing.other_groups.len() > MAX_LEASES {
+                p.note { "These are " (MAX_LEASES) " of " (listing.other_groups.len()) ". Filter by the beginning of a name to see others." }
+            }
         }
         @match &listing.search {
-            None => @if listing.grids.is_empty() { (html::note("There are no groups.")) },
+            None => @if listing.grids.is_empty() { (html::note(if_empty)) },
             Some(Progress::Searching) => (html::note("The store is large, and the search for its groups is still running.")),
             Some(Progress::Done) => (html::note("The store is large, so it is searched for new groups only every five minutes.")),
             Some(Progress::Failed(why)) => p.problem { "Groups may be missing, because the search for them failed: " (html::error(why)) },
@@ -59,11 +62,15 @@ fn picture(grid: &Grid, colours: &Colours<'_>) -> Markup {
     let leases = grid.shards.iter().filter_map(|shard| Some((shard, shard.lease.as_ref()?)));
     let mut moves =
         Vec::from_iter(leases.filter_map(|(shard, lease)| Some((age_of_move(lease)?, shard, lease))));
-    moves.sort_by_key(|(age, ..)| *age);
+    // Both lists are cut, so trouble comes first.
+    moves.sort_by_key(|(age, _, lease)| (html::tone(lease.predecessor.past.fate) != "bad", *age));
+    let mut members = Vec::from_iter(&grid.row.replicas);
+    members.sort_by_key(|member| member.state == "active");
     html! {
         div.grid.dense[!is_labelled] { @for shard in &grid.shards { (cell(shard, colours, is_labelled)) } }
+        @if grid.left_out > 0 { p.note { (grid.left_out) " further partitions are left out. " code { "leasehold status --json" } " lists all." } }
         ul.legend {
-            @for member in grid.row.replicas.iter().take(MAX_REPLICAS) {
+            @for member in members.iter().take(MAX_REPLICAS) {
                 li {
                     span class={ "swatch c" (colours[&*member.replica]) } {}
                     (html::text(&member.replica)) " " span.note { "leads " (member.shards.len()) }
@@ -132,32 +139,28 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     page.add_read(&read.await, |grid| {
         html! {
             (picture(grid, &colours(std::slice::from_ref(grid), &console.palette)))
-            (html::section("Shards", &table(grid, from.unwrap_or(0))))
+            (html::section("Shards", &shards(grid, from.unwrap_or(0))))
         }
     });
     Ok(page)
 }
 
-fn table(grid: &Grid, from: usize) -> Markup {
+fn shards(grid: &Grid, from: usize) -> Markup {
     let rows = grid.shards.iter().skip(from).take(MAX_LEASES).map(|shard| {
         let label = html::text(&shard.label);
-        html! {
-            tr { @match &shard.lease {
-                Some(lease) => {
-                    th scope="row" { a href=(html::href("/lease", &[("name", &lease.lease)])) { (label) } }
-                    (leases::cells(lease))
-                }
-                None => {
-                    th scope="row" { (label) }
-                    td colspan="6" { @if shard.is_damaged { "not readable" } @else { "never led" } }
-                }
-            } }
+        match &shard.lease {
+            Some(lease) => {
+                let link = html! { a href=(html::href("/lease", &[("name", &lease.lease)])) { (label) } };
+                row![link].followed_by(leases::cells(lease))
+            }
+            None if shard.is_damaged => row![label, "not readable"],
+            None => row![label, "never led"],
         }
     });
     let headings = ["Shard", "State", "Holder", "Token", "Held for", "Remaining", "Last term"];
     let next = from.saturating_add(MAX_LEASES);
     html! {
-        (html::table(&headings, rows, "There are no further shards."))
+        (table(&headings, rows, "There are no further shards."))
         @if next < grid.shards.len() {
             p { a href=(html::href("/group", &[("name", &grid.row.group), ("from", &next.to_string())])) { "Next shards" } }
         }

@@ -6,12 +6,14 @@ use crate::verbs::ui::{
     command::Commands,
     html::{self, Page},
     sources::Problem,
+    table::{row, table, wide},
 };
 use leasehold_entity::extension::admin::{Action, Admin, Backlog, Kind, Order, Selection, StuckKeys};
 use maud::{Markup, html};
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
-/// The most kinds whose backlogs are counted for one page, and the most keys of each list.
+/// The most kinds of one page, and the most keys of each list.
 const MAX_KINDS: usize = 50;
 const MAX_STUCK: usize = 20;
 const MAX_KEYS: usize = 100;
@@ -22,41 +24,67 @@ const ORDERS: [(&str, &str); 3] =
 
 pub(super) struct Kinds {
     shown: Vec<(Kind, Backlog)>,
-    has_more: bool,
+    /// How many kinds there are, and how many of their backlogs were counted.
+    total: usize,
+    counted: usize,
 }
 
-pub(super) async fn read_all(admin: Arc<Admin>, prefix: &str) -> Result<Kinds, Problem> {
+/// Beyond [`MAX_KINDS`], it looks for kinds that fail until half of the `time_limit` is over.
+pub(super) async fn read_all(
+    admin: Arc<Admin>,
+    prefix: &str,
+    time_limit: Duration,
+) -> Result<Kinds, Problem> {
+    let began = Instant::now();
     let mut kinds = admin.kinds().await?;
     kinds.retain(|kind| kind.kind.starts_with(prefix));
-    let (has_more, mut shown) = (kinds.len() > MAX_KINDS, Vec::new());
-    for kind in kinds.into_iter().take(MAX_KINDS) {
+    let total = kinds.len();
+    let mut shown = Vec::new();
+    for kind in kinds {
+        if shown.len() >= MAX_KINDS && began.elapsed() > time_limit / 2 {
+            break;
+        }
         let backlog = admin.backlog(&kind.kind).await?;
         shown.push((kind, backlog));
     }
-    Ok(Kinds { shown, has_more })
+    let counted = shown.len();
+    shown.sort_by_key(|(_, backlog)| Reverse((backlog.failing > 0, backlog.dead_letters > 0)));
+    shown.truncate(MAX_KINDS);
+    Ok(Kinds { shown, total, counted })
 }
 
-pub(super) fn summary(kinds: &Kinds) -> Markup {
+pub(super) fn summary(kinds: &Kinds, if_empty: &str) -> Markup {
+    let trouble = |count: u64| html! { span class=[(count > 0).then_some("badge bad")] { (count) } };
     let rows = kinds.shown.iter().map(|(kind, backlog)| {
-        let count =
-            |count: u64, is_bad: bool| html! { td { span class=[(is_bad && count > 0).then_some("badge bad")] { (count) } } };
-        html! {
-            tr {
-                th scope="row" { (html::link("/kind", &kind.kind)) @if backlog.is_partial { " *" } }
-                td { (html::link("/group", &kind.group)) }
-                (count(backlog.messages, false)) (count(backlog.timers, false)) (count(backlog.tasks, false))
-                (count(backlog.failing, true)) (count(backlog.dead_letters, true))
-                td.short { (html::time(backlog.oldest_due_at_ms)) }
-            }
-        }
+        row![
+            html! { (html::link("/kind", &kind.kind)) @if backlog.is_partial { " *" } },
+            html::link("/group", &kind.group),
+            backlog.messages,
+            backlog.timers,
+            backlog.tasks,
+            trouble(backlog.failing),
+            trouble(backlog.dead_letters),
+            html::time(backlog.oldest_due_at_ms),
+        ]
     });
     let headings =
         ["Kind", "Group", "Messages", "Due timers", "Tasks", "Failing", "Dead letters", "Oldest due (UTC)"];
     html! {
-        (html::table(&headings, rows, "There are no kinds."))
+        (table(&headings, rows, if_empty))
         @if kinds.shown.iter().any(|(_, backlog)| backlog.is_partial) { (html::note("* The counting stopped early, so there may be more.")) }
-        @if kinds.has_more { (html::note("These are only the first kinds. Filter by the beginning of a name to see others.")) }
+        @if kinds.total > kinds.shown.len() {
+            p.note {
+                "These are " (kinds.shown.len()) " of " (kinds.total) " kinds, with the failing ones first. "
+                @if kinds.total > kinds.counted { "There was no time to examine the last " (kinds.total - kinds.counted) ". " }
+                "Filter by the beginning of a name to see others."
+            }
+        }
     }
+}
+
+/// The page of a kind, for the keys that begin with `prefix`.
+pub(super) fn href(kind: &str, prefix: &str) -> String {
+    html::href("/kind", &[("name", kind), ("prefix", prefix)])
 }
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
@@ -71,7 +99,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     let read = console.sources.read_database(|admin| async move {
         let layout = admin.layout(name).await?;
         let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
-        let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], has_more: false };
+        let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], total: 1, counted: 1 };
         let which = Selection { kind: name, key: None, id: None };
         let dead = admin.act(&which, Action::List, messages::MAX_ROWS + 1).await?;
         Ok((kinds, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
@@ -91,7 +119,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         @if dead.len() > messages::MAX_ROWS { (commands.show("List all", "entity dead-letters", &[name], "")) }
         @if !dead.is_empty() { (commands.show("Revive all", "entity revive", &[name], "--all")) (commands.hint()) }
     };
-    page.add(summary(&kinds));
+    page.add(summary(&kinds, ""));
     page.add_section("Stuck keys", &stuck, |stuck| stuck_keys(name, order_name, stuck));
     page.add(html::section("Dead letters", &dead_letters));
     page.add(html::section("Keys", &key_list(name, prefix, &keys)));
@@ -100,13 +128,15 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
 
 fn stuck_keys(kind: &str, order: &str, stuck: &StuckKeys) -> Markup {
     let rows = stuck.keys.iter().map(|stuck| {
-        html! {
-            tr {
-                th scope="row" { (html::entity_link(kind, &stuck.key)) }
-                td { (stuck.waiting) } td { (stuck.failures) } td.short { (html::time(stuck.since_ms)) }
-                td { (stuck.error.as_deref().map_or_else(|| "-".to_owned(), html::error)) }
-            }
-        }
+        let error =
+            html! { span.error { (stuck.error.as_deref().map_or_else(|| "-".to_owned(), html::error)) } };
+        row![
+            html::entity_link(kind, &stuck.key),
+            stuck.waiting,
+            stuck.failures,
+            html::time(stuck.since_ms),
+            wide(&error)
+        ]
     });
     let if_empty = match (stuck.is_partial, order) {
         (true, _) => "None was found.",
@@ -119,7 +149,7 @@ fn stuck_keys(kind: &str, order: &str, stuck: &StuckKeys) -> Markup {
                 a href=(html::href("/kind", &[("name", kind), ("order", name)])) aria-current=[(name == order).then_some("true")] { (label) }
             }
         }
-        (html::table(&["Key", "Waiting", "Failures", "Since (UTC)", "Last error"], rows, if_empty))
+        (table(&["Key", "Waiting", "Failures", "Since (UTC)", "Last error"], rows, if_empty))
         @if stuck.is_partial { (html::note("Only a part of the backlog was examined, so other keys may be worse off.")) }
     }
 }

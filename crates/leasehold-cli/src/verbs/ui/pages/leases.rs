@@ -2,49 +2,54 @@
 
 use super::Query;
 use crate::verbs::{
-    status::Row,
+    status::{Row, semaphores},
     ui::{
         Console,
         command::Commands,
         html::{self, Page, badge, duration, or_none},
         listing::Listing,
         sources::Problem,
+        table::{TableRow, row, short, table},
     },
 };
-use leasehold::store::name::masked;
+use leasehold::{LeaseName, SharedStore, store::name::masked};
 use maud::{Markup, html};
 
 /// The most candidates that are named in a table, and on the page of their lease.
 const FEW_CANDIDATES: usize = 3;
 const MAX_CANDIDATES: usize = 100;
 
-pub(super) fn summary(listing: &Listing) -> Markup {
+pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
     let headings = ["Lease", "State", "Holder", "Token", "Held for", "Remaining", "Last term", "Candidates"];
-    let rows = listing.leases.iter().map(|row| {
-        html! { tr { th scope="row" { (html::link("/lease", &row.lease)) } (cells(row)) td { (candidates(row, FEW_CANDIDATES)) } } }
+    let rows = listing.leases.iter().map(|lease| {
+        let name = row![html::link("/lease", &lease.lease)];
+        name.followed_by(cells(lease)).followed_by(row![candidates(lease, FEW_CANDIDATES)])
     });
-    let if_empty = if listing.has_more {
-        "The first leases are all shards."
-    } else {
-        "There are no leases outside of groups."
-    };
+    let if_empty = if listing.is_complete { if_empty } else { "The first leases are all shards." };
+    let is_cut = listing.count > listing.leases.len();
     html! {
         (html::damaged(&listing.damaged))
-        (html::table(&headings, rows, if_empty))
-        @if listing.has_more { (html::note("These are only the first leases. Filter by the beginning of a name to see others.")) }
+        (table(&headings, rows, if_empty))
+        @if is_cut || !listing.is_complete {
+            p.note {
+                @if !listing.is_complete { "The console has read only the first leases of the store. " }
+                @if is_cut { "These are " (listing.leases.len()) " of " (listing.count) " leases, with the abandoned and the held ones first. " }
+                "Filter by the beginning of a name to see others."
+            }
+        }
     }
 }
 
 /// The state, holder, token, age, remaining time and last term.
-pub(super) fn cells(row: &Row) -> Markup {
-    html! {
-        td { (badge(row.state)) }
-        td { (or_none(row.replica.as_ref())) }
-        td { (or_none(row.fence)) }
-        td.short { (or_none(row.held_for_ms.map(duration))) }
-        td.short { (or_none(row.remaining_ms.map(duration))) }
-        td { (last_term(row)) }
-    }
+pub(super) fn cells(lease: &Row) -> TableRow {
+    row![
+        badge(lease.state),
+        or_none(lease.replica.as_ref()),
+        or_none(lease.fence),
+        short(&or_none(lease.held_for_ms.map(duration))),
+        short(&or_none(lease.remaining_ms.map(duration))),
+        last_term(lease),
+    ]
 }
 
 fn last_term(row: &Row) -> Markup {
@@ -73,14 +78,37 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         if record.counter.is_none() && candidates.is_empty() {
             return Err(Problem::NotFound("The store knows no term of this lease.".into()));
         }
-        Ok(Row::of(&record, &candidates))
+        let runs_once = semaphores::place(&record).is_some() || is_of_schedule(name, &store).await;
+        Ok((Row::of(&record, &candidates), runs_once))
     });
-    page.add_read(&read.await, |row| details(row, &Commands::of_store(&console.sources)));
+    let commands = Commands::of_store(&console.sources);
+    page.add_read(&read.await, |(row, runs_once)| {
+        html! { (details(row)) @if row.state == "held" { (html::section("Commands", &repairs(row, *runs_once, &commands))) } }
+    });
     Ok(page)
 }
 
-fn details(row: &Row, commands: &Commands) -> Markup {
-    let facts = html::facts(&[
+/// Runs that overlap hold `NAME~1` and so on. A ledger that cannot be read must not hide the lease.
+async fn is_of_schedule(lease: &LeaseName, store: &SharedStore) -> bool {
+    let lane = lease.as_str().rsplit_once('~').filter(|(_, lane)| lane.parse::<u32>().is_ok());
+    let schedule = lane.and_then(|(schedule, _)| LeaseName::from_stored(schedule).ok());
+    matches!(store.ledger(schedule.as_ref().unwrap_or(lease)).await, Ok(Some(_)))
+}
+
+/// Work that `runs_once` refuses a handoff. The store does not tell a lease of `run` from that of an election.
+fn repairs(row: &Row, runs_once: bool, commands: &Commands) -> Markup {
+    html! {
+        @if !runs_once {
+            (commands.show("Hand over, if it is an election", "handoff", &[&row.lease], ""))
+            p.note { "Elections and shards hand over. Work that runs once, as under " code { "leasehold run" } ", refuses." }
+        }
+        (commands.show("End the term by force", "release", &[&row.lease], "--force --reason 'the holder is stuck'"))
+        (commands.hint())
+    }
+}
+
+fn details(row: &Row) -> Markup {
+    html::facts(&[
         ("State", badge(row.state)),
         (
             if row.state == "reserved" { "Successor" } else { "Holder" },
@@ -92,11 +120,5 @@ fn details(row: &Row, commands: &Commands) -> Markup {
         ("Crash witness", html! { @if row.crash_witness { "yes" } @else { "no" } }),
         ("Last term", last_term(row)),
         ("Candidates", html! { (candidates(row, MAX_CANDIDATES)) }),
-    ]);
-    let repairs = html! {
-        (commands.show("Ask the holder to hand over", "handoff", &[&row.lease], ""))
-        (commands.show("End the term by force", "release", &[&row.lease], "--force --reason 'the holder is stuck'"))
-        (commands.hint())
-    };
-    html! { (facts) @if row.state == "held" { (html::section("Commands", &repairs)) } }
+    ])
 }

@@ -3,6 +3,7 @@
 use crate::verbs::ui::{
     command::Commands,
     html::{self, badge},
+    table::{self, TableRow, row, wide},
 };
 use leasehold_entity::extension::admin::Message;
 use maud::{Markup, html};
@@ -28,58 +29,52 @@ pub(super) fn waiting(kind: &str, messages: &[Message], commands: &Commands) -> 
             }
         };
         // Only a failure has a pause that a retry can end.
-        row(kind, message, &due, &OF_WAITING[usize::from(message.failures == 0)..], commands)
+        message_row(kind, message, &due, &OF_WAITING[usize::from(message.failures == 0)..], commands)
     });
     table("Due (UTC)", rows, messages.len(), "Nothing waits.")
 }
 
 pub(super) fn dead_letters(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
-    let row =
-        |message: &Message| row(kind, message, &html::entity_link(kind, &message.key), &OF_DEAD, commands);
+    let row = |message: &Message| {
+        message_row(kind, message, &html::entity_link(kind, &message.key), &OF_DEAD, commands)
+    };
     table("Key", messages.iter().take(MAX_ROWS).map(row), messages.len(), "There are no dead letters.")
 }
 
-fn table(second: &str, rows: impl Iterator<Item = Markup>, count: usize, if_empty: &str) -> Markup {
+fn table(second: &str, rows: impl Iterator<Item = TableRow>, count: usize, if_empty: &str) -> Markup {
     html! {
-        (html::table(&["Id", second, "Sent (UTC)", "Failures", "Content"], rows, if_empty))
+        (table::table(&["Id", second, "Sent (UTC)", "Failures", "Content"], rows, if_empty))
         @if count > MAX_ROWS { p.note { "These are only the first " (MAX_ROWS) "." } }
     }
 }
 
-/// With its id, the script replaces the row of another message, so an open command never turns into that of a neighbour.
-fn row(
+fn message_row(
     kind: &str,
     message: &Message,
     second: &Markup,
     repairs: &[(&str, &str)],
     commands: &Commands,
-) -> Markup {
+) -> TableRow {
     let id = message.id.to_string();
-    html! {
-        tr id={ "message-" (id) } {
-            th scope="row" { (id) }
-            td { (second) }
-            td {
-                (html::time(message.sent_at_ms))
-                @if let (Some(kind), Some(key)) = (&message.sender_kind, &message.sender_key) { div { "from " (sender(kind, key)) } }
-            }
-            td { (message.failures) }
-            td.wide {
-                @if let Some(name) = &message.name { b { (html::text(name)) } " " }
-                @if let Some(task) = &message.task { "(" (html::text(task)) ") " }
-                @if message.trigger == "result" { "(the result of a task) " }
-                code { (html::text(&message.body)) }
-                // A dead letter that was revived keeps its old error.
-                @if let Some(error) = message.error.as_ref().filter(|_| message.failures > 0 || message.due_at_ms.is_none()) {
-                    div.error { (html::error(error)) }
-                }
-                details {
-                    summary { "Repair" }
-                    @for (purpose, verb) in repairs { (commands.show(purpose, verb, &[kind, &id], "")) }
-                }
-            }
+    let sent = html! {
+        (html::time(message.sent_at_ms))
+        @if let (Some(kind), Some(key)) = (&message.sender_kind, &message.sender_key) { div { "from " (sender(kind, key)) } }
+    };
+    let content = html! {
+        @if let Some(name) = &message.name { b { (html::text(name)) } " " }
+        @if let Some(task) = &message.task { "(" (html::text(task)) ") " }
+        @if message.trigger == "result" { "(the result of a task) " }
+        code { (html::text(&message.body)) }
+        // A dead letter that was revived keeps its old error.
+        @if let Some(error) = message.error.as_ref().filter(|_| message.failures > 0 || message.due_at_ms.is_none()) {
+            div.error { (html::error(error)) }
         }
-    }
+        details {
+            summary { "Repair" }
+            @for (purpose, verb) in repairs { (commands.show(purpose, verb, &[kind, &id], "")) }
+        }
+    };
+    row![id, second, sent, message.failures, wide(&content)].with_id(format!("message-{id}"))
 }
 
 /// A checkpoint sends messages too, but has no page.

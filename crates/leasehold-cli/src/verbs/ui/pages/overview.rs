@@ -1,29 +1,48 @@
-//! The first page: groups, kinds, schedules and leases.
+//! The first page: groups, kinds, schedules and leases, and the keys that match its filter.
 
-use super::{Query, groups, kinds, leases, schedules};
+use super::{Query, groups, keys, kinds, leases, schedules};
 use crate::verbs::ui::{Console, html::Page, listing::Listing};
 use maud::html;
 use std::sync::Arc;
 
 pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) -> Page {
     let (mut page, sources, prefix) = (Page::new("Overview", ""), &console.sources, query.text("prefix"));
-    let (listing, ledgers, backlogs) = tokio::join!(
+    let is_filtered = !prefix.is_empty();
+    let find_keys = async {
+        if is_filtered && sources.database.is_some() {
+            Some(sources.read_database(|admin| keys::find(admin, prefix)).await)
+        } else {
+            None
+        }
+    };
+    let (listing, ledgers, backlogs, found) = tokio::join!(
         sources.read_store(|store| Listing::read(console, store, prefix)),
         sources.read_store(|store| async move { Ok(store.ledgers(prefix).await?) }),
-        sources.read_database(|admin| kinds::read_all(admin, prefix)),
+        sources.read_database(|admin| kinds::read_all(admin, prefix, sources.time_limit)),
+        Box::pin(find_keys),
     );
     page.add(html! {
         form role="search" action="/" {
-            label { "Names that begin with " input name="prefix" value=(prefix); }
+            label { "Names and keys that begin with " input name="prefix" value=(prefix); }
             button { "Filter" }
         }
-        @if !prefix.is_empty() { p { "Other names are left out. " a href="/" { "Show all" } } }
+        @if is_filtered { p { "Other names are left out. " a href="/" { "Show all" } } }
     });
-    page.add_section("Groups", &listing, |listing| groups::summary(listing, &console.palette));
-    page.add_section("Kinds", &backlogs, kinds::summary);
+    if let Some(found) = &found {
+        page.add_section("Keys", found, |found| keys::summary(found, prefix));
+    }
+    let if_empty = |unfiltered| if is_filtered { "No name matches." } else { unfiltered };
+    page.add_section("Groups", &listing, |listing| {
+        groups::summary(listing, &console.palette, if_empty("There are no groups."))
+    });
+    page.add_section("Kinds", &backlogs, |kinds| kinds::summary(kinds, if_empty("There are no kinds.")));
     if sources.store.is_some() {
-        page.add_section("Schedules", &ledgers, |ledgers| schedules::summary(ledgers));
-        page.add_section("Leases", &listing, leases::summary);
+        page.add_section("Schedules", &ledgers, |ledgers| {
+            schedules::summary(ledgers, if_empty("There are no schedules."))
+        });
+        page.add_section("Leases", &listing, |listing| {
+            leases::summary(listing, if_empty("There are no leases outside of groups."))
+        });
     }
     page
 }

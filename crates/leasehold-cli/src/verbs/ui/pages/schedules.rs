@@ -11,6 +11,7 @@ use crate::{
             command::Commands,
             html::{self, Page, badge},
             sources::Problem,
+            table::{row, short, table},
         },
     },
 };
@@ -22,11 +23,11 @@ use leasehold::{
 use maud::{Markup, html};
 
 const MAX_SCHEDULES: usize = 200;
-/// How many runs a line of the table shows.
+/// How many finished runs a ledger keeps.
 const LAST_RUNS: usize = 10;
 
 /// Those that need attention come first.
-pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)]) -> Markup {
+pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)], if_empty: &str) -> Markup {
     let now = now();
     let damaged =
         Vec::from_iter(ledgers.iter().filter_map(|(_, read)| Some(read.as_ref().err()?.to_string())));
@@ -35,26 +36,22 @@ pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)]) -> Ma
     readable.sort_by_cached_key(|(_, ledger)| !list::needs_attention(ledger, now));
     let rows = readable.iter().take(MAX_SCHEDULES).map(|(name, ledger)| {
         let [_, state, due, next, succeeded] = list::cells(name, ledger, now);
-        html! {
-            tr {
-                th scope="row" { (html::link("/schedule", &masked(name.as_str()))) }
-                td { (badge(&state)) } td { (due) } td.short { (next) } td.short { (succeeded) } td.short { (last_runs(ledger)) }
-            }
-        }
+        let link = html::link("/schedule", &masked(name.as_str()));
+        row![link, badge(&state), due, short(&next), short(&succeeded), last_runs(ledger)]
     });
     let headings = ["Schedule", "State", "Due", "Next", "Succeeded", "Last runs, latest first"];
     html! {
         (html::damaged(&damaged))
-        (html::table(&headings, rows, "There are no schedules."))
+        (table(&headings, rows, if_empty))
         @if readable.len() > MAX_SCHEDULES {
-            p.note { "These are " (MAX_SCHEDULES) " of " (readable.len()) " schedules. Filter by the beginning of a name to see others." }
+            p.note { "These are " (MAX_SCHEDULES) " of " (readable.len()) " schedules, with those that need attention first. Filter by the beginning of a name to see others." }
         }
     }
 }
 
 fn last_runs(ledger: &Ledger) -> Markup {
     html! {
-        @for run in ledger.finished().take(LAST_RUNS) {
+        span.short { @for run in ledger.finished().take(LAST_RUNS) {
             @let outcome = run.outcome.as_str();
             span class={ "badge run " (html::tone(outcome)) } role="img" aria-label=(outcome) title={ (run.slot) ": " (outcome) } {
                 @match run.outcome {
@@ -63,7 +60,7 @@ fn last_runs(ledger: &Ledger) -> Markup {
                     _ => "–",
                 }
             }
-        }
+        } }
     }
 }
 
@@ -87,7 +84,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
             }
             (commands.hint())
         };
-        html! { (details(name, ledger)) (html::section("Runs", &table(runs))) (html::section("Commands", &repairs)) }
+        html! { (details(name, ledger)) (html::section("Runs", &run_table(runs))) (html::section("Commands", &repairs)) }
     });
     Ok(page)
 }
@@ -111,15 +108,13 @@ fn details(name: &LeaseName, ledger: &Ledger) -> Markup {
     ])
 }
 
-fn table(runs: &[history::Row]) -> Markup {
+fn run_table(runs: &[history::Row]) -> Markup {
     let rows = history::lines(runs).into_iter().map(|([slot, outcome, attempts, replica, ended, why], stderr)| {
-        html! {
-            tr {
-                th.short scope="row" { (slot) }
-                td { (badge(&outcome)) } td { (attempts) } td { (html::text(&replica)) } td.short { (ended) }
-                td { (html::error(&why)) @if let Some(stderr) = stderr { pre { (escape::lines(stderr)) } } }
-            }
-        }
+        let why = html! { (html::error(&why)) @if let Some(stderr) = stderr { pre { (escape::lines(stderr)) } } };
+        row![short(&slot), badge(&outcome), attempts, html::text(&replica), short(&ended), why]
     });
-    html::table(&["Slot", "Outcome", "Attempts", "Replica", "Ended", "Why"], rows, "It has not run yet.")
+    html! {
+        (table(&["Slot", "Outcome", "Attempts", "Replica", "Ended", "Why"], rows, "It has not run yet."))
+        @if runs.len() >= LAST_RUNS { p.note { "The store keeps only the latest " (LAST_RUNS) " runs." } }
+    }
 }

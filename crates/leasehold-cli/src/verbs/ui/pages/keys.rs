@@ -1,0 +1,52 @@
+//! Finds a key in all kinds, for the overview.
+
+use super::kinds;
+use crate::verbs::ui::{
+    html,
+    sources::Problem,
+    table::{row, table},
+};
+use leasehold_entity::extension::admin::{self, Admin};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// So many keys fit into a line or two. The page of the kind has the others.
+const KEYS_OF_KIND: usize = 10;
+
+/// Each kind that has such keys, with the first of them. A key that equals `prefix` is the very first.
+pub(super) async fn find(admin: Arc<Admin>, prefix: &str) -> Result<Vec<(String, Vec<String>)>, Problem> {
+    let mut found = Vec::new();
+    for admin::Kind { kind, .. } in admin.kinds().await? {
+        let mut keys = admin.keys(&kind, prefix, "", KEYS_OF_KIND + 1).await?;
+        // A key whose first message fails has no state.
+        if keys.first().is_none_or(|first| first != prefix) && has_work(&admin, &kind, prefix).await? {
+            keys.insert(0, prefix.to_owned());
+        }
+        if !keys.is_empty() {
+            found.push((kind, keys));
+        }
+    }
+    Ok(found)
+}
+
+async fn has_work(admin: &Admin, kind: &str, key: &str) -> Result<bool, Problem> {
+    match admin.entity(kind, key, 1).await {
+        Ok(entity) => Ok(entity.alarm.is_some() || entity.rows.iter().any(|rows| !rows.is_empty())),
+        // This text cannot be a key.
+        Err(admin::Error::Usage(_)) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) fn summary(found: &[(String, Vec<String>)], prefix: &str) -> Markup {
+    let rows = found.iter().map(|(kind, keys)| {
+        let links = html! {
+            ul.keys {
+                @for key in keys.iter().take(KEYS_OF_KIND) { li { (html::entity_link(kind, key)) } }
+                @if keys.len() > KEYS_OF_KIND { li { a href={ (kinds::href(kind, prefix)) "#keys" } { "More keys" } } }
+            }
+        };
+        row![html::link("/kind", kind), links]
+    });
+    table(&["Kind", "Keys"], rows, "No key matches.")
+}
