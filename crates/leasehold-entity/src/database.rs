@@ -3,17 +3,25 @@
 //! Each shard and each checkpoint has an *owner row*: the fence token and the process of the term that has claimed it, and the
 //! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
 
+pub(crate) mod checkpoints;
 pub(crate) mod columns;
 pub(crate) mod history;
+pub(crate) mod lease_stores;
 pub(crate) mod messages;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+mod revision;
 #[cfg(feature = "sqlite")]
 pub(crate) mod sqlite;
+pub(crate) mod suspects;
+pub(crate) mod task_runs;
 pub(crate) mod waits;
+
+pub(crate) use revision::{Revision, require_current_tables};
 
 use crate::StorageError;
 use bytes::Bytes;
+use columns::Columns;
 use futures_util::future::BoxFuture;
 use history::{Head, NewEntry};
 use leasehold::{
@@ -30,8 +38,6 @@ use std::{
     time::Duration,
 };
 
-/// The version of the tables.
-const LAYOUT: i64 = 1;
 /// The kind of the rows of checkpoints. Their owner rows are made by their first claim.
 pub(crate) const CHECKPOINT: &str = "checkpoint";
 /// A key's *slot* is its shard in a group of this many. So its shard in any group is its slot modulo the count.
@@ -39,77 +45,66 @@ pub(crate) const SLOTS: u32 = 4096;
 /// Tells this process from another with the same fence token, which a store of leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
-/// Whether the tables on PostgreSQL have all that release 0.1.6 installs. The replicas also work on those of earlier releases.
-const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@lease_store') IS NOT NULL
-  AND to_regclass('@history') IS NOT NULL AND to_regclass('@history_floor') IS NOT NULL AND to_regclass('@task_run') IS NOT NULL
-  AND to_regproc('@due_tasks') IS NOT NULL AND to_regproc('@commit_call') IS NOT NULL AND to_regproc('@append_history') IS NOT NULL
-  AND to_regproc('@read_due_messages') IS NOT NULL
-  AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')
-  AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
-
-/// The revision of the installation on PostgreSQL. Raise it once in each release that changes `postgres/sql`, or that change does not
-/// reach existing tables.
-const REVISION: u32 = 1;
-
-/// The revision that is installed, or 0 for that of a release up to 0.1.6.
-///
-/// It stands in the body of `assign`, which all releases have. So it goes whenever an earlier release or its dump replaces the
-/// functions, which would leave an object of its own behind. All roles may read it by default, and no transaction's snapshot hides it.
-const INSTALLED_REVISION: &str =
-    "coalesce(substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
-  FROM 'revision CONSTANT int := ([0-9]+)')::int, 0)";
-
-/// Only for PostgreSQL.
-pub(crate) async fn is_current(database: &dyn Database) -> Result<bool, Fault> {
-    static SQL: LazyLock<String> = LazyLock::new(|| format!("SELECT '' WHERE {IS_CURRENT}"));
-    Ok(!database.query(&SQL, &[]).await?.is_empty())
-}
-
-/// Whether the functions on PostgreSQL have this revision, or a later one. A role that may not read the text of a function takes them for
-/// earlier ones, whose calls work on all revisions.
-pub(crate) async fn has_latest_functions(database: &dyn Database) -> Result<bool, Fault> {
-    // The server checks the right even for a call that a condition leaves out, so this is a statement of its own.
-    const MAY_READ: &str = "SELECT '' WHERE has_function_privilege('pg_get_functiondef(oid)', 'EXECUTE')";
-    static SQL: LazyLock<String> =
-        LazyLock::new(|| format!("SELECT '' WHERE {INSTALLED_REVISION} >= {REVISION}"));
-    if database.query(MAY_READ, &[]).await?.is_empty() {
-        return Ok(false);
-    }
-    Ok(!database.query(&SQL, &[]).await?.is_empty())
-}
-
 /// The name and the count of the group that has the kind.
 pub(crate) async fn group_of(database: &dyn Database, kind: &str) -> Result<Option<[String; 2]>, Fault> {
     const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
-    Ok(database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok()))
+    let rows = database.query(FIND, &[kind]).await?;
+    Ok(Columns::read_all(rows, |row| [row.get(), row.get()])?.pop())
 }
 
+/// Sends a request that needs no table and no right, to learn whether the database answers.
+pub(crate) async fn ping(database: &dyn Database) -> Result<(), Fault> {
+    database.query("SELECT ''", &[]).await.map(drop)
+}
+
+/// Whether erasures can find the receipts of a key. A migration on PostgreSQL leaves that index to the operator if there are many.
+pub(crate) async fn has_receipt_index(database: &dyn Database) -> Result<bool, Fault> {
+    const FIND: &str = "SELECT '' WHERE to_regclass('@receipt_key') IS NOT NULL";
+    if !database.is_postgres() {
+        return Ok(true);
+    }
+    Ok(!database.query(FIND, &[]).await?.is_empty())
+}
+
+/// Opens the database at an address, with the driver that its scheme names.
+#[cfg_attr(
+    not(any(feature = "postgres", feature = "sqlite")),
+    allow(unused_variables, reason = "no driver is compiled")
+)]
 pub(crate) async fn open(url: &str, install: Install) -> Result<Arc<dyn Database>, StorageError> {
-    let _ = install;
     let url = normalize(url).map_err(|error| StorageError::Config(error.to_string()))?;
     let url = if url == "sqlite::memory:" { "memory:" } else { &url };
-    let without =
-        |feature| format!("enable the feature `{feature}` of the crate leasehold-entity for this address");
-    let problem = match url.split_once(':').map_or("", |(scheme, _)| scheme) {
+    let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
+    match scheme {
         #[cfg(feature = "sqlite")]
         "memory" => {
-            use leasehold::store::{SystemWallClock, WallClock};
-            return Ok(Arc::new(sqlite::Sqlite::in_memory(SystemWallClock.time()).await?));
+            let now = leasehold::store::SystemWallClock.time();
+            Ok(Arc::new(sqlite::Sqlite::in_memory(now).await?))
         }
         #[cfg(feature = "sqlite")]
-        "sqlite" => return Ok(Arc::new(sqlite::Sqlite::open(url, install).await?)),
+        "sqlite" => Ok(Arc::new(sqlite::Sqlite::open(url, install).await?)),
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => {
-            return Ok(Arc::new(postgres::Postgres::connect(url, install).await?));
-        }
-        scheme if ["memory", "sqlite"].contains(&scheme) => without("sqlite"),
-        scheme if ["postgres", "postgresql"].contains(&scheme) => without("postgres"),
-        // The address is not repeated, because it may have a password.
-        _ => "entities and checkpoints need the address postgres://…, sqlite:PATH or memory:".to_owned(),
-    };
-    Err(StorageError::Config(problem))
+        "postgres" | "postgresql" => Ok(Arc::new(postgres::Postgres::connect(url, install).await?)),
+        _ => Err(no_driver(scheme)),
+    }
 }
 
+fn no_driver(scheme: &str) -> StorageError {
+    let feature = match scheme {
+        "memory" | "sqlite" => "sqlite",
+        "postgres" | "postgresql" => "postgres",
+        _ => {
+            // The address is not repeated, because it may have a password.
+            let why = "entities and checkpoints need the address postgres://…, sqlite:PATH or memory:";
+            return StorageError::Config(why.into());
+        }
+    };
+    StorageError::Config(format!(
+        "enable the feature `{feature}` of the crate leasehold-entity for this address"
+    ))
+}
+
+/// The shard of a key in a group of [`SLOTS`] shards.
 pub(crate) fn slot_of(key: &str) -> u32 {
     static LAYOUT: LazyLock<Layout> =
         LazyLock::new(|| Layout::new("slots", SLOTS).expect("the name and the count are valid constants"));
@@ -125,16 +120,22 @@ pub(crate) fn retry_pauses() -> Backoff {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Install {
     Always,
-    /// On SQLite, and if the address has `migrate=true`.
+    /// This installs always on SQLite, and on PostgreSQL if the address has `migrate=true`.
     ByAddress,
+    /// The command line only looks at a database, which may be a backup.
     Never,
 }
 
 pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Fault>>;
 
 pub(crate) trait Database: Send + Sync {
-    /// Without user and password.
+    /// The address of the database, without user and password.
     fn address(&self) -> &str;
+
+    /// Whether statements may use the catalog of PostgreSQL.
+    fn is_postgres(&self) -> bool {
+        self.address().starts_with("postgres:")
+    }
 
     /// The random id that the tables got when they were made, and what tells them from a copy on the same server or host.
     fn id(&self) -> Answer<'_, String>;
@@ -145,8 +146,8 @@ pub(crate) trait Database: Send + Sync {
     /// The time by which its alarms and timers are due. Handlers see no other.
     fn clock(&self) -> Arc<dyn WallClock>;
 
-    /// Whether there is a table that earlier releases do not make. It can come and go at any time, by an installation or a restore.
-    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool>;
+    /// Asks for the revision of the tables. A migration or a restore can change it at any time.
+    fn revision(&self) -> Answer<'_, Revision>;
 
     /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or `bigint`s; NULL is
     /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
@@ -159,7 +160,7 @@ pub(crate) trait Database: Send + Sync {
     ///
     /// `postgres/sql/idioms.sql` explains the idioms that steer PostgreSQL. These statements have three more. `kind || '' = $1` is a
     /// condition that no index can serve. `(task IS NULL) = (SELECT 1 = 1)` has a subquery in place of a variable. `LIMIT (SELECT …)`
-    /// hides the limit, or PostgreSQL may sort on the tables of an earlier release, where it plans without the settings of the functions.
+    /// hides the limit, or PostgreSQL may sort on the tables of release 0.1.6, where it plans without the settings of the functions.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.
@@ -176,38 +177,42 @@ pub(crate) trait Database: Send + Sync {
     /// Returns one value for each read.
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>>;
 
-    /// The next read is to use a new connection.
+    /// Makes the next read use a new connection.
     fn reconnect_reads(&self) {}
 
-    /// The keys and slots of due alarms, the oldest first.
+    /// Finds the keys and slots of due alarms, the oldest first.
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>>;
 
+    /// Finds the keys that have messages or due timers.
     fn search(&self, search: MessageSearch) -> Answer<'_, Found>;
 
-    /// The key and the type of due tasks, the oldest first. The functions of release 0.1.5 give the empty text as the type.
+    /// Finds the key and the type of due tasks, the oldest first.
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>>;
 
-    /// Writes each, or deletes it if it has no interruption. That need not survive a crash of the database.
+    /// Writes each mark, or deletes it if it has no interruption. The change need not survive a crash of the database.
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()>;
 
+    /// Counts the waiting messages and the dead letters of a kind.
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
     /// Deletes up to `limit` rows that have expired, and as many that are erased. Returns `limit` if more may be left.
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32>;
 }
 
-/// Each has a sweep of its own, because each can be refused alone.
+/// What a sweep deletes. Each table has a sweep of its own, because the database can refuse one and allow the other.
 #[derive(Clone, Copy)]
 pub(crate) enum Swept {
     Receipts,
     Histories,
 }
 
+/// Why a request has failed. The text never has a user's value or a password.
 pub(crate) struct Fault {
     pub(crate) kind: FaultKind,
     pub(crate) why: String,
 }
 
+/// What is known about a request that has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FaultKind {
     /// Nothing was changed, and the same request may succeed later.
@@ -241,22 +246,24 @@ pub(crate) struct Part {
     pub(crate) previous: Option<i64>,
     /// The number that the row gets. If it is `previous`, the part writes nothing.
     pub(crate) sequence: i64,
-    /// Each key is in each list at most once. `None` deletes.
+    /// A key has at most one state and one alarm in a part. `None` deletes the row.
     pub(crate) states: Vec<(Arc<str>, Option<State>)>,
     pub(crate) alarms: Vec<(Arc<str>, Option<Alarm>)>,
     pub(crate) receipts: Vec<(Arc<str>, Receipt)>,
-    /// Those of one key are together, and in their order.
+    /// The changes of one key are together, and in their order.
     pub(crate) mail: Vec<(Arc<str>, Arc<Mail>)>,
-    /// Likewise. They are appended last, so none may be of a turn before an erasure.
+    /// The entries of one key are together too. They are appended last, so none may be of a turn before an erasure.
     pub(crate) entries: Vec<(Arc<str>, Arc<NewEntry>)>,
 }
 
 impl Part {
+    /// A part that writes nothing only reads its owner row.
     pub(crate) fn writes(&self) -> bool {
         self.previous != Some(self.sequence)
     }
 }
 
+/// An owner row, as a commit has found it.
 pub(crate) struct OwnerRow {
     pub(crate) fence: i64,
     pub(crate) process: String,
@@ -264,7 +271,7 @@ pub(crate) struct OwnerRow {
 }
 
 impl OwnerRow {
-    /// Whether the term of the part has claimed it.
+    /// Whether the term of the part has claimed this row.
     pub(crate) fn is_of(&self, part: &Part) -> bool {
         self.fence == part.fence && self.process == *PROCESS
     }
@@ -279,10 +286,12 @@ pub(crate) struct State {
 #[derive(Clone, Copy)]
 pub(crate) struct Alarm {
     pub(crate) slot: u32,
+    /// The delay is counted from the commit.
     pub(crate) delay: Duration,
     pub(crate) failures: i64,
 }
 
+/// The reply to a call, which is kept for its repetitions.
 #[derive(Clone)]
 pub(crate) struct Receipt {
     pub(crate) id: Arc<str>,
@@ -290,36 +299,40 @@ pub(crate) struct Receipt {
     pub(crate) keep: Duration,
 }
 
+/// One question about a key.
 #[derive(Clone)]
 pub(crate) struct Read {
     pub(crate) kind: Arc<str>,
     pub(crate) key: Arc<str>,
     pub(crate) of: Table,
-    /// The bytes for which the reader has room. For a page, that is for its messages, its timers and each type of its tasks. The
-    /// functions of release 0.1.5 ignore it.
+    /// The bytes for which the reader has room. For a page, that is for its messages, its timers and each type of its tasks.
     pub(crate) allowance: usize,
 }
 
 impl Read {
+    /// Asks for a value of any size.
     pub(crate) const fn whole(kind: Arc<str>, key: Arc<str>, of: Table) -> Self {
         Self { kind, key, of, allowance: usize::MAX }
     }
 }
 
+/// Where a [`Read`] looks for its key.
 #[derive(Clone)]
 pub(crate) enum Table {
     State,
     Receipt(Arc<str>),
     /// The receipt of a user's id with the mark of release 0.1.6. The answer can also be the packed receipt of another entity.
     MarkedReceipt(Arc<str>),
-    /// Only if it is due.
+    /// An alarm is found only if it is due.
     Alarm,
     Page(PageRead),
+    /// The answer is the head of the key's history.
     History,
-    /// Its key is a lease.
+    /// The key of this read is a lease.
     Owner,
 }
 
+/// The answer to a [`Read`].
 pub(crate) enum Record {
     State(State),
     Reply(Bytes),
@@ -329,7 +342,7 @@ pub(crate) enum Record {
     },
     Page(Rows),
     Head(Head),
-    /// In place of a state or a reply beyond the allowance: its bytes.
+    /// The state or the reply is beyond the allowance, and has so many bytes.
     TooLarge(usize),
     Owner {
         fence: i64,
@@ -350,7 +363,9 @@ pub(crate) struct Mark {
 
 pub(crate) struct AlarmSearch {
     pub(crate) kind: Arc<str>,
+    /// How many shards the group has.
     pub(crate) count: u32,
+    /// The shards that are searched.
     pub(crate) shards: Vec<i64>,
     /// The keys whose alarms are being handled.
     pub(crate) except: Vec<String>,
@@ -368,27 +383,24 @@ pub(crate) fn expand(sql: &str, placeholder: &str, replacement: impl Fn(&str) ->
     expanded
 }
 
+/// The names of the owner rows of a group.
 fn leases(layout: &Layout) -> Vec<String> {
     (0..layout.count()).map(|shard| layout.lease(shard).to_string()).collect()
 }
 
+/// The result is rounded up, so that no alarm is early.
 fn millis(duration: Duration) -> i64 {
-    // Rounded up, so that no alarm is early.
     duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(i64::MAX)
 }
 
-/// For [`Install::Never`].
+/// The difference of two times of the database. It is negative if that clock has stepped back, and then counts as zero.
+fn duration_of(millis: i64) -> Duration {
+    Duration::from_millis(millis.try_into().unwrap_or(0))
+}
+
+/// The error of [`Install::Never`] for a database without tables.
 fn no_tables(address: &str) -> StorageError {
     StorageError::Database(format!(
         "{address} has no tables for entities: check the address, or create them with `leasehold doctor --migrate --database URL`"
     ))
-}
-
-fn check_layout(address: &str, found: i64) -> Result<(), StorageError> {
-    if found == LAYOUT {
-        return Ok(());
-    }
-    Err(StorageError::Config(format!(
-        "the tables of entities in {address} have layout {found}, but this program supports only {LAYOUT}: upgrade this program"
-    )))
 }

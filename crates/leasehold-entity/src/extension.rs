@@ -9,7 +9,7 @@ use crate::{
     Storage,
     database::{
         AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Mark, OwnerRow, Part, Read, Record,
-        Swept, Table,
+        Revision, Swept, Table,
         messages::{Backlog, Found, MessageSearch, TaskSearch, Update},
     },
 };
@@ -147,8 +147,8 @@ impl Database for Intercepted {
         self.inner().clock()
     }
 
-    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
-        self.without_keys(Verb::Other, self.inner().has_table(name))
+    fn revision(&self) -> Answer<'_, Revision> {
+        self.without_keys(Verb::Other, self.inner().revision())
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {

@@ -161,9 +161,8 @@ impl<E: Entity> Host<E> {
         let layout = check_settings(&settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
         layout.check(shards.node().store()).await?;
-        storage.backend.find_messages().await.map_err(StorageError::from)?;
         if let Some(time) = settings.keep_history {
-            check_history(&storage, time).await?;
+            check_history(time)?;
         }
         let replacing = settings.replacing.clone();
         let lease_store = storage.lease_store(shards.node().store());
@@ -243,18 +242,11 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
     Ok(layout)
 }
 
-async fn check_history(storage: &Storage, time: Duration) -> Result<(), StorageError> {
-    let why = if !(Duration::from_secs(1)..=LONGEST_DELAY).contains(&time) {
-        format!("`keep_history` is {time:?}, but must be from 1 s to 100 years")
-    } else if !storage.database().has_table("history").await? {
-        format!(
-            "{} has no table for histories: run `leasehold doctor --migrate --database URL` as the owner of its tables",
-            storage.database().address()
-        )
-    } else {
+fn check_history(time: Duration) -> Result<(), StorageError> {
+    if (Duration::from_secs(1)..=LONGEST_DELAY).contains(&time) {
         return Ok(());
-    };
-    Err(StorageError::Config(why))
+    }
+    Err(StorageError::Config(format!("`keep_history` is {time:?}, but must be from 1 s to 100 years")))
 }
 
 fn check_tasks<E: Entity>(tasks: &[TaskEntry<E>]) -> Result<(), String> {

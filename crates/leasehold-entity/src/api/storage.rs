@@ -35,7 +35,8 @@ impl Storage {
     ///
     /// # Errors
     /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may hide rows from the
-    /// role, or if the tables are missing or belong to a later release. No error shows a password.
+    /// role, or if the tables are missing, are older than those of release 0.1.6, or belong to a release that shuts this one out.
+    /// No error shows a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         Box::pin(Self::open(url, Install::ByAddress)).await
     }
@@ -43,8 +44,9 @@ impl Storage {
     /// Like [`connect`](Self::connect), but first creates the tables that are missing. Any number of processes may do so at
     /// once, also beside running replicas. On PostgreSQL, the role must own the schema, or have the right to create it.
     ///
-    /// It also upgrades the tables of an earlier release. If this role may not, or a backup is using them, it logs a warning and
-    /// succeeds, because replicas work without the upgrade. `leasehold doctor --migrate` fails in that case.
+    /// It also upgrades the tables of an earlier release. If this role may not, or a backup is using them, it logs a warning, and
+    /// then treats them as `connect` does: it works with those of release 0.1.6, and refuses older ones. `leasehold doctor --migrate`
+    /// fails in both cases.
     ///
     /// # Errors
     /// Like [`connect`](Self::connect).

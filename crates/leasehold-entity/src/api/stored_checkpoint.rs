@@ -7,7 +7,7 @@ use super::{
 use crate::{
     Storage, StorageError,
     commit::new_sequence,
-    database::{CHECKPOINT, Database, Fault, FaultKind, PROCESS, Part, Read, Record, State, Table},
+    database::{CHECKPOINT, Database, Fault, FaultKind, Part, Read, Record, State, Table, checkpoints},
 };
 use leasehold::LeaseName;
 use serde::{Serialize, de::DeserializeOwned};
@@ -38,29 +38,18 @@ impl Storage {
     /// # Errors
     /// [`StorageError::Database`] if the database fails.
     pub async fn checkpoints(&self, prefix: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
-        const LIST: &str = "SELECT lease FROM @owner WHERE kind = 'checkpoint' AND substr(lease, 1, length($1)) = $1 ORDER BY lease";
-        let keys = self.database().query(LIST, &[prefix]).await?.into_iter().flatten();
+        let keys = checkpoints::list(&**self.database(), prefix).await?;
         let stored = |key: String| match key.split_once(SEPARATOR) {
             Some((lease, name)) => self.stored_checkpoint(lease).named(name),
             None => self.stored_checkpoint(key),
         };
-        Ok(keys.map(stored).collect())
+        Ok(keys.into_iter().map(stored).collect())
     }
 
     /// Removes the other rows of a checkpoint without a value, unless another term has claimed it since.
     pub(crate) async fn forget_checkpoint(&self, key: &str, fence: i64) -> Result<(), StorageError> {
-        const OWNER: &str = "DELETE FROM @owner WHERE kind = 'checkpoint' AND lease = $1 AND CAST(fence AS text) = $2 AND process = $3";
-        const STORE: &str =
-            "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
-            SELECT 1 FROM @owner WHERE kind = 'checkpoint' AND lease BETWEEN $1 AND $2)";
-        let database = self.database();
         let lease = key.split(SEPARATOR).next().unwrap_or(key);
-        database.query(OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
-        if database.has_table("lease_store").await? {
-            // The line feed is the next character after the separator, so this range has all named checkpoints of the lease.
-            database.query(STORE, &[lease, &format!("{lease}\n")]).await?;
-        }
-        Ok(())
+        Ok(checkpoints::forget(&**self.database(), lease, key, fence).await?)
     }
 }
 

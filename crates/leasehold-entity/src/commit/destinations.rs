@@ -16,10 +16,7 @@ use crate::{
 use leasehold::{LeaseName, shards::Layout};
 use std::{
     collections::{HashMap, HashSet},
-    sync::{
-        Arc, Mutex, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -56,8 +53,6 @@ pub(crate) trait Receiver: Send + Sync {
 
 #[derive(Default)]
 pub(crate) struct Destinations {
-    /// As it was last found. Tables of release 0.1.4 lack it.
-    has_table: AtomicBool,
     /// The kinds that this process has served or sent to.
     known: Mutex<HashMap<Arc<str>, Destination>>,
     served: Mutex<Vec<Weak<dyn Receiver>>>,
@@ -76,10 +71,6 @@ struct Count {
 }
 
 impl Destinations {
-    pub(crate) fn has_table(&self) -> bool {
-        self.has_table.load(Relaxed)
-    }
-
     pub(crate) fn serve(&self, kind: &Arc<dyn Receiver>, group: Layout) {
         self.set_group(kind.kind(), group);
         let mut served = lock(&self.served);
@@ -144,27 +135,8 @@ fn wake_here(served: &[Arc<dyn Receiver>], message: &NewMessage) -> bool {
 }
 
 impl Backend {
-    /// Finds out whether there is a table of messages.
-    pub(crate) async fn find_messages(&self) -> Result<bool, Fault> {
-        let has_table = self.database.has_table("message").await?;
-        self.destinations.has_table.store(has_table, Relaxed);
-        Ok(has_table)
-    }
-
-    /// Whether there is a table of messages. Only a yes is taken from memory, because a wrong no would drop a write. While the
-    /// database fails, this waits.
-    pub(crate) async fn has_messages(&self) -> bool {
-        self.destinations.has_table() || until_answered(|| self.find_messages()).await
-    }
-
-    /// Fails if there is no table for these rows, or one is for a kind that the database has never had. While the database fails,
-    /// this waits.
+    /// Fails if one of these rows is for a kind that the database has never had. While the database fails, this waits.
     pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
-        if !self.has_messages().await {
-            let why = "the database has no table for messages, timers and tasks: call `Storage::install` as the owner of its tables, or \
-                have the text of `Storage::postgres_sql` run again";
-            return Err(StorageError::Config(why.into()));
-        }
         let unknown = || {
             let known = lock(&self.destinations.known);
             sent.iter().map(|new| new.kind).find(|kind| !known.contains_key(*kind))
@@ -245,9 +217,7 @@ pub(super) async fn count_backlogs(backend: Weak<Backend>) {
         let began = Instant::now();
         let kinds: Vec<_> = lock(&destinations.known).keys().cloned().collect();
         let mut failure = None;
-        if !kinds.is_empty()
-            && (destinations.has_table() || backend.find_messages().await.is_ok_and(|has| has))
-        {
+        if !kinds.is_empty() {
             for kind in kinds {
                 if let Err(fault) = backend.count(kind).await {
                     failure = Some(fault);

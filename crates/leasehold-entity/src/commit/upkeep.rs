@@ -3,7 +3,7 @@
 use super::{Backend, health::Check, limit::Limit};
 use crate::{
     TARGET,
-    database::{Database, Fault, Swept},
+    database::{Database, Fault, Swept, ping},
 };
 use std::{sync::Weak, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -52,7 +52,7 @@ impl Upkeep {
             Err(fault) => fault,
         };
         // The check records the outcome of this empty request, and not that of the job.
-        let is_reachable = self.check.run(database.query("SELECT ''", &[])).await.is_ok();
+        let is_reachable = self.check.run(ping(database)).await.is_ok();
         if is_reachable && self.warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
             tracing::warn!(target: TARGET, job, error = fault.why, "a job of upkeep has failed; calls go on");
             self.warned_at = Some(Instant::now());

@@ -75,7 +75,7 @@ pub enum Cursor {
     Before(i64),
 }
 
-/// A page of the entries that have not expired and are not erased. It is empty if the tables are those of an earlier release.
+/// A page of the entries that have not expired and are not erased.
 pub(crate) async fn read(
     database: &dyn Database,
     kind: &str,
@@ -103,13 +103,10 @@ pub(crate) async fn read(
         Cursor::After(sequence) => (page!("ASC"), sequence, i64::MAX),
         Cursor::Before(sequence) => (page!("DESC"), 0, sequence),
     };
-    let (after, limit, before) = (after.to_string(), limit.min(PAGE_ENTRIES).to_string(), before.to_string());
-    let values = [kind, key, &after, &limit, PAGE_BYTES, &before];
-    let rows = match database.query(sql, &values).await {
-        Err(_) if database.has_table("history").await.is_ok_and(|has_table| !has_table) => Vec::new(),
-        rows => rows?,
-    };
-    Ok(Columns::read_all(rows, |row| HistoryRow {
+    let limit = limit.min(PAGE_ENTRIES);
+    let values = [kind, key, &after.to_string(), &limit.to_string(), PAGE_BYTES, &before.to_string()];
+    let rows = database.query(sql, &values).await?;
+    Columns::read_all(rows, |row| HistoryRow {
         sequence: row.get(),
         at_ms: row.get(),
         trigger: row.get(),
@@ -118,5 +115,5 @@ pub(crate) async fn read(
         sender_key: row.optional(),
         trace_id: row.optional(),
         values: row.optional(),
-    }))
+    })
 }

@@ -15,14 +15,16 @@ mod history;
 mod messages;
 mod queries;
 mod reads;
+mod revision;
 
 pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
-    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, SLOTS,
-    Swept, check_layout, has_latest_functions, is_current, leases,
+    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, Revision,
+    Swept, has_receipt_index, leases,
     messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
     no_tables,
+    revision::{MIGRATE, check_layout, check_revision, explain_missing_object},
 };
 use crate::{StorageError, TARGET, lock};
 use bytes::Bytes;
@@ -40,10 +42,7 @@ use leasehold_postgres::{
 use md5::{Digest, Md5};
 use std::{
     borrow::Cow,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -74,10 +73,8 @@ pub(crate) struct Postgres {
     thorough_until: Mutex<Instant>,
     clock: Arc<DatabaseClock>,
     functions: Functions,
-    /// Whether the tables of release 0.1.6 were there when last looked for. An installation or a restore can change that.
-    is_current: AtomicBool,
-    /// The same for the functions of this revision, or of a later one.
-    has_latest_functions: AtomicBool,
+    /// The revision of the tables when it was last read. It decides which functions are called.
+    known_revision: Mutex<Revision>,
 }
 
 /// A fault, and the code of the server if that has refused the statement.
@@ -86,15 +83,27 @@ struct CallFailure {
     code: Option<SqlState>,
 }
 
+impl From<CallFailure> for Fault {
+    fn from(failure: CallFailure) -> Self {
+        failure.fault
+    }
+}
+
+impl From<CallFailure> for StorageError {
+    fn from(failure: CallFailure) -> Self {
+        failure.fault.into()
+    }
+}
+
 impl From<Fault> for CallFailure {
     fn from(fault: Fault) -> Self {
         Self { fault, code: None }
     }
 }
 
-/// A backup of an earlier release may have been restored.
-fn is_of_earlier_tables(code: &SqlState) -> bool {
-    [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_COLUMN].contains(code)
+/// Whether a statement names something that is not there, as after the restore of an earlier release's backup.
+fn is_missing_object(code: &SqlState) -> bool {
+    [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_COLUMN, SqlState::UNDEFINED_TABLE].contains(code)
 }
 
 /// Whether a text ends with the name of the table of histories. The server names the table of a denied right only in its message.
@@ -109,7 +118,8 @@ fn invalid(error: impl ToString) -> StorageError {
 impl Postgres {
     pub(crate) async fn connect(url: &str, install: Install) -> Result<Self, StorageError> {
         let config = Config::parse(url).map_err(invalid)?;
-        let (schema, session) = (schema_of(config.schema()), || Session::new(&config).map_err(invalid));
+        let schema = schema_of(config.schema());
+        let session = || Session::new(&config).map_err(invalid);
         let background = session()?;
         let mut database = Self {
             address: background.address(),
@@ -117,16 +127,20 @@ impl Postgres {
             reads: session()?,
             background,
             functions: Functions::new(&schema),
-            is_current: false.into(),
-            has_latest_functions: false.into(),
+            known_revision: Mutex::new(Revision::OLDEST_SUPPORTED),
             schema,
             may_identify_server: false,
             thorough_until: Mutex::new(Instant::now()),
             clock: Arc::new(DatabaseClock::new()),
         };
-        if install == Install::Always || install == Install::ByAddress && database.background.migrates() {
-            let install = Query::new(install_sql(config.schema().as_str())?, &[], None);
-            database.send(&database.background, &install, &[]).await.map_err(|failure| failure.fault)?;
+        let installs = match install {
+            Install::Always => true,
+            Install::ByAddress => database.background.migrates(),
+            Install::Never => false,
+        };
+        if installs {
+            let statement = Query::new(install_sql(config.schema().as_str())?, &[], None);
+            database.send(&database.background, &statement, &[]).await?;
         }
         database.check(install).await?;
         let may = "SELECT '' WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
@@ -134,36 +148,33 @@ impl Postgres {
         Ok(database)
     }
 
+    /// Fails if this program cannot use the tables.
     async fn check(&self, install: Install) -> Result<(), StorageError> {
+        let layout = self.read_layout(install).await?;
+        if let Some(layout) = layout {
+            check_layout(&self.address, layout)?;
+        }
+        let revision = self.read_revision().await?;
+        check_revision(&self.address, revision, install)?;
+        // An empty read checks that the tables are whole.
+        self.read_rows(Vec::new()).await?;
+        if layout.is_none() {
+            let why = "shows no row: it was emptied, or row security hides it";
+            return Err(self.obstacle(&self.table("layout"), why).into());
+        }
+        // The command line reports these as findings.
+        if install != Install::Never {
+            self.warn_of_slow_tables(revision).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the table shows no row.
+    async fn read_layout(&self, install: Install) -> Result<Option<i64>, StorageError> {
         let schema = &self.schema;
         let version = Query::new(format!("SELECT version FROM \"{schema}\".layout"), &[], None);
         match self.background.query(&version, &[]).await {
-            Ok(rows) => {
-                if let Some(row) = rows.first() {
-                    check_layout(&self.address, get(row, 0)?)?;
-                }
-                self.find_upgrade().await?;
-                self.read_rows(Vec::new()).await?;
-                if rows.is_empty() {
-                    let why = "shows no row: it was emptied, or row security hides it";
-                    return Err(self.obstacle(&self.table("layout"), why).into());
-                }
-                if install == Install::Never {
-                    // The program reports these itself.
-                } else if !self.has_table("message").await? {
-                    let remedy = "call `Storage::install` or run `leasehold doctor --migrate --database URL` as their owner, or have \
-                        the text of `Storage::postgres_sql` run again";
-                    tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet keep messages, or refuse a second store of leases");
-                } else if !self.is_current() {
-                    let remedy = "run `leasehold doctor --migrate --database URL` as their owner";
-                    tracing::warn!(target: TARGET, remedy, "the tables of the entities are those of an earlier release, so a backup slows calls down, and work that ends its process may not be set aside");
-                } else if !self.has_table("receipt_key").await? {
-                    let remedy =
-                        format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
-                    tracing::warn!(target: TARGET, remedy, "the erasure of an entity has to read all receipts");
-                }
-                Ok(())
-            }
+            Ok(rows) => Ok(rows.first().map(|row| get(row, 0)).transpose()?),
             Err(Failure { refusal: Some(refusal), .. }) if *refusal.code() == SqlState::UNDEFINED_TABLE => {
                 if install == Install::Never {
                     return Err(no_tables(&self.address));
@@ -179,6 +190,17 @@ impl Postgres {
             }
             Err(failure) => Err(self.fault(failure).into()),
         }
+    }
+
+    async fn warn_of_slow_tables(&self, revision: Revision) -> Result<(), Fault> {
+        if !revision.is_current() {
+            tracing::warn!(target: TARGET, remedy = MIGRATE, "the tables of the entities are those of an earlier release, so newer features are refused, and outdated statistics can slow reads down");
+        }
+        if !has_receipt_index(self).await? {
+            let remedy = format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
+            tracing::warn!(target: TARGET, remedy, "the erasure of an entity has to read all receipts");
+        }
+        Ok(())
     }
 
     async fn send(
@@ -214,7 +236,7 @@ impl Postgres {
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        self.try_call(on, function, values).await.map_err(|failure| failure.fault)
+        Ok(self.try_call(on, function, values).await?)
     }
 
     async fn try_call(
@@ -261,10 +283,6 @@ impl Postgres {
             return Fault { kind, why: error.to_string() };
         };
         let code = refusal.code().code();
-        if is_of_earlier_tables(refusal.code()) {
-            self.is_current.store(false, Relaxed);
-            self.has_latest_functions.store(false, Relaxed);
-        }
         // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
             _ if code == ROW_LOCKED => FaultKind::Blocked,
@@ -279,32 +297,13 @@ impl Postgres {
             Some("22" | "23" | "54" | "P0") => FaultKind::Rejected,
             _ => FaultKind::Unavailable,
         };
-        // Without the detail, which quotes rows.
-        Fault { kind, why: format!("{} says: {} ({code})", self.address, refusal.message()) }
-    }
-
-    /// With the tasks that are `running`, the others count as timers.
-    async fn due_messages(&self, search: MessageSearch, running: Option<Vec<i64>>) -> Result<Found, Fault> {
-        let MessageSearch { kind, count, shards, after, except, limit } = search;
-        #[rustfmt::skip]
-        let values: [&(dyn ToSql + Sync); 9] = [
-            &&*kind, &i64::from(count), &shards, &i64::from(after.0), &after.1, &except, &running, &None::<Vec<&str>>, &i64::from(limit),
-        ];
-        messages::found(&self.call(&self.background, &self.functions.due_messages, &values).await?)
-    }
-
-    fn is_current(&self) -> bool {
-        self.is_current.load(Relaxed)
-    }
-
-    async fn find_upgrade(&self) -> Result<(), Fault> {
-        if !self.is_current() {
-            self.is_current.store(is_current(self).await?, Relaxed);
+        // The detail is left out, because it quotes rows.
+        let why = format!("{} says: {} ({code})", self.address, refusal.message());
+        if is_missing_object(refusal.code()) {
+            self.doubt_revision();
+            return Fault { kind, why: explain_missing_object(&why) };
         }
-        if self.is_current() && !self.has_latest_functions.load(Relaxed) {
-            self.has_latest_functions.store(has_latest_functions(self).await?, Relaxed);
-        }
-        Ok(())
+        Fault { kind, why }
     }
 }
 
@@ -330,11 +329,8 @@ impl Database for Postgres {
         self.clock.clone()
     }
 
-    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
-        Box::pin(async move {
-            let found = self.query("SELECT '' WHERE to_regclass('@' || $1) IS NOT NULL", &[name]).await?;
-            Ok(!found.is_empty())
-        })
+    fn revision(&self) -> Answer<'_, Revision> {
+        self.read_revision().boxed()
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
@@ -379,20 +375,23 @@ impl Database for Postgres {
     }
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
-        self.due_messages(search, None).boxed()
+        Box::pin(async move {
+            let MessageSearch { kind, count, shards, after: (after_slot, after_key), except, limit } = search;
+            // Only the replicas of release 0.1.5 pass these two.
+            let running = None::<Vec<i64>>;
+            let full_keys = None::<Vec<&str>>;
+            #[rustfmt::skip]
+            let values: [&(dyn ToSql + Sync); 9] = [
+                &&*kind, &i64::from(count), &shards, &i64::from(after_slot), &after_key, &except, &running, &full_keys, &i64::from(limit),
+            ];
+            messages::found(&self.call(&self.background, &self.functions.due_messages, &values).await?)
+        })
     }
 
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
         Box::pin(async move {
             let TaskSearch { kind, count, shards, except, limit } = search;
             let (types, keys): (Vec<_>, Vec<_>) = except.of_keys.into_iter().unzip();
-            if !self.is_current() {
-                // No mailbox is behind the last slot. A timer that passes for a task only costs a read.
-                let search =
-                    MessageSearch { kind, count, shards, after: (SLOTS, String::new()), except: keys, limit };
-                let found = self.due_messages(search, Some(except.running)).await?;
-                return Ok(found.timers.into_iter().map(|key| (key, String::new())).collect());
-            }
             let values: [&(dyn ToSql + Sync); 8] = [
                 &&*kind,
                 &i64::from(count),
@@ -431,14 +430,17 @@ impl Database for Postgres {
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
         Box::pin(async move {
-            self.find_upgrade().await?;
-            let functions = &self.functions;
+            // Sweeps are the one request that every replica keeps sending, so they notice a migration.
+            if !self.has_current_tables() {
+                let revision = self.read_revision().await?;
+                revision
+                    .check_supported(&self.address)
+                    .map_err(|why| Fault { kind: FaultKind::Unavailable, why })?;
+            }
             let function = match swept {
-                Swept::Receipts if self.is_current() => &functions.sweep_receipts,
-                Swept::Histories if self.has_latest_functions.load(Relaxed) => &functions.sweep_history,
-                // The tables of release 0.1.5 have no histories.
-                Swept::Histories if !self.is_current() => return Ok(0),
-                Swept::Receipts | Swept::Histories => &functions.earlier_sweep,
+                Swept::Receipts => &self.functions.sweep_receipts,
+                Swept::Histories if self.has_current_tables() => &self.functions.sweep_history,
+                Swept::Histories => &self.functions.sweep_of_0_1_6,
             };
             let rows = self.call(&self.background, function, &[&i64::from(limit)]).await?;
             rows.first().map_or(Ok(0), |row| Ok(get::<i64>(row, 0)? as u32))

@@ -3,16 +3,18 @@
 //! Requests to a file run on tokio's blocking threads, for which a paused clock waits.
 
 mod history;
+mod install;
 mod messages;
 mod queries;
 
 use super::{
-    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, Mark, OwnerRow, PROCESS,
-    Part, Read, Record, State, Swept, Table, check_layout,
+    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, PROCESS, Part,
+    Read, Record, Revision, State, Swept, Table,
     history::{count_erasures, share_of},
     leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
+    revision::{check_layout, check_revision, explain_missing_object},
 };
 use crate::{StorageError, lock};
 use bytes::Bytes;
@@ -93,27 +95,23 @@ impl Sqlite {
         let open = move || connect(&path, "");
         let (writer, reader) = blocking(&address, move || Ok((open()?, open()?))).await?;
         let this = Self { address, writer, reader, clock: Arc::new(SystemWallClock) };
-        if !this.has_table("layout").await? {
+        let Some(layout) = this.transaction(false, |db, _| install::layout(db)).await? else {
             return Err(no_tables(&this.address));
-        }
-        let version = this.transaction(false, |db, _| version(db)).await?;
-        check_layout(&this.address, version).map(|()| this)
+        };
+        this.check(layout, Install::Never).await
     }
 
     async fn install(self) -> Result<Self, StorageError> {
-        let version = self.transaction(true, |db, _| {
-            let find = "SELECT 1 FROM sqlite_schema WHERE name = 'leasehold_entity_layout'";
-            let is_new = !exists(db, find, ())?;
-            let version = if is_new { LAYOUT } else { version(db)? };
-            // All releases make these. An empty table in place of a lost one would pass for entities without rows.
-            let count = "SELECT count(*) = 5 FROM sqlite_schema WHERE name LIKE 'leasehold_entity_%'
-                AND substr(name, 18) IN ('state', 'alarm', 'receipt', 'assignment', 'owner')";
-            if is_new || version == LAYOUT && db.query_row(count, (), |row| row.get(0))? {
-                db.execute_batch(include_str!("sqlite/tables.sql"))?;
-            }
-            Ok(version)
-        });
-        check_layout(&self.address, version.await?).map(|()| self)
+        let layout = self.transaction(true, |db, _| install::migrate(db)).await?;
+        self.check(layout, Install::Always).await
+    }
+
+    /// Fails if this program cannot use the tables.
+    async fn check(self, layout: i64, install: Install) -> Result<Self, StorageError> {
+        check_layout(&self.address, layout)?;
+        let revision = self.transaction(false, |db, _| install::revision(db)).await?;
+        check_revision(&self.address, revision, install)?;
+        Ok(self)
     }
 
     /// Runs statements at once, as another program would. Returns the number that the last one selects, if it selects one.
@@ -154,10 +152,6 @@ impl Sqlite {
             run().map_err(|error| fault(&self.address, &error))
         })
     }
-}
-
-fn version(db: &Connection) -> rusqlite::Result<i64> {
-    Ok(first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?.unwrap_or(0))
 }
 
 /// Whether the file has no tables, and its encoding. This changes nothing. Another process may be creating the file.
@@ -215,13 +209,21 @@ async fn blocking<T: Send + 'static>(
 }
 
 fn fault(address: &str, error: &rusqlite::Error) -> Fault {
+    let why = format!("{address} says: {error}");
+    // SQLite has no code of its own for these. They come before a statement runs, and end its transaction.
+    if ["no such table", "no such column", "no such index", "has no column"]
+        .iter()
+        .any(|words| why.contains(words))
+    {
+        return Fault { kind: FaultKind::Unavailable, why: explain_missing_object(&why) };
+    }
     let kind = match error.sqlite_error_code() {
         Some(ErrorCode::ConstraintViolation | ErrorCode::TooBig) => FaultKind::Rejected,
         Some(ErrorCode::DatabaseBusy | ErrorCode::ReadOnly | ErrorCode::CannotOpen) => FaultKind::Unavailable,
         Some(ErrorCode::DiskFull) => FaultKind::Full,
         _ => FaultKind::Unknown,
     };
-    Fault { kind, why: format!("{address} says: {error}") }
+    Fault { kind, why }
 }
 
 impl Database for Sqlite {
@@ -244,9 +246,8 @@ impl Database for Sqlite {
         self.clock.clone()
     }
 
-    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
-        let (find, name) = ("SELECT 1 FROM sqlite_schema WHERE name = ?", self.table(name));
-        self.transaction(false, move |db, _| exists(db, find, [name]))
+    fn revision(&self) -> Answer<'_, Revision> {
+        self.transaction(false, |db, _| install::revision(db))
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {

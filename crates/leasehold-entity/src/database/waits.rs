@@ -1,6 +1,6 @@
 //! How long the due work of each kind has waited, whether or not a replica serves it.
 
-use super::{Database, Fault, columns::Columns};
+use super::{Database, Fault, columns::Columns, duration_of};
 use std::time::Duration;
 
 pub(crate) struct Wait {
@@ -23,9 +23,15 @@ pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, F
         (SELECT CAST(@millis(due_at) AS bigint) FROM @message WHERE kind = a.kind AND (task IS NULL) = (SELECT 1 = 0)
             AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at LIMIT 1)
         FROM @assignment a ORDER BY kind";
-    Ok(Columns::read_all(database.query(WAITS, &[]).await?, |row| {
-        let (kind, group, now): (_, _, u64) = (row.get(), row.get(), row.get());
-        let mut wait = || Duration::from_millis(now.saturating_sub(row.optional().unwrap_or(now)));
-        Wait { kind, group, of_turn: wait().max(wait()).max(wait()), of_task: wait() }
-    }))
+    Columns::read_all(database.query(WAITS, &[]).await?, |row| {
+        let kind = row.get();
+        let group = row.get();
+        let now: i64 = row.get();
+        let mut next_wait = || duration_of(now.saturating_sub(row.optional().unwrap_or(now)));
+        let of_message = next_wait();
+        let of_alarm = next_wait();
+        let of_timer = next_wait();
+        let of_task = next_wait();
+        Wait { kind, group, of_turn: of_message.max(of_alarm).max(of_timer), of_task }
+    })
 }

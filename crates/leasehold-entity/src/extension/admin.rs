@@ -108,8 +108,6 @@ pub struct Entity {
 #[allow(missing_debug_implementations, reason = "only the program has one")]
 pub struct Admin {
     database: Arc<dyn Database>,
-    /// The tables of release 0.1.4 have no messages.
-    has_messages: bool,
 }
 
 impl Admin {
@@ -129,8 +127,9 @@ impl Admin {
     }
 
     pub(crate) async fn new(database: Arc<dyn Database>) -> Result<Self> {
-        let has_messages = database.has_table("message").await.map_err(unchanged)?;
-        Ok(Self { database, has_messages })
+        let revision = database.revision().await.map_err(unchanged)?;
+        revision.check_supported(database.address()).map_err(Error::Unavailable)?;
+        Ok(Self { database })
     }
 
     /// Without user and password.
@@ -147,7 +146,7 @@ impl Admin {
     ) -> Result<Vec<T>> {
         let failed = |fault: Fault| if sql.starts_with("SELECT") { unchanged(fault) } else { fault.into() };
         let rows = self.database.query(sql, values).await.map_err(failed)?;
-        Ok(Columns::read_all(rows, read))
+        Columns::read_all(rows, read).map_err(failed)
     }
 
     pub async fn kinds(&self) -> Result<Vec<Kind>> {
@@ -225,7 +224,6 @@ impl Admin {
             VALUES ($1, $2, CAST($3 AS bigint), $4, @now, @now) RETURNING id";
         check_key(key).and_then(|()| check_json("message", json))?;
         self.layout(kind).await?;
-        self.need_messages()?;
         let values = [kind, key, &slot_of(key).to_string(), json];
         Ok(self.query(SEND, &values, Columns::get).await?.pop().unwrap_or_default())
     }
@@ -253,16 +251,13 @@ impl Admin {
                     SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
                 ORDER BY sequence LIMIT (SELECT CAST($4 AS bigint))) oldest)
             RETURNING sequence";
-        self.need_messages()?;
-        let (mut had_state, has_history) =
-            (Vec::new(), self.database.has_table("history").await.map_err(unchanged)?);
+        let mut had_state = Vec::new();
         let [share, step] = [history::share_of(keys.len()), ERASED_AT_ONCE].map(|count| count.to_string());
         for key in keys {
             // The commit would leave a long history to the sweep, and there may be no replica for that.
             let values = [kind, key, &share, &step];
             // A key without a history needs no right to delete entries.
-            let mut has_more =
-                has_history && !self.query(HAS_ENTRIES, &[kind, key], |_| ()).await?.is_empty();
+            let mut has_more = !self.query(HAS_ENTRIES, &[kind, key], |_| ()).await?.is_empty();
             while has_more {
                 has_more =
                     self.query(OLDEST_ENTRIES, &values, |_| ()).await?.len() == ERASED_AT_ONCE as usize;

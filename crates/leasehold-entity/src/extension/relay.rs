@@ -5,7 +5,7 @@ use crate::{
     Storage, StorageError,
     database::{
         self, AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part,
-        Read, Record, Swept,
+        Read, Record, Revision, Swept,
         messages::{Backlog, Found, MessageSearch, TaskSearch},
     },
 };
@@ -131,9 +131,8 @@ impl Database for Relayed {
         self.clock.clone()
     }
 
-    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
-        let name = name.to_owned();
-        self.send(Verb::Other, |database| async move { database.has_table(&name).await })
+    fn revision(&self) -> Answer<'_, Revision> {
+        self.send(Verb::Other, |database| async move { database.revision().await })
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {

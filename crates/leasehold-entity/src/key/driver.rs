@@ -250,12 +250,6 @@ impl Driver {
     /// Checks that the new rows of a turn can be stored and are wanted, and gives them its trace.
     async fn check_mail(&self, outcome: &mut Outcome, work: &Work, span: &Span) -> Result<(), Reason> {
         let kind = &self.shard().kind;
-        // Without the table of messages, there is nothing to cancel.
-        let only_cancels =
-            outcome.mail.as_ref().is_some_and(|mail| mail.sent.is_empty() && mail.erasure.is_none());
-        if only_cancels && !kind.backend.has_messages().await {
-            outcome.mail = None;
-        }
         let Some(mail) = &mut outcome.mail else { return Ok(()) };
         kind.backend.check_destinations(&mail.sent).await.map_err(turn_error)?;
         // Other turns are never refused, because two full mailboxes could then block each other.

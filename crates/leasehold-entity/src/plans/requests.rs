@@ -320,10 +320,10 @@ impl<'a, O: Observer> Requests<'a, O> {
 
     /// The statements that a replica sends now and then. They are taken from the source, so that no replica has to run.
     async fn constants(&mut self) {
-        const STORES: &str = "shard/lease_store.rs";
-        const RUNS: &str = "shard/task_runs.rs";
-        const SUSPECTS: &str = "shard/probation.rs";
-        const CHECKPOINTS: &str = "api/stored_checkpoint.rs";
+        const STORES: &str = "database/lease_stores.rs";
+        const RUNS: &str = "database/task_runs.rs";
+        const SUSPECTS: &str = "database/suspects.rs";
+        const CHECKPOINTS: &str = "database/checkpoints.rs";
         let statements: [(&str, &str, u64, &[&str]); 17] = [
             (STORES, "PUT", LOOKUP, &[CHECKPOINT, "5", "id", "", ""]),
             (STORES, "FIND", LOOKUP, &[CHECKPOINT, "5"]),

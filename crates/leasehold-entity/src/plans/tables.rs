@@ -15,15 +15,15 @@ const FEW: u64 = 3;
 pub(super) const HOT: &str = "5 hot";
 
 /// A table, and the values of each sort of its rows. `n` is the number of a row, and `<key>` a text made of that.
-struct Table {
+struct LargeTable {
     name: &'static str,
     /// It is empty if the values are those of all columns.
     columns: &'static str,
     sorts: &'static [&'static str],
 }
 
-const TABLES: [Table; 9] = [
-    Table {
+const TABLES: [LargeTable; 9] = [
+    LargeTable {
         name: "message",
         columns: "(kind, key, slot, name, task, due_at, failures, sent_at, body)",
         sorts: &[
@@ -41,7 +41,7 @@ const TABLES: [Table; 9] = [
             "'idle', <key>, n, 'timer', NULL, <future>, 0, <past>, ''",
         ],
     },
-    Table {
+    LargeTable {
         name: "alarm",
         columns: "",
         sorts: &[
@@ -50,7 +50,7 @@ const TABLES: [Table; 9] = [
             "'idle', <key>, n, <future>, 0",
         ],
     },
-    Table {
+    LargeTable {
         name: "receipt",
         columns: "",
         sorts: &[
@@ -63,7 +63,7 @@ const TABLES: [Table; 9] = [
             "<key> || '!', 'k', <key>, '', <past>",
         ],
     },
-    Table {
+    LargeTable {
         name: "history",
         columns: "(kind, key, sequence, expires_at, committed_at, bytes, trigger)",
         sorts: &[
@@ -73,15 +73,15 @@ const TABLES: [Table; 9] = [
             "'k', '5 erased', n, CASE WHEN n = <rows> THEN <epoch> ELSE <future> END, <past>, 0, 'call'",
         ],
     },
-    Table { name: "state", columns: "", sorts: &["'k', <key>, 1, '0'", "'checkpoint', <key>, 1, '0'"] },
-    Table { name: "owner", columns: "(kind, lease)", sorts: &["'checkpoint', <key>", "'idle', <key>"] },
-    Table { name: "lease_store", columns: "", sorts: &["'checkpoint', <key>, 'id', '', '', false, 0"] },
-    Table { name: "suspect", columns: "", sorts: &["'k', <key>, 1, 1, <past>"] },
-    Table { name: "task_run", columns: "", sorts: &["'idle', <key>, '[]', <past>"] },
+    LargeTable { name: "state", columns: "", sorts: &["'k', <key>, 1, '0'", "'checkpoint', <key>, 1, '0'"] },
+    LargeTable { name: "owner", columns: "(kind, lease)", sorts: &["'checkpoint', <key>", "'idle', <key>"] },
+    LargeTable { name: "lease_store", columns: "", sorts: &["'checkpoint', <key>, 'id', '', '', false, 0"] },
+    LargeTable { name: "suspect", columns: "", sorts: &["'k', <key>, 1, 1, <past>"] },
+    LargeTable { name: "task_run", columns: "", sorts: &["'idle', <key>, '[]', <past>"] },
 ];
 
 /// The tables that have one row, or one for each kind.
-pub(super) const SMALL_TABLES: [&str; 3] = ["layout", "assignment", "history_floor"];
+pub(super) const SMALL_TABLES: [&str; 4] = ["layout", "revision", "assignment", "history_floor"];
 
 pub(super) fn large() -> impl Iterator<Item = &'static str> {
     TABLES.iter().map(|table| table.name)
@@ -137,7 +137,7 @@ impl Analysis {
         all
     }
 
-    fn rows_of(self, table: &Table, of_sort: usize) -> u64 {
+    fn rows_of(self, table: &LargeTable, of_sort: usize) -> u64 {
         let is_chosen = |sort| sort % table.sorts.len() == of_sort;
         match self {
             Self::Even { rows } => rows,
@@ -188,7 +188,7 @@ async fn run_on_each_table(observer: &mut impl Observer, dialect: &Dialect, comm
 async fn insert(
     observer: &mut impl Observer,
     dialect: &Dialect,
-    numbers: impl Fn(&Table, usize) -> RangeInclusive<u64>,
+    numbers: impl Fn(&LargeTable, usize) -> RangeInclusive<u64>,
 ) {
     let Dialect { prefix, now, second, epoch } = dialect;
     for table in &TABLES {

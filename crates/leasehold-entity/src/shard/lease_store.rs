@@ -7,7 +7,7 @@
 use crate::{
     StorageError, TARGET,
     commit::{Backend, health::Check, upkeep::Upkeep},
-    database::{CHECKPOINT, Database, Fault},
+    database::{CHECKPOINT, Database, lease_stores},
     lock,
 };
 use leasehold::{
@@ -16,10 +16,7 @@ use leasehold::{
 };
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc, Mutex, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -38,25 +35,12 @@ const CONTEST_PAUSE: Duration = Duration::from_millis(250);
 /// How often the row is read before a check gives up. Each change of the row, also by the check itself, needs another round.
 const ROUNDS: usize = 4;
 
-// A row that came with a copy of the database does not count.
-const FIND: &str = "SELECT id, address, CAST(objections AS text) FROM @lease_store
-    WHERE kind = $1 AND lease = $2 AND instance = @instance";
-const PUT: &str = "INSERT INTO @lease_store AS t (kind, lease, id, address, instance) VALUES ($1, $2, $3, $4, @instance)
-    ON CONFLICT (kind, lease) DO UPDATE SET id = $3, address = $4, instance = excluded.instance, is_contested = false
-    WHERE t.id = $5 OR t.instance <> excluded.instance";
-const SET_ADDRESS: &str = "UPDATE @lease_store SET address = $2 WHERE id = $1";
-const SET_CONTESTED: &str = "UPDATE @lease_store SET is_contested = true WHERE kind = $1 AND lease = $2";
-const CONTESTED: &str = "SELECT DISTINCT id FROM @lease_store WHERE is_contested";
-const OBJECT: &str = "UPDATE @lease_store @indexed_by(lease_store_contested)
-    SET is_contested = false, objections = objections + 1 WHERE is_contested AND id = $1";
-
 /// A store of leases, as one database knows it. While this lives, it objects to other stores that want its rows.
 pub(crate) struct LeaseStore {
     database: Arc<dyn Database>,
     store: StoreHandle,
     /// The ids of the store that this process has met. A store has several if processes have chosen one at the same time.
     ids: Mutex<BTreeSet<AttemptId>>,
-    lacks_table: AtomicBool,
 }
 
 /// The rows that belong to one store: all entities of a kind, or the checkpoints of one lease.
@@ -67,7 +51,7 @@ pub(crate) enum Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    fn key(self) -> [&'a str; 2] {
+    fn key(self) -> lease_stores::Key<'a> {
         match self {
             Self::Kind(kind) => [kind, ""],
             Self::Checkpoint(lease) => [CHECKPOINT, lease.as_str()],
@@ -79,7 +63,7 @@ impl<'a> Scope<'a> {
 struct Binding {
     id: AttemptId,
     address: String,
-    objections: String,
+    objections: i64,
 }
 
 /// The stores of leases that use one database in this process.
@@ -99,7 +83,6 @@ impl LeaseStores {
             database: backend.database.clone(),
             store: StoreHandle::new(store.clone()),
             ids: Mutex::default(),
-            lacks_table: false.into(),
         });
         all.push(Arc::downgrade(&new));
         let weak = Arc::downgrade(&new);
@@ -124,7 +107,7 @@ impl LeaseStore {
             match self.find(scope).await? {
                 Some(binding) if self.is_own(&binding).await? => return Ok(()),
                 Some(binding) => self.contest(scope, binding).await?,
-                None if binds && !self.lacks_table.load(Relaxed) => self.put(scope, None).await?,
+                None if binds => self.put(scope, None).await?,
                 None => return Ok(()),
             }
         }
@@ -133,7 +116,7 @@ impl LeaseStore {
 
     /// Marks the binding as contested, and waits for objections. Succeeds if the binding is to be read again.
     async fn contest(&self, scope: Scope<'_>, binding: Binding) -> Result<(), StorageError> {
-        self.database.query(SET_CONTESTED, &scope.key()).await?;
+        lease_stores::contest(&*self.database, scope.key()).await?;
         let mut has_replicas = false;
         for _ in 0..CONTEST_READS {
             sleep(CONTEST_PAUSE).await;
@@ -176,27 +159,15 @@ impl LeaseStore {
         ))
     }
 
-    /// Finds no rows if the table is missing. Only a failure raises that question.
-    async fn select(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Vec<String>>, Fault> {
-        if !self.lacks_table.load(Relaxed)
-            && let Ok(rows) = self.database.query(sql, values).await
-        {
-            return Ok(rows);
-        }
-        let has_table = self.database.has_table("lease_store").await?;
-        self.lacks_table.store(!has_table, Relaxed);
-        if has_table { self.database.query(sql, values).await } else { Ok(Vec::new()) }
-    }
-
     async fn find(&self, scope: Scope<'_>) -> Result<Option<Binding>, StorageError> {
-        let row = self.select(FIND, &scope.key()).await?.pop();
-        let read = |row: Vec<String>| {
-            let [id, address, objections] = row.try_into().ok()?;
-            Some(Binding { id: AttemptId::from_hex(&id)?, address, objections })
+        let Some(row) = lease_stores::find(&*self.database, scope.key()).await? else { return Ok(None) };
+        let Some(id) = AttemptId::from_hex(&row.id) else {
+            return Err(StorageError::Config(format!(
+                "{} has an invalid id",
+                self.database.table("lease_store")
+            )));
         };
-        let damaged =
-            || StorageError::Config(format!("{} has an invalid id", self.database.table("lease_store")));
-        row.map(|row| read(row).ok_or_else(damaged)).transpose()
+        Ok(Some(Binding { id, address: row.address, objections: row.objections }))
     }
 
     /// Gives the rows to this store, if they still belong to `former`.
@@ -217,9 +188,8 @@ impl LeaseStore {
                 id
             }
         };
-        let [kind, lease] = scope.key();
         let former = former.map(|id| id.to_hex()).unwrap_or_default();
-        self.database.query(PUT, &[kind, lease, &id.to_hex(), self.store.address(), &former]).await?;
+        lease_stores::put(&*self.database, scope.key(), &id.to_hex(), self.store.address(), &former).await?;
         Ok(())
     }
 
@@ -235,7 +205,7 @@ impl LeaseStore {
         if is_new {
             self.announce().await?;
             if address != self.store.address() {
-                self.database.query(SET_ADDRESS, &[&id.to_hex(), self.store.address()]).await?;
+                lease_stores::set_address(&*self.database, &id.to_hex(), self.store.address()).await?;
             }
         }
         Ok(true)
@@ -273,8 +243,8 @@ async fn defend(weak: Weak<LeaseStore>, check: Check) {
         if lock(&own.ids).is_empty() {
             continue;
         }
-        let rows = upkeep.run(&*own.database, own.select(CONTESTED, &[])).await;
-        let mut contested = rows.unwrap_or_default().concat();
+        let database = &*own.database;
+        let mut contested = upkeep.run(database, lease_stores::contested(database)).await.unwrap_or_default();
         contested.retain(|id| AttemptId::from_hex(id).is_some_and(|id| lock(&own.ids).contains(&id)));
         if !contested.is_empty() || announced.elapsed() >= own.id_ttl() / ANNOUNCEMENTS_PER_TTL {
             announced = Instant::now();
@@ -283,7 +253,7 @@ async fn defend(weak: Weak<LeaseStore>, check: Check) {
             tokio::spawn(async move { own.announce().await });
         }
         for id in contested {
-            upkeep.run(&*own.database, own.database.query(OBJECT, &[&id])).await;
+            upkeep.run(database, lease_stores::object(database, &id)).await;
         }
     }
 }

@@ -11,7 +11,12 @@
 use crate::{
     TARGET,
     commit::Backend,
-    database::{Database, Fault, Mark, messages::Message, retry_pauses},
+    database::{
+        Database, Fault, Mark,
+        messages::Message,
+        retry_pauses,
+        suspects::{self, ListedMark},
+    },
     lock,
 };
 use futures_util::future::join_all;
@@ -83,12 +88,6 @@ struct Survey {
     began: Instant,
 }
 
-struct ListedMark {
-    mark: Mark,
-    /// How old the mark was when the survey began.
-    age: Duration,
-}
-
 /// One run of suspect work. If it is dropped before it is [cleared](Self::clear), its mark is as it was before.
 pub(crate) struct Suspect {
     survey: Arc<Survey>,
@@ -141,10 +140,7 @@ impl Probation {
                 Suspects(Some(Arc::new(survey)))
             }
             Err(fault) => {
-                // If the table is missing, the start of the replica has warned of that.
-                if backend.database.has_table("suspect").await.is_ok_and(|has_table| has_table) {
-                    tracing::warn!(target: TARGET, error = fault.why, "this term cannot find out which work ends its process");
-                }
+                tracing::warn!(target: TARGET, error = fault.why, "this term cannot find out which work ends its process");
                 Suspects(None)
             }
         }
@@ -155,29 +151,11 @@ async fn list_marks(
     database: &dyn Database,
     kind: &Arc<str>,
 ) -> Result<HashMap<Arc<str>, ListedMark>, Fault> {
-    const LIST: &str = "SELECT work, crashes, interruptions, CAST(@millis(@now) - @millis(marked_at) AS bigint) FROM @suspect WHERE kind = $1";
-    // Nobody clears the mark of work that was cancelled or erased. Other marks are written with each step, so one of a day ago can go.
-    const FORGET: &str =
-        "DELETE FROM @suspect WHERE kind = $1 AND @millis(marked_at) < @millis(@now) - 86400000";
-    let rows = database.query(LIST, &[kind]).await?;
-    if !rows.is_empty() {
-        database.query(FORGET, &[kind]).await?;
+    let marks = suspects::list(database, kind).await?;
+    if !marks.is_empty() {
+        suspects::forget_old(database, kind).await?;
     }
-    let marks = rows.into_iter().filter_map(|row| parse_mark(kind, row));
-    Ok(marks.map(|listed| (listed.mark.work.clone(), listed)).collect())
-}
-
-fn parse_mark(kind: &Arc<str>, row: Vec<String>) -> Option<ListedMark> {
-    let [work, crashes, interruptions, age_millis] = row.try_into().ok()?;
-    let mark = Mark {
-        kind: kind.clone(),
-        work: work.into(),
-        crashes: crashes.parse().ok()?,
-        interruptions: interruptions.parse().ok()?,
-    };
-    // The age is negative if the clock of the database has stepped back.
-    let age = Duration::from_millis(age_millis.parse().unwrap_or(0));
-    Some(ListedMark { mark, age })
+    Ok(marks.into_iter().map(|listed| (listed.mark.work.clone(), listed)).collect())
 }
 
 impl Suspects {

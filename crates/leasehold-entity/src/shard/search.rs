@@ -107,18 +107,12 @@ impl Search {
         if shards.is_empty() && !self.limit.has_failed() {
             return None;
         }
-        let unfinished = match source {
-            Source::Alarms => return self.alarms(kind, shards).await,
-            _ if !kind.backend.destinations.has_table() => return None,
-            Source::Tasks if kind.places.are_all_lines_full() => return None,
+        match source {
+            Source::Alarms => self.alarms(kind, shards).await,
+            Source::Tasks if kind.places.are_all_lines_full() => None,
             Source::Tasks => self.tasks(kind, shards).await,
             Source::Messages => self.messages(kind, shards).await,
-        };
-        if unfinished.is_none() {
-            // A restore may have removed the table. The search has reported any other failure.
-            let _ = kind.backend.find_messages().await;
         }
-        unfinished
     }
 
     /// Asks within the limit, and records a failure. A replica whose search fails cannot serve its shards, so that is evidence

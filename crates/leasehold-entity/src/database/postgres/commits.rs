@@ -1,8 +1,6 @@
 //! The arguments and results of the functions that commit.
 
-use super::{
-    CallFailure, Postgres, functions::Variants, get, history, index, is_of_earlier_tables, messages, text,
-};
+use super::{CallFailure, Postgres, functions::Variants, get, history, index, messages, text};
 use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, history::count_erasures, millis};
 use std::sync::Arc;
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
@@ -17,19 +15,16 @@ type Unwritten = Vec<(usize, Option<OwnerRow>)>;
 
 impl Postgres {
     pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Unwritten, Fault> {
-        if let [part] = &*parts
-            && self.is_current()
-        {
+        if let [part] = &*parts {
             match self.commit_call(part).await {
                 Ok(true) => return Ok(Vec::new()),
                 // Nothing was written, so the function for batches decides.
                 Ok(false) => {}
-                Err(CallFailure { code: Some(code), .. })
-                    if code == SqlState::LOCK_NOT_AVAILABLE || is_of_earlier_tables(&code) => {}
+                Err(failure) if failure.code == Some(SqlState::LOCK_NOT_AVAILABLE) => {}
                 Err(failure) => return Err(failure.fault),
             }
         }
-        self.commit_batch(&parts).await.map_err(|failure| failure.fault)
+        Ok(self.commit_batch(&parts).await?)
     }
 
     async fn commit_batch(&self, parts: &[Part]) -> Result<Unwritten, CallFailure> {
@@ -64,25 +59,14 @@ impl Postgres {
             &alarm_parts, &alarm_keys, &slots, &delays, &failures,
             &receipt_parts, &receipt_keys, &ids, &replies, &kept,
         ];
-        let unwritten = |row: &Row| {
-            let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
-            Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
-        };
         let has_mail = parts.iter().any(|part| !part.mail.is_empty());
         let mail = if has_mail { messages::arguments(parts) } else { Vec::new() };
         let mut values = values.to_vec();
         values.extend(mail.iter().map(|value| &**value as &(dyn ToSql + Sync)));
-        let functions = &self.functions;
-        let rows = if self.is_current() || has_entries(parts) {
-            values.extend([&NO_PACKS as &(dyn ToSql + Sync); 2]);
-            let commit = if has_mail { &functions.commit_messages } else { &functions.commit };
-            self.call_with_entries(commit, &values, parts).await?
-        } else {
-            let commit =
-                if has_mail { &functions.earlier_commit_messages } else { &functions.earlier_commit };
-            self.try_call(&self.commits, commit, &values).await?
-        };
-        Ok(rows.iter().map(unwritten).collect::<Result<_, Fault>>()?)
+        values.extend([&NO_PACKS as &(dyn ToSql + Sync); 2]);
+        let commit = if has_mail { &self.functions.commit_messages } else { &self.functions.commit };
+        let rows = self.call_with_entries(commit, &values, parts).await?;
+        Ok(rows.iter().map(|row| unwritten(row, parts.len())).collect::<Result<_, Fault>>()?)
     }
 
     /// Returns false if the part has more than one small call, or has not been written.
@@ -122,6 +106,15 @@ impl Postgres {
             values.iter().copied().chain(entries.iter().map(|value| &**value as _)).collect();
         self.try_call(&self.commits, &commit.with_history, &values).await
     }
+}
+
+/// Reads the index of a part that was not written, and its owner row if it has one.
+fn unwritten(row: &Row, parts: usize) -> Result<(usize, Option<OwnerRow>), Fault> {
+    let owner = match get(row, 1)? {
+        Some(fence) => Some(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? }),
+        None => None,
+    };
+    Ok((index(row, parts)?, owner))
 }
 
 fn has_entries(parts: &[Part]) -> bool {

@@ -1,10 +1,7 @@
 //! The functions in `sql`: their installation, and the statements that call them.
 
-use super::{history, invalid, messages};
-use crate::{
-    StorageError,
-    database::{INSTALLED_REVISION, IS_CURRENT, REVISION},
-};
+use super::{history, invalid, messages, revision::STORED_REVISION};
+use crate::{StorageError, database::Revision};
 use leasehold_postgres::{
     Schema,
     extension::{Query, may_hide_rows},
@@ -41,9 +38,8 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     ];
     let sql = include_str!("sql/install.sql")
         .replace("@parts@", &parts.join("\n"))
-        .replace("@is current@", &IS_CURRENT.replace('@', "@schema@."))
-        .replace("@installed revision@", &INSTALLED_REVISION.replace('@', "@schema@."))
-        .replace("@revision@", &REVISION.to_string())
+        .replace("@stored revision@", &STORED_REVISION.replace('@', "@schema@."))
+        .replace("@revision@", &Revision::CURRENT.0.to_string())
         .replace("@settings@", SETTINGS)
         .replace("@schema@", &format!("\"{name}\""))
         .replace("@name@", &name);
@@ -73,25 +69,21 @@ const SHARDS: &str = "of_kind text, shard_count bigint, shards bigint[]";
 const MOST: &str = "most bigint";
 
 pub(super) struct Functions {
-    // On the session for commits. The earlier ones are those of release 0.1.5.
+    // On the session for commits.
     pub(super) commit: Variants,
     pub(super) commit_messages: Variants,
     pub(super) commit_call: Variants,
-    pub(super) earlier_commit: Function,
-    pub(super) earlier_commit_messages: Function,
     // On the session for reads.
     pub(super) read: Variants,
     pub(super) read_messages: Variants,
-    pub(super) earlier_read: Function,
-    pub(super) earlier_read_messages: Function,
     pub(super) mark: Function,
     // In the background.
     pub(super) assign: Function,
     pub(super) due_alarms: Function,
     pub(super) sweep_receipts: Function,
     pub(super) sweep_history: Function,
-    /// Sweeps all tables in one transaction.
-    pub(super) earlier_sweep: Function,
+    /// The tables of release 0.1.6 can sweep histories only together with receipts.
+    pub(super) sweep_of_0_1_6: Function,
     pub(super) due_messages: Function,
     pub(super) count_messages: Function,
     pub(super) due_tasks: Function,
@@ -127,8 +119,6 @@ impl Functions {
             commit_messages: write("commit_messages", MESSAGES, &[BATCH, messages::COMMIT, PACKS])
                 .commits(1, 6, of_batch),
             commit_call: write("commit_call", &[], &[call]).commits(2, 7, of_call),
-            earlier_commit: write("commit_batch", &[], &[BATCH]).at(3),
-            earlier_commit_messages: write("commit_messages", MESSAGES, &[BATCH, messages::COMMIT]).at(4),
 
             read: read("read_batch", &[], &[KEYS, ALLOWANCES]).reads(0, 5),
             read_messages: read(
@@ -137,18 +127,11 @@ impl Functions {
                 &[KEYS, ALLOWANCES, PAGES, tasks, PAGE_LIMITS],
             )
             .reads(1, 6),
-            earlier_read: read("read_batch", &[], &[KEYS]).at(2),
-            earlier_read_messages: read(
-                "read_messages",
-                MESSAGES,
-                &[KEYS, PAGES, "p_tasks bigint[]", PAGE_LIMITS],
-            )
-            .at(3),
             mark: write("mark_suspects", &["suspect"], &[marks]).at(4),
 
             assign: write("assign", &[], &[group]).checked(None),
             due_alarms: read("due_alarms", &[], &[SHARDS, "except_keys text[]", MOST]).at(0),
-            earlier_sweep: sweep("sweep_receipts", &[], &[MOST]).at(1),
+            sweep_of_0_1_6: sweep("sweep_receipts", &[], &[MOST]).at(1),
             due_messages: read("due_messages", MESSAGES, &[SHARDS, mailboxes, MOST]).at(2),
             count_messages: read("count_messages", MESSAGES, &["of_kind text, most_of_key bigint", MOST])
                 .at(3),

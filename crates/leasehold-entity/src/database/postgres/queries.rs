@@ -3,7 +3,6 @@
 use super::{CallFailure, Postgres, get};
 use crate::database::{Fault, expand};
 use leasehold_postgres::extension::Query;
-use std::sync::atomic::Ordering::Relaxed;
 use tokio_postgres::{
     Row,
     error::SqlState,
@@ -15,11 +14,12 @@ const MOST_VALUES: usize = 6;
 
 impl Postgres {
     /// Puts the SQL of PostgreSQL in place of each `@`.
-    fn translate(&self, sql: &str) -> String {
+    pub(super) fn translate(&self, sql: &str) -> String {
         // Neither changes in a failover or in a restore into the same database.
-        let instance = match self.may_identify_server {
-            true => "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))",
-            false => "current_database()::text",
+        let instance = if self.may_identify_server {
+            "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))"
+        } else {
+            "current_database()::text"
         };
         let numbers =
             |array: &str| format!("SELECT value::bigint FROM json_array_elements_text({array}::json)");
@@ -33,17 +33,16 @@ impl Postgres {
             .replace('@', &format!("\"{}\".", self.schema))
     }
 
-    /// A statement that searches a table runs within `run_statement`, if that is installed.
+    /// Runs a statement within `run_statement`, which the tables of release 0.1.6 lack.
     pub(super) async fn run_query(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, Fault> {
-        let searches_table = sql.contains("FROM @") || sql.contains("UPDATE @");
         let sql = self.translate(sql);
-        if searches_table && self.has_latest_functions.load(Relaxed) {
+        if self.has_current_tables() {
             match self.run_with_settings(&sql, values).await {
                 Err(CallFailure { code: Some(code), .. }) if may_lack_function(&code) => {}
-                answer => return answer.map_err(|failure| failure.fault),
+                answer => return Ok(answer?),
             }
         }
-        let rows = self.send_texts(sql, values).await.map_err(|failure| failure.fault)?;
+        let rows = self.send_texts(sql, values).await?;
         rows.iter().map(|row| (0..row.len()).map(|column| text_in(row, column)).collect()).collect()
     }
 
@@ -60,7 +59,7 @@ impl Postgres {
         Ok(rows)
     }
 
-    async fn send_texts(&self, sql: String, values: &[String]) -> Result<Vec<Row>, CallFailure> {
+    pub(super) async fn send_texts(&self, sql: String, values: &[String]) -> Result<Vec<Row>, CallFailure> {
         let query = Query::new(sql, &vec![Type::TEXT; values.len()], None);
         let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
         self.send(&self.background, &query, &values).await

@@ -10,15 +10,51 @@ use bytes::Bytes;
 use std::time::Duration;
 use tokio_postgres::{Row, types::ToSql};
 
-/// The columns of the pages among the reads.
+/// The arguments of `read_batch`, each with one value for each read.
+#[derive(Default)]
+struct Keys<'a> {
+    tables: Vec<&'static str>,
+    kinds: Vec<&'a str>,
+    keys: Vec<&'a str>,
+    ids: Vec<&'a str>,
+    allowances: Vec<i64>,
+}
+
+impl<'a> Keys<'a> {
+    fn of(reads: &'a [Read]) -> Self {
+        let mut keys = Self::default();
+        for read in reads {
+            let (table, id) = match &read.of {
+                Table::State => ("s", ""),
+                Table::Receipt(id) | Table::MarkedReceipt(id) => ("r", &**id),
+                Table::Alarm => ("a", ""),
+                Table::History => ("h", ""),
+                Table::Owner => ("o", ""),
+                Table::Page(_) => ("p", ""),
+            };
+            keys.tables.push(table);
+            keys.kinds.push(&read.kind);
+            keys.keys.push(&read.key);
+            keys.ids.push(id);
+            keys.allowances.push(i64::try_from(read.allowance).unwrap_or(i64::MAX));
+        }
+        keys
+    }
+
+    fn values(&self) -> [&(dyn ToSql + Sync); 5] {
+        [&self.tables, &self.kinds, &self.keys, &self.ids, &self.allowances]
+    }
+}
+
+/// The further arguments of `read_due_messages`, for the pages among the reads.
 #[derive(Default)]
 struct Pages<'a> {
     positions: Vec<i64>,
     slots: Vec<i64>,
-    /// For each page, how many tasks can start.
-    totals: Vec<i64>,
-    /// For each type of each page: the position, the type, and how many can start.
-    tasks: (Vec<i64>, Vec<&'a str>, Vec<i64>),
+    // These three have one value for each type of tasks of each page.
+    task_positions: Vec<i64>,
+    task_types: Vec<&'a str>,
+    task_limits: Vec<i64>,
     running: Vec<i64>,
 }
 
@@ -29,52 +65,46 @@ impl<'a> Pages<'a> {
             let Table::Page(page) = &read.of else { continue };
             pages.positions.push(position);
             pages.slots.push(page.slot.into());
-            pages.totals.push(page.tasks.iter().map(|(_, most)| i64::from(*most)).sum());
-            pages.tasks.extend(page.tasks.iter().map(|(task, most)| (position, &**task, i64::from(*most))));
+            for (task_type, limit) in &page.tasks {
+                pages.task_positions.push(position);
+                pages.task_types.push(task_type);
+                pages.task_limits.push(i64::from(*limit));
+            }
             pages.running.extend_from_slice(&page.running);
         }
         pages
+    }
+
+    fn values(&self) -> [&(dyn ToSql + Sync); 8] {
+        [
+            &self.positions,
+            &self.slots,
+            &self.task_positions,
+            &self.task_types,
+            &self.task_limits,
+            &self.running,
+            &(PAGE_ROWS as i64),
+            &(PAGE_BYTES as i64),
+        ]
     }
 }
 
 impl Postgres {
     pub(super) async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Record>>, Fault> {
-        let columns = reads.iter().map(|read| {
-            let (table, id) = match &read.of {
-                Table::State => ("s", ""),
-                Table::Receipt(id) | Table::MarkedReceipt(id) => ("r", &**id),
-                Table::Alarm => ("a", ""),
-                Table::History => ("h", ""),
-                Table::Owner => ("o", ""),
-                Table::Page(_) => ("p", ""),
-            };
-            (table, &*read.kind, &*read.key, id, i64::try_from(read.allowance).unwrap_or(i64::MAX))
-        });
-        let (tables, kinds, keys, ids, allowances): (Vec<_>, Vec<_>, Vec<_>, Vec<_>, Vec<_>) =
-            columns.collect();
-        let Pages { positions, slots, totals, tasks, running } = Pages::of(&reads);
-        let (most_rows, most_bytes, functions) =
-            (i64::from(PAGE_ROWS), i64::from(PAGE_BYTES), &self.functions);
-        let has_history = reads.iter().any(|read| matches!(read.of, Table::History));
-        let (read, read_messages) = if has_history {
-            (&functions.read.with_history, &functions.read_messages.with_history)
+        let keys = Keys::of(&reads);
+        let pages = Pages::of(&reads);
+        let mut values = keys.values().to_vec();
+        let variants = if pages.positions.is_empty() {
+            &self.functions.read
         } else {
-            (&functions.read.plain, &functions.read_messages.plain)
+            values.extend(pages.values());
+            &self.functions.read_messages
         };
-        let is_current = self.is_current() || has_history;
-        #[rustfmt::skip]
-        let (function, more): (_, &[&(dyn ToSql + Sync)]) = match (is_current, positions.is_empty()) {
-            (true, true) => (read, &[&allowances]),
-            (true, false) => (
-                read_messages,
-                &[&allowances, &positions, &slots, &tasks.0, &tasks.1, &tasks.2, &running, &most_rows, &most_bytes],
-            ),
-            (false, true) => (&functions.earlier_read, &[]),
-            (false, false) => (&functions.earlier_read_messages, &[&positions, &slots, &totals, &running, &most_rows, &most_bytes]),
-        };
-        let common: [&(dyn ToSql + Sync); 4] = [&tables, &kinds, &keys, &ids];
+        let has_history = reads.iter().any(|read| matches!(read.of, Table::History));
+        let function = if has_history { &variants.with_history } else { &variants.plain };
+
         let mut found: Vec<_> = reads.iter().map(|_| None).collect();
-        for row in self.call(&self.reads, function, &[&common, more].concat()).await? {
+        for row in self.call(&self.reads, function, &values).await? {
             let at = index(&row, reads.len())?;
             found[at] = Some(record(&row, &reads[at].of, found[at].take())?);
         }
@@ -82,9 +112,10 @@ impl Postgres {
     }
 }
 
-/// A page has several rows, and is `earlier` after the first.
+/// A page has several rows, and is `earlier` after the first. `reads.sql` says what the two numbers of a row mean.
 fn record(row: &Row, of: &Table, earlier: Option<Record>) -> Result<Record, Fault> {
-    let (first, second): (i64, i64) = (get(row, 1)?, get(row, 3)?);
+    let first: i64 = get(row, 1)?;
+    let second: i64 = get(row, 3)?;
     let json = get::<Option<&str>>(row, 2)?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
     let size = usize::try_from(second).unwrap_or(0);
     Ok(match (of, json) {

@@ -40,9 +40,7 @@ pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64
             variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
         WHERE kind = ?1 AND key = ?2 AND sequence = (SELECT max(sequence) FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2)
         RETURNING sequence";
-    if has_table(db)?
-        && let Some(latest) = first(db, tombstone, params![kind, key, now], |row| row.get(0))?
-    {
+    if let Some(latest) = first(db, tombstone, params![kind, key, now], |row| row.get(0))? {
         sweep_erased(db, (kind, key, latest), limit)?;
     }
     Ok(())
@@ -59,8 +57,7 @@ fn sweep_erased(db: &Connection, (kind, key, sequence): (&str, &str, i64), limit
 }
 
 pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
-    Ok(has_table(db)?
-        && exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])?)
+    exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])
 }
 
 /// Returns how many expired entries it has deleted, or the limit if erased ones may be left.
@@ -92,9 +89,4 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
     execute(db, raise, [highest])?;
     Ok(if has_more { limit as usize } else { gone.len() })
-}
-
-/// The program opens the file of an earlier release as it is, and a restore can bring one back.
-fn has_table(db: &Connection) -> Result<bool> {
-    exists(db, "SELECT 1 FROM sqlite_schema WHERE name = 'leasehold_entity_history'", ())
 }

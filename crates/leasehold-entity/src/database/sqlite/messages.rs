@@ -2,7 +2,7 @@
 //!
 //! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once gets an earlier time.
 
-use super::{execute, first, prepare, queries::indexed_by};
+use super::{execute, first, prepare};
 use crate::database::{
     messages::{
         Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
@@ -59,12 +59,9 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         );
         execute(db, sql, params![kind, erasure.slot, key])?;
         execute(db, sql!("DELETE", "dead", "kind = ? AND key = ? AND due_at IS NULL"), [kind, key])?;
-        let index = indexed_by(db, "receipt_key")?;
-        let sql = format!(
-            "UPDATE leasehold_entity_receipt {index} SET reply = '', expires_at = min(expires_at, ?)
-            WHERE key = ? AND kind = ? AND call_id IS NOT ?"
-        );
-        execute(db, &sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
+        let sql = "UPDATE leasehold_entity_receipt INDEXED BY leasehold_entity_receipt_key SET reply = '', expires_at = min(expires_at, ?)
+            WHERE key = ? AND kind = ? AND call_id IS NOT ?";
+        execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
     }
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;

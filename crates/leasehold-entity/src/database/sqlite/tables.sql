@@ -1,5 +1,6 @@
 -- The tables of leasehold's entities and checkpoints, layout 1. Times are milliseconds since 1970.
--- This may be repeated. Earlier releases make only some of the tables, and ignore the others.
+-- These are the tables of release 0.1.6, of which earlier releases make only some. A file of that release does not get changes of this
+-- text, so they belong into `revision_2.sql`.
 
 -- By the id, replicas notice that they were given different databases.
 CREATE TABLE IF NOT EXISTS leasehold_entity_layout (version INTEGER NOT NULL, id TEXT NOT NULL) STRICT;

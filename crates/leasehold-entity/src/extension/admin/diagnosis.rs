@@ -1,7 +1,10 @@
 //! What is wrong with the tables of a database.
 
 use super::{Admin, Error, Result, unchanged};
-use crate::database::{self, columns::Columns, waits};
+use crate::{
+    StorageError,
+    database::{self, columns::Columns, waits},
+};
 use leasehold::store::{
     Finding,
     Severity::{Danger, Warning},
@@ -12,32 +15,26 @@ use std::time::Duration;
 const LONG_WAIT: Duration = Duration::from_mins(10);
 
 impl Admin {
-    /// Fails for the tables of release 0.1.4.
-    pub fn need_messages(&self) -> Result<()> {
-        let why = "has no table for messages, timers and tasks: run `leasehold doctor --migrate --database URL` as the owner of its tables";
-        if self.has_messages { Ok(()) } else { Err(Error::Unavailable(format!("{} {why}", self.address()))) }
+    /// Fails for the tables of an earlier release. A verb that needs what this release has added calls it first.
+    pub async fn need_current_tables(&self) -> Result<()> {
+        database::require_current_tables(&*self.database).await.map_err(|error| match error {
+            StorageError::Config(why) => Error::Unavailable(why),
+            other => other.into(),
+        })
     }
 
     /// Fails unless an installation has had its effect. PostgreSQL only warns if it leaves an upgrade out.
     pub async fn need_upgraded_tables(&self) -> Result<()> {
-        self.need_messages()?;
+        if self.has_current_tables().await? {
+            return Ok(());
+        }
         let why = "still has the tables of an earlier release: this role does not own them, a backup is running, or an open \
             transaction has sent a message. Run this again as their owner, when that has ended";
-        if self.is_outdated().await? || self.has_earlier_functions().await? {
-            Err(Error::Unavailable(format!("{} {why}", self.address())))
-        } else {
-            Ok(())
-        }
+        Err(Error::Unavailable(format!("{} {why}", self.address())))
     }
 
-    async fn is_outdated(&self) -> Result<bool> {
-        let can_have = self.has_messages && !self.address().starts_with("sqlite:");
-        Ok(can_have && !database::is_current(&*self.database).await.map_err(unchanged)?)
-    }
-
-    async fn has_earlier_functions(&self) -> Result<bool> {
-        let has_functions = !self.address().starts_with("sqlite:");
-        Ok(has_functions && !database::has_latest_functions(&*self.database).await.map_err(unchanged)?)
+    async fn has_current_tables(&self) -> Result<bool> {
+        Ok(self.database.revision().await.map_err(unchanged)?.is_current())
     }
 
     #[cfg(feature = "postgres")]
@@ -67,26 +64,17 @@ impl Admin {
         let mut findings = Vec::new();
         let mut add =
             |severity, code, text: &str| findings.push(Finding { severity, code, text: text.into() });
-        let has_table = async |name| self.database.has_table(name).await.map_err(unchanged);
-        if !self.has_messages || !has_table("lease_store").await? {
-            let text = "The tables are those of an earlier release, so messages, timers and tasks fail, and a second store of leases \
-                is not refused. Run `leasehold doctor --migrate` as their owner.";
+        if !self.has_current_tables().await? {
+            let text = "The tables are those of an earlier release, so newer features are refused, and outdated statistics can slow \
+                reads down. Run `leasehold doctor --migrate --database URL` as their owner.";
             add(Warning, "old-tables", text);
-        } else if !has_table("receipt_key").await? {
+        }
+        if !database::has_receipt_index(&*self.database).await.map_err(unchanged)? {
             let text = "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
                 --migrate` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON";
             add(Warning, "no-receipt-index", &format!("{text} {} (key)", self.database.table("receipt")));
         }
-        if !self.address().starts_with("sqlite:") {
-            if self.is_outdated().await? {
-                let text = "The tables are those of an earlier release, so they keep no histories, and a backup slows calls down. With those of 0.1.5, work that ends its \
-                    process is not set aside, large values are read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
-                add(Warning, "old-tables", text);
-            } else if self.has_messages && self.has_earlier_functions().await? {
-                let text = "The tables are those of an earlier release, so each erasure needs the right to delete histories, \
-                    trouble with the receipts stops the sweep of histories, and outdated statistics can slow reads down. Run `leasehold doctor --migrate` as their owner.";
-                add(Warning, "old-tables", text);
-            }
+        if self.database.is_postgres() {
             for index in self.query(INVALID, &[], Columns::get::<String>).await? {
                 let remedy = format!(
                     "Unless it is still being built, run this as its owner: REINDEX INDEX CONCURRENTLY {index}"

@@ -85,9 +85,6 @@ impl Pages<'_> {
     /// Acts on the next rows, and returns them as they are then. `None` when no row is left.
     pub async fn next(&mut self) -> Result<Option<Vec<Message>>> {
         self.which.key.map_or(Ok(()), check_key)?;
-        if !self.admin.has_messages {
-            return Ok(None);
-        }
         loop {
             let mut found = self.find().await?;
             let ids: Vec<_> = found.iter().map(|(_, id)| *id).collect();

@@ -1,6 +1,6 @@
 //! Reads the rows of the table `message`.
 
-use super::{Action, Admin, Result, Selection, unchanged};
+use super::{Action, Admin, Result, Selection};
 use crate::database::{columns::Columns, slot_of};
 use serde::Serialize;
 
@@ -74,7 +74,7 @@ impl Message {
 
 impl Admin {
     pub(super) async fn messages(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Message>> {
-        if self.has_messages { self.query(sql, values, Message::from_row).await } else { Ok(Vec::new()) }
+        self.query(sql, values, Message::from_row).await
     }
 
     /// The timers, tasks, waiting messages and dead letters of a key.
@@ -102,7 +102,7 @@ impl Admin {
     async fn find_runs(&self, kind: &str, tasks: &mut [Message]) -> Result<()> {
         const LISTS: &str = "SELECT replica, CAST(@millis(seen_at) AS bigint), runs FROM @task_run
             WHERE kind = $1 AND @millis(seen_at) > @millis(@now) - CAST($2 AS bigint) ORDER BY seen_at";
-        if tasks.is_empty() || !self.database.has_table("task_run").await.map_err(unchanged)? {
+        if tasks.is_empty() {
             return Ok(());
         }
         let read = |row: &mut Columns| (row.get::<String>(), row.get::<i64>(), row.get::<String>());

@@ -103,14 +103,14 @@ impl Admin {
             ),
             concat!("SELECT count(*), CAST(@millis(min(due_at)) AS bigint) FROM ", rows!(timers)),
             concat!("SELECT count(*), CAST(@millis(min(due_at)) AS bigint) FROM ", rows!(alarms)),
-            concat!("SELECT count(*) FROM ", rows!(tasks)),
-            concat!("SELECT count(*) FROM ", rows!(dead)),
-            concat!("SELECT count(*) FROM ", rows!(failing)),
-            concat!("SELECT count(*) FROM ", rows!(failing_alarms)),
-            concat!("SELECT count(*) FROM ", rows!(put_off_tasks)),
+            concat!("SELECT count(*), NULL FROM ", rows!(tasks)),
+            concat!("SELECT count(*), NULL FROM ", rows!(dead)),
+            concat!("SELECT count(*), NULL FROM ", rows!(failing)),
+            concat!("SELECT count(*), NULL FROM ", rows!(failing_alarms)),
+            concat!("SELECT count(*), NULL FROM ", rows!(put_off_tasks)),
         ];
         let mut found = [(0, None); COUNTS.len()];
-        for (found, sql) in found.iter_mut().zip(COUNTS).filter(|(_, sql)| self.can_run(sql)) {
+        for (found, sql) in found.iter_mut().zip(COUNTS) {
             let read = |row: &mut Columns| (row.get::<u64>(), row.optional::<i64>());
             *found =
                 self.query(sql, &[kind, &MOST_COUNTED.to_string()], read).await?.pop().unwrap_or_default();
@@ -153,7 +153,7 @@ impl Admin {
             ],
         };
         let (mut candidates, mut is_partial) = (BTreeSet::<String>::new(), false);
-        for sql in searches.iter().filter(|sql| self.can_run(sql)) {
+        for sql in searches {
             let values = [kind, &MOST_SEARCHED.to_string(), &limit.to_string()];
             for (key, rows) in self.query(sql, &values, |row| (row.get(), row.get::<u64>())).await? {
                 candidates.insert(key);
@@ -190,9 +190,8 @@ impl Admin {
         const IS_DUE: &str = "SELECT key FROM @alarm WHERE kind = $1 AND key BETWEEN $2 AND $2 AND (due_at <= @now) IS TRUE ORDER BY key";
         let mut stuck = Stuck { key, waiting: 0, failures: 0, since_ms: None, error: None };
         let read = |row: &mut Columns| (row.get(), row.get(), row.optional(), row.optional());
-        if self.can_run(WORK)
-            && let Some(work) =
-                self.query(WORK, &[kind, &stuck.key, &slot_of(&stuck.key).to_string()], read).await?.pop()
+        if let Some(work) =
+            self.query(WORK, &[kind, &stuck.key, &slot_of(&stuck.key).to_string()], read).await?.pop()
         {
             (stuck.waiting, stuck.failures, stuck.since_ms, stuck.error) = work;
         }
@@ -205,10 +204,5 @@ impl Admin {
             }
         }
         Ok((stuck.waiting > 0).then_some(stuck))
-    }
-
-    /// The tables of release 0.1.4 have only alarms.
-    fn can_run(&self, sql: &str) -> bool {
-        self.has_messages || !sql.contains("@message")
     }
 }

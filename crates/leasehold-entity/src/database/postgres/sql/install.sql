@@ -8,7 +8,6 @@ DECLARE
   path pg_catalog.text := pg_catalog.current_setting('search_path');
   patience pg_catalog.text := pg_catalog.current_setting('lock_timeout');
   is_new pg_catalog.bool := false;
-  installed_revision pg_catalog.int4 := 0;
   -- The tables and functions that were there before.
   earlier pg_catalog.oid[];
   grant_statement pg_catalog.text;
@@ -36,19 +35,15 @@ INSERT INTO @schema@.layout VALUES (1, gen_random_uuid());
 is_new := true;
 END first;
 
--- This makes what is missing, all or nothing. Replicas of earlier releases work with it, and this release works without it.
+-- This makes what is missing, all or nothing. Replicas of earlier releases work with it.
 <<layout_1>>
 BEGIN
 EXIT layout_1 WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
 -- A first installation needs no right to read the text of a function.
 IF NOT is_new THEN
-  installed_revision := @installed revision@;
+  -- The functions of a later revision serve this release too, but its replicas may need them as they are.
+  EXIT layout_1 WHEN @stored revision@ >= @revision@;
 END IF;
--- The functions of a later revision serve this release too, but its replicas may need them as they are.
-EXIT layout_1 WHEN installed_revision > @revision@;
-EXIT layout_1 WHEN installed_revision = @revision@ AND @is current@
-  AND to_regproc('@schema@.sweep_history') IS NOT NULL AND to_regproc('@schema@.sweep_history_of') IS NOT NULL
-  AND to_regproc('@schema@.run_statement') IS NOT NULL;
 -- All releases make these. An empty table in place of a lost one would pass for entities without rows.
 EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);
@@ -69,7 +64,7 @@ END layout_1;
 
 -- Without this index, an erasure reads all receipts. Commits wait while it is built, so that is left to you if there are many.
 -- A concurrent build that has failed leaves an index that is of no use.
-IF to_regclass('@schema@.message') IS NOT NULL
+IF to_regclass('@schema@.receipt') IS NOT NULL
   AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('@schema@.receipt_key') AND indisvalid) THEN
   BEGIN
     IF pg_relation_size('@schema@.receipt') > 64 * 1024 * 1024 THEN

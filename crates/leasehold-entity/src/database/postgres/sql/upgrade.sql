@@ -49,20 +49,6 @@ BEGIN
   RETURN QUERY SELECT * FROM @schema@.read_batch(tables, kinds, keys, ids, allowances => NULL);
 END $$;
 
-CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[], allowances bigint[],
-  p_position bigint[], p_slot bigint[], t_position bigint[], t_task text[], t_most bigint[], running bigint[], most_rows bigint, most_bytes bigint)
-RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint, its_name text, its_task text,
-  its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint)
-LANGUAGE plpgsql @settings@ AS $$
-BEGIN
-  RETURN QUERY SELECT r.at_position, r.first_number, r.its_json, r.second_number, r.its_name, r.its_task,
-    r.its_task_id, r.its_sender_kind, r.its_sender_key, r.its_version, r.its_trace, r.its_hops, r.its_failures
-  FROM @schema@.read_due_messages(
-    tables => tables, kinds => kinds, keys => keys, ids => ids, allowances => allowances,
-    p_position => p_position, p_slot => p_slot, t_position => t_position, t_task => t_task, t_most => t_most,
-    running => running, most_rows => most_rows, most_bytes => most_bytes) r;
-END $$;
-
 CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[],
   p_position bigint[], p_slot bigint[], p_tasks bigint[], running bigint[], most_rows bigint, most_bytes bigint)
 RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint, its_name text, its_task text,
@@ -70,10 +56,12 @@ RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_nu
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   -- Each page gets one limit, for tasks of any type.
-  RETURN QUERY SELECT * FROM @schema@.read_messages(
+  RETURN QUERY SELECT r.at_position, r.first_number, r.its_json, r.second_number, r.its_name, r.its_task,
+    r.its_task_id, r.its_sender_kind, r.its_sender_key, r.its_version, r.its_trace, r.its_hops, r.its_failures
+  FROM @schema@.read_due_messages(
     tables => tables, kinds => kinds, keys => keys, ids => ids, allowances => NULL, p_position => p_position, p_slot => p_slot,
     t_position => p_position, t_task => array_fill(''::text, ARRAY[cardinality(p_position)]), t_most => p_tasks,
-    running => running, most_rows => most_rows, most_bytes => most_bytes);
+    running => running, most_rows => most_rows, most_bytes => most_bytes) r;
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$

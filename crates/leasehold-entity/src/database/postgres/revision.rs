@@ -1,0 +1,57 @@
+//! Where PostgreSQL keeps the [`Revision`] of the tables.
+//!
+//! The number stands in the body of `assign`, which all releases have. So it goes whenever an earlier release or its dump replaces the
+//! functions, which would leave an object of its own behind.
+
+use super::{CallFailure, Postgres, get, schema_fault};
+use crate::{
+    database::{Fault, Revision},
+    lock,
+};
+use tokio_postgres::error::SqlState;
+
+/// The number in the body of `assign`, or NULL for the releases up to 0.1.6. No transaction's snapshot hides it.
+pub(super) const STORED_REVISION: &str =
+    "substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
+  FROM 'revision CONSTANT int := ([0-9]+)')::int";
+
+/// Release 0.1.6 has added the column `era`. A dump of an earlier release takes it away, even if it leaves newer tables in place.
+const LACKS_ERA: &str = "to_regclass('@owner') IS NOT NULL
+  AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')";
+
+impl Postgres {
+    /// Whether the tables were current when their revision was last read.
+    pub(super) fn has_current_tables(&self) -> bool {
+        lock(&self.known_revision).is_current()
+    }
+
+    /// Falls back to the calls that all supported tables understand, until the next sweep has read the revision.
+    pub(super) fn doubt_revision(&self) {
+        *lock(&self.known_revision) = Revision::OLDEST_SUPPORTED;
+    }
+
+    pub(super) async fn read_revision(&self) -> Result<Revision, Fault> {
+        let revision = match self.select_revision(STORED_REVISION).await {
+            // All roles may read the text of a function by default. One that may not takes the tables for those of release 0.1.6.
+            Err(failure) if failure.code == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
+                self.select_revision("NULL::int").await?
+            }
+            answer => answer?,
+        };
+        *lock(&self.known_revision) = revision;
+        Ok(revision)
+    }
+
+    /// `stored` is the expression for the stored number.
+    async fn select_revision(&self, stored: &str) -> Result<Revision, CallFailure> {
+        let sql = self.translate(&["SELECT", LACKS_ERA, ",", stored].join(" "));
+        let rows = self.send_texts(sql, &[]).await?;
+        let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
+        let lacks_era: bool = get(row, 0)?;
+        let stored: Option<i32> = get(row, 1)?;
+        if lacks_era {
+            return Ok(Revision::BEFORE_0_1_6);
+        }
+        Ok(stored.map_or(Revision::OF_0_1_6, |number| Revision(number.unsigned_abs())))
+    }
+}

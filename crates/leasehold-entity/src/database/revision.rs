@@ -1,0 +1,79 @@
+//! Which release has last migrated the tables. One number says what they have, so no code looks for a single table or function.
+//!
+//! A program works with the tables of its own release and of the release before it. A feature that needs the newer ones calls
+//! [`require_current_tables`]. A migration only adds, so the replicas of earlier releases keep working.
+
+use super::{Database, Install};
+use crate::StorageError;
+
+/// The version of the tables. Unlike a revision, a new layout shuts all earlier releases out.
+pub(super) const LAYOUT: i64 = 1;
+
+/// What an operator must do about the tables of an earlier release.
+pub(super) const MIGRATE: &str = "run `leasehold doctor --migrate --database URL` as the owner of the tables";
+
+/// A migration raises the revision of the tables, and the restore of a backup can lower it at any time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Revision(pub(super) u32);
+
+impl Revision {
+    /// The tables of the releases up to 0.1.5.
+    pub(super) const BEFORE_0_1_6: Self = Self(0);
+    /// Release 0.1.6 stores no number, so each driver knows its tables by one thing that it has added.
+    pub(super) const OF_0_1_6: Self = Self(1);
+    /// The oldest tables with which this program works.
+    pub(crate) const OLDEST_SUPPORTED: Self = Self::OF_0_1_6;
+    /// The tables that this program installs. Raise it once in each release that changes the `.sql` files of either driver, or that
+    /// change does not reach existing tables.
+    pub(crate) const CURRENT: Self = Self(2);
+
+    /// Whether the tables have all that this program installs. Those of a later release do.
+    pub(crate) fn is_current(self) -> bool {
+        self >= Self::CURRENT
+    }
+
+    /// Fails with the reason if this program cannot use such tables at all.
+    pub(crate) fn check_supported(self, address: &str) -> Result<(), String> {
+        if self >= Self::OLDEST_SUPPORTED {
+            return Ok(());
+        }
+        Err(format!(
+            "{address} has the tables of an earlier release than 0.1.6, which this program cannot use: {MIGRATE}"
+        ))
+    }
+}
+
+/// Fails with [`StorageError::Config`] unless the tables have been migrated by this release or a later one. Each call asks the database.
+pub(crate) async fn require_current_tables(database: &dyn Database) -> Result<(), StorageError> {
+    if database.revision().await?.is_current() {
+        return Ok(());
+    }
+    let address = database.address();
+    Err(StorageError::Config(format!(
+        "{address} has the tables of an earlier release, and this needs newer ones: {MIGRATE}"
+    )))
+}
+
+/// Refuses to open tables that are too old.
+pub(super) fn check_revision(address: &str, found: Revision, install: Install) -> Result<(), StorageError> {
+    found.check_supported(address).map_err(|why| match install {
+        // The command line takes an error of the configuration for a mistake in its arguments.
+        Install::Never => StorageError::Database(why),
+        Install::Always | Install::ByAddress => StorageError::Config(why),
+    })
+}
+
+/// Refuses to open the tables of a release that shuts this one out.
+pub(super) fn check_layout(address: &str, found: i64) -> Result<(), StorageError> {
+    if found == LAYOUT {
+        return Ok(());
+    }
+    Err(StorageError::Config(format!(
+        "the tables of entities in {address} have layout {found}, but this program supports only {LAYOUT}: upgrade this program"
+    )))
+}
+
+/// Adds the likely cause to the database's complaint about a missing table, column or function.
+pub(super) fn explain_missing_object(why: &str) -> String {
+    format!("{why}; if a backup of an earlier release was restored, {MIGRATE}")
+}

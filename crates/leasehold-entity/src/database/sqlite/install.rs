@@ -1,0 +1,61 @@
+//! Creates and migrates the tables, and finds out which ones a file has.
+
+use super::{PREFIX, exists, first};
+use crate::database::{Revision, revision::LAYOUT};
+use rusqlite::{Connection, Result};
+
+/// The statements that bring the tables to each revision. A file gets those above its own revision, in this order.
+const MIGRATIONS: [(Revision, &str); 2] =
+    [(Revision::OF_0_1_6, include_str!("tables.sql")), (Revision(2), include_str!("revision_2.sql"))];
+
+/// All releases make these tables.
+const FIRST_TABLES: [&str; 5] = ["state", "alarm", "receipt", "assignment", "owner"];
+
+/// Makes what is missing, unless the tables have another layout. Returns their layout.
+pub(super) fn migrate(db: &Connection) -> Result<i64> {
+    if let Some(found) = layout(db)? {
+        // An empty table in place of a lost one would pass for entities without rows.
+        if found != LAYOUT || has_lost_table(db)? {
+            return Ok(found);
+        }
+    }
+    let installed = revision(db)?;
+    for (next, statements) in MIGRATIONS {
+        if installed < next {
+            db.execute_batch(statements)?;
+        }
+    }
+    Ok(LAYOUT)
+}
+
+/// Returns `None` if the file has no tables for entities.
+pub(super) fn layout(db: &Connection) -> Result<Option<i64>> {
+    if !has_table(db, "layout")? {
+        return Ok(None);
+    }
+    let version = first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?;
+    Ok(Some(version.unwrap_or(0)))
+}
+
+pub(super) fn revision(db: &Connection) -> Result<Revision> {
+    if has_table(db, "revision")? {
+        db.query_row("SELECT revision FROM leasehold_entity_revision", (), |row| row.get(0)).map(Revision)
+    } else if has_table(db, "history")? {
+        Ok(Revision::OF_0_1_6)
+    } else {
+        Ok(Revision::BEFORE_0_1_6)
+    }
+}
+
+fn has_lost_table(db: &Connection) -> Result<bool> {
+    for table in FIRST_TABLES {
+        if !has_table(db, table)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn has_table(db: &Connection, name: &str) -> Result<bool> {
+    exists(db, "SELECT 1 FROM sqlite_schema WHERE name = ?", [format!("{PREFIX}{name}")])
+}

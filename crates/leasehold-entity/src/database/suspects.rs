@@ -1,0 +1,26 @@
+//! Reads the table `suspect`, which [`Database::mark`] writes.
+
+use super::{Database, Fault, Mark, columns::Columns, duration_of};
+use std::{sync::Arc, time::Duration};
+
+pub(crate) struct ListedMark {
+    pub(crate) mark: Mark,
+    /// How old the mark was when it was listed.
+    pub(crate) age: Duration,
+}
+
+pub(crate) async fn list(database: &dyn Database, kind: &Arc<str>) -> Result<Vec<ListedMark>, Fault> {
+    const LIST: &str = "SELECT work, crashes, interruptions, CAST(@millis(@now) - @millis(marked_at) AS bigint) FROM @suspect WHERE kind = $1";
+    Columns::read_all(database.query(LIST, &[kind]).await?, |row| {
+        let work = row.get::<String>().into();
+        let mark = Mark { kind: kind.clone(), work, crashes: row.get(), interruptions: row.get() };
+        ListedMark { mark, age: duration_of(row.get()) }
+    })
+}
+
+/// Nobody clears the mark of work that was cancelled or erased. Other marks are written with each step, so one of a day ago can go.
+pub(crate) async fn forget_old(database: &dyn Database, kind: &str) -> Result<(), Fault> {
+    const FORGET: &str =
+        "DELETE FROM @suspect WHERE kind = $1 AND @millis(marked_at) < @millis(@now) - 86400000";
+    database.query(FORGET, &[kind]).await.map(drop)
+}

@@ -1,0 +1,60 @@
+//! What a replica asks and stores about its running tasks. The table `task_run` has one list of them for each replica and kind.
+
+use super::{Database, Fault, columns::Columns, duration_of};
+use serde_json::json;
+use std::{collections::HashSet, time::Duration};
+
+/// The due tasks that do not run.
+#[derive(Default)]
+pub(crate) struct Waiting {
+    /// The count stops at 10,000.
+    pub(crate) tasks: u64,
+    pub(crate) longest: Duration,
+}
+
+/// The id of a task's row, its failures, and for how many milliseconds it has run.
+pub(crate) type Run = (i64, i64, u64);
+
+/// Those of the rows that are gone or set aside.
+pub(crate) async fn removed(database: &dyn Database, rows: &[i64]) -> Result<HashSet<i64>, Fault> {
+    const REMOVED: &str = "SELECT value FROM (@numbers($1)) runs
+        WHERE (SELECT due_at FROM @message WHERE id = runs.value) IS NULL";
+    let removed = database.query(REMOVED, &[&json!(rows).to_string()]).await?;
+    Ok(Columns::read_all(removed, Columns::get::<i64>)?.into_iter().collect())
+}
+
+/// Counts in `shards` of a group that has `shard_count`, and leaves the rows `running` out.
+pub(crate) async fn count_waiting(
+    database: &dyn Database,
+    kind: &str,
+    shard_count: u32,
+    shards: &[u32],
+    running: &[i64],
+) -> Result<Waiting, Fault> {
+    const WAITING: &str = "SELECT count(*), CAST(@millis(@now) - @millis(min(due_at)) AS bigint) FROM (
+        SELECT due_at FROM @message WHERE kind = $1 AND (task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at <= (SELECT @now)
+            AND (slot % CAST($2 AS bigint) IN (@numbers($3))) IS TRUE AND id NOT IN (@numbers($4))
+        ORDER BY due_at LIMIT (SELECT 10000)) waiting";
+    let values = [kind, &shard_count.to_string(), &json!(shards).to_string(), &json!(running).to_string()];
+    let rows = database.query(WAITING, &values).await?;
+    let read =
+        |row: &mut Columns| Waiting { tasks: row.get(), longest: duration_of(row.optional().unwrap_or(0)) };
+    Ok(Columns::read_all(rows, read)?.pop().unwrap_or_default())
+}
+
+pub(crate) async fn put_list(
+    database: &dyn Database,
+    kind: &str,
+    replica: &str,
+    runs: &[Run],
+) -> Result<(), Fault> {
+    const PUT: &str = "INSERT INTO @task_run VALUES ($1, $2, $3, @now)
+        ON CONFLICT (kind, replica) DO UPDATE SET runs = excluded.runs, seen_at = excluded.seen_at";
+    database.query(PUT, &[kind, replica, &json!(runs).to_string()]).await.map(drop)
+}
+
+/// This also removes the lists of replicas that have been gone for an hour.
+pub(crate) async fn remove_list(database: &dyn Database, kind: &str, replica: &str) -> Result<(), Fault> {
+    const REMOVE: &str = "DELETE FROM @task_run WHERE kind = $1 AND (replica = $2 OR @millis(seen_at) < @millis(@now) - 3600000)";
+    database.query(REMOVE, &[kind, replica]).await.map(drop)
+}
