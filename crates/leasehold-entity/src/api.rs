@@ -1,5 +1,6 @@
 //! What users see. Only this layer knows their types: [`runner`] turns them into JSON for the others.
 
+pub(crate) mod bulk;
 pub(crate) mod checkpoint;
 pub(crate) mod entity;
 pub(crate) mod history;

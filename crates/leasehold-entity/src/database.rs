@@ -8,11 +8,14 @@ pub(crate) mod columns;
 pub(crate) mod history;
 pub(crate) mod lease_stores;
 pub(crate) mod messages;
+pub(crate) mod newest;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+pub(crate) mod retention;
 mod revision;
 #[cfg(feature = "sqlite")]
 pub(crate) mod sqlite;
+pub(crate) mod states;
 pub(crate) mod suspects;
 pub(crate) mod task_runs;
 pub(crate) mod waits;
@@ -33,6 +36,7 @@ use leasehold::{
     },
 };
 use messages::{Backlog, Found, Mail, MessageSearch, PageRead, Rows, TaskSearch};
+use retention::{Corrected, ExpiryStep};
 use std::{
     sync::{Arc, LazyLock},
     time::Duration,
@@ -153,6 +157,7 @@ pub(crate) trait Database: Send + Sync {
     /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
     /// a copy of the database, `@now` for the time, `@epoch` for the beginning of 1970, and `@millis(column)` for a time in
     /// milliseconds since then. `@numbers($1)` selects the numbers of a value that is a JSON array, as the column `value`.
+    /// `@transaction` is equal for the rows of the table `message` that one transaction has inserted.
     ///
     /// Two more keep SQLite from choosing by its statistics. `id = @each($2)` holds for each number of the last value, which is such an
     /// array; SQLite runs the statement once for each. `@indexed_by(name)` follows a table, and names the index that SQLite must use;
@@ -197,6 +202,9 @@ pub(crate) trait Database: Send + Sync {
 
     /// Deletes up to `limit` rows that have expired, and as many that are erased. Returns `limit` if more may be left.
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32>;
+
+    /// Takes one step of a correction of expiries. It needs the current tables.
+    fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected>;
 }
 
 /// What a sweep deletes. Each table has a sweep of its own, because the database can refuse one and allow the other.

@@ -11,6 +11,7 @@ use crate::{
         AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Mark, OwnerRow, Part, Read, Record,
         Revision, Swept, Table,
         messages::{Backlog, Found, MessageSearch, TaskSearch, Update},
+        retention::{Corrected, ExpiryStep},
     },
 };
 use leasehold::{shards::Layout, store::WallClock};
@@ -215,6 +216,10 @@ impl Database for Intercepted {
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
         self.without_keys(Verb::Other, self.inner().count(kind))
+    }
+
+    fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
+        self.without_keys(Verb::Other, self.inner().correct_expiries(step))
     }
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {

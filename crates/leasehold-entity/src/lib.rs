@@ -44,6 +44,7 @@
 //! * [`Entities`], [`EntityRef`] and [`Watch`]: the side of the callers.
 //! * [`History`]: what has happened to a key.
 //! * [`TestEntity`]: runs the handlers of one entity in your tests.
+//! * [`Storage::send_to_many`] and [`Storage::send_to_all`]: imports, and other work on all keys.
 //! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from outside.
 //!
 //! The features `sqlite`, which is on by default, and `postgres` add the databases, also as stores of leases. A program that only
@@ -67,6 +68,7 @@ mod plans;
 mod shard;
 
 pub use api::{
+    bulk::BulkSend,
     checkpoint::Checkpoint,
     entity::{Entity, Turn},
     history::{History, HistoryEntry},

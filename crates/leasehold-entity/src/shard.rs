@@ -8,6 +8,7 @@ mod assignment;
 mod due;
 mod kind;
 pub(crate) mod lease_store;
+mod newest;
 mod places;
 mod probation;
 mod search;

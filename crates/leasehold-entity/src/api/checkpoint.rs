@@ -5,7 +5,7 @@ use super::{
     outbox::Outbox,
 };
 use crate::{
-    Entity, Storage, StorageError, TARGET, check_name,
+    Entity, MAX_JSON_BYTES, Storage, StorageError, TARGET, check_name,
     commit::{Lineage, Owner, Sort, Writes},
     database::{CHECKPOINT, Read, Record, State, Table, retry_pauses},
     shard::lease_store::{LeaseStore, Scope},
@@ -174,7 +174,7 @@ async fn bind_to_store(lease_store: &LeaseStore, term: &Term) -> Result<(), Stor
 }
 
 /// Awaits `work` until the term ends. The work is polled first, so that its own error is told if that has ended the term.
-async fn while_held<T>(
+pub(super) async fn while_held<T>(
     term: &Term,
     work: impl Future<Output = Result<T, StorageError>>,
 ) -> Result<T, StorageError> {
@@ -248,6 +248,11 @@ impl Checkpoint {
             self.lineage = Some(self.owner.lineage());
         }
         self.outbox.push::<To>(key.as_ref(), None, &{ message });
+    }
+
+    /// Whether one more message fits into the next save, however large it is.
+    pub(super) fn has_room_for_any_message(&self) -> bool {
+        self.outbox.room_for(MAX_JSON_BYTES) > 0
     }
 
     /// Saves a value, with the version of its type, and waits for the commit. This waits while the database fails, and while a

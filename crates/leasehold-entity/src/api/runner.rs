@@ -1,6 +1,7 @@
 //! Runs the user's code for one turn or task: from JSON to JSON. Only this file knows its types.
 
 use super::{
+    bulk::is_sent_to_all,
     json::{FIRST_CAPACITY, check_size, encode, encode_and_read, parse},
     outbox::Outbox,
 };
@@ -164,6 +165,11 @@ impl<E: Entity> Runner for RunnerOf<E> {
 
 async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
     let Input { owner, lineage, stored, value, trigger } = input;
+    let is_to_all = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
+    if is_to_all && stored.is_none() {
+        // The entity was deleted after the send had found it.
+        return Ok(Outcome::default());
+    }
     // An alarm has none of these.
     let mut request = None;
     let mut reply = None;
@@ -191,7 +197,10 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
     // map has an order of its own.
     let mut before = Vec::with_capacity(stored.as_ref().map_or(FIRST_CAPACITY, |stored| stored.json.len()));
     let is_serialized = serde_json::to_writer(&mut before, &entity).is_ok();
-    let before = if is_serialized { Some(before) } else { None };
+    // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read it.
+    let finishes_upgrade =
+        is_to_all && stored.as_ref().is_some_and(|stored| stored.version < E::VERSION.into());
+    let before = if is_serialized && !finishes_upgrade { Some(before) } else { None };
 
     let mut turn = Turn::<E> {
         setup: setup.clone(),

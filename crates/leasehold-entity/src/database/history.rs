@@ -27,7 +27,8 @@ pub(crate) fn count_erasures(parts: &[Part]) -> usize {
 pub(crate) struct Head {
     /// The number of its latest entry. If that has expired, it is at least that of any entry that has been swept.
     pub(crate) sequence: i64,
-    /// Since 1970. No later entry may expire before this, or the history would have a hole.
+    /// Since 1970. No later entry may expire before this, or the history would have a hole. Only PostgreSQL's functions of release
+    /// 0.1.6 take it from here. All others look it up, because an operator may have corrected it since.
     pub(crate) expires_at_ms: i64,
 }
 

@@ -23,7 +23,8 @@ use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, Revision,
     Swept, has_receipt_index, leases,
     messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
-    no_tables,
+    millis, no_tables,
+    retention::{Corrected, Direction, ExpiryStep},
     revision::{MIGRATE, check_layout, check_revision, explain_missing_object},
 };
 use crate::{StorageError, TARGET, lock};
@@ -425,6 +426,22 @@ impl Database for Postgres {
                 [&&*kind, &i64::from(MAX_WAITING_OF_KEY), &i64::from(MAX_COUNTED)];
             let rows = self.call(&self.background, &self.functions.count_messages, &values).await?;
             messages::backlog(rows.first().ok_or_else(|| schema_fault("no row"))?)
+        })
+    }
+
+    fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
+        Box::pin(async move {
+            let ExpiryStep { kind, keep, direction, from, limit } = step;
+            let shortens = direction == Direction::Shorten;
+            let values: [&(dyn ToSql + Sync); 6] =
+                [&&*kind, &millis(keep), &shortens, &from.0, &from.1, &i64::from(limit)];
+            let rows = self.call(&self.background, &self.functions.correct_expiries, &values).await?;
+            let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
+            Ok(Corrected {
+                changed: get::<i64>(row, 0)?.unsigned_abs(),
+                too_late: get::<i64>(row, 1)?.unsigned_abs(),
+                last: get::<Option<String>>(row, 2)?.zip(get(row, 3)?),
+            })
         })
     }
 

@@ -6,6 +6,7 @@ mod history;
 mod install;
 mod messages;
 mod queries;
+mod retention;
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, PROCESS, Part,
@@ -14,6 +15,7 @@ use super::{
     leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
+    retention::{Corrected, ExpiryStep},
     revision::{check_layout, check_revision, explain_missing_object},
 };
 use crate::{StorageError, lock};
@@ -340,6 +342,10 @@ impl Database for Sqlite {
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
         self.transaction(false, move |db, now| messages::count(db, &kind, now))
+    }
+
+    fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
+        self.transaction(true, move |db, now| retention::correct(db, &step, now))
     }
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {

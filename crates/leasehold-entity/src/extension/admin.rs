@@ -2,11 +2,14 @@
 
 mod diagnosis;
 mod repairs;
+mod retention;
 mod rows;
 mod stuck;
+mod versions;
 
 pub use crate::database::history::{Cursor, HistoryRow};
 pub use repairs::{Action, Pages, Selection};
+pub use retention::{Retention, Shortening};
 pub use rows::{Message, TaskRun};
 pub use stuck::{Backlog, MOST_COUNTED, Order, Stuck, StuckKeys};
 

@@ -7,6 +7,7 @@ use crate::{
         self, AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part,
         Read, Record, Revision, Swept,
         messages::{Backlog, Found, MessageSearch, TaskSearch},
+        retention::{Corrected, ExpiryStep},
     },
 };
 use futures_util::future::BoxFuture;
@@ -188,6 +189,10 @@ impl Database for Relayed {
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
         self.send(Verb::Other, |database| async move { database.count(kind).await })
+    }
+
+    fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
+        self.send(Verb::Other, |database| async move { database.correct_expiries(step).await })
     }
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {

@@ -12,7 +12,9 @@ use crate::{
         messages::{
             Due, KnownTasks, Mail, MessageSearch, NewMessage, PAGE_ROWS, PageRead, TaskSearch, Update,
         },
-        slot_of, waits,
+        newest::{self, NewestSearch},
+        retention::{Direction, ExpiryStep},
+        slot_of, states, waits,
     },
     extension::admin::{Action, Admin, Order, Selection},
 };
@@ -107,6 +109,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.inspections().await;
         self.counts().await;
         self.repairs().await;
+        self.work_on_all_keys().await;
     }
 
     /// On PostgreSQL, these call the functions.
@@ -380,6 +383,27 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
         self.admin.describe("k", self.cold.to_string()).await.unwrap();
         self.check("describe a stuck key", LOOKUP).await;
+    }
+
+    async fn work_on_all_keys(&mut self) {
+        let limit = LIMIT as usize;
+        ok(states::versions(&*self.database, "k", "5", limit).await);
+        self.check("list versions", LOOKUP).await;
+
+        let highest = ok(newest::highest_id(&*self.database).await);
+        for kind in ["k", "idle"] {
+            let above = highest - i64::from(LIMIT);
+            let search = NewestSearch { kind, count: 1, shards: &[0], above, of_transaction: 1, limit };
+            ok(newest::keys(&*self.database, search).await);
+            self.check("search for the newest messages", LOOKUP).await;
+        }
+
+        for (direction, keep) in [(Direction::Extend, 1000 * HOUR), (Direction::Shorten, 100 * HOUR)] {
+            let from = (HOT.to_owned(), ROWS as i64 / 2);
+            let step = ExpiryStep { kind: "k".into(), keep, direction, from, limit: LIMIT };
+            ok(self.database.correct_expiries(step).await);
+            self.check("correct expiries", LOOKUP).await;
+        }
     }
 
     async fn repairs(&mut self) {

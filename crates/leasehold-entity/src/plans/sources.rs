@@ -112,7 +112,7 @@ fn pieces(sql: &str, prefix: &str) -> Vec<String> {
     for with_argument in ["@numbers(", "@each(", "@indexed_by("] {
         sql = expand(&sql, with_argument, |_| GAP.to_owned());
     }
-    for placeholder in ["@now", "@instance", "@epoch", "@millis(", "{array}"] {
+    for placeholder in ["@now", "@instance", "@transaction", "@epoch", "@millis(", "{array}"] {
         sql = sql.replace(placeholder, GAP);
     }
     sql.replace('@', prefix).split(GAP).map(|piece| piece.trim().to_owned()).collect()

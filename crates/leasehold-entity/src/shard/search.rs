@@ -7,8 +7,10 @@
 use super::{
     Kind, Shard, Wanted,
     due::{DueKeys, MAX_WAITING, Source},
+    newest::Newest,
 };
 use crate::{
+    TARGET,
     commit::{
         Sort,
         health::Check,
@@ -45,8 +47,13 @@ pub(super) const fn name(source: Source) -> &'static str {
 }
 
 pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, check: Check) {
-    let mut search =
-        Search { limit: Limit::new(SEARCH_KEYS), after: Position::default(), found_at: None, check };
+    let mut search = Search {
+        limit: Limit::new(SEARCH_KEYS),
+        after: Position::default(),
+        newest: Newest::default(),
+        found_at: None,
+        check,
+    };
     // The time of the searches since the last pause.
     let mut took = Duration::ZERO;
     loop {
@@ -89,6 +96,7 @@ struct Search {
     limit: Limit,
     /// The last mailbox that was visited. They are visited in a circle, so that neither a long nor a blocked one hides others.
     after: Position,
+    newest: Newest,
     /// When the search has last found something.
     found_at: Option<Instant>,
     check: Check,
@@ -204,7 +212,21 @@ impl Search {
         let keys = due_mailboxes.map(|((_slot, key), _)| key).collect();
         self.wake(kind, Sort::Mailbox, keys);
         self.wake(kind, Sort::Timer, timers);
+        let has_backlog = !is_circle_complete || kind.due.waiting(Sort::Mailbox) >= SEARCH_KEYS;
+        if has_backlog {
+            self.wake_newest(kind, &shards).await;
+        }
         Some(unfinished)
+    }
+
+    /// Lets the keys of new messages pass a backlog. A failure only delays them, so it is no evidence against this replica.
+    async fn wake_newest(&mut self, kind: &Kind, shards: &[i64]) {
+        match self.check.wait(self.newest.search(kind, shards, self.limit.get())).await {
+            Ok(keys) => self.wake(kind, Sort::Announced, keys),
+            Err(fault) => {
+                tracing::debug!(target: TARGET, error = fault.why, "the search for new messages has failed");
+            }
+        }
     }
 
     fn wake(&mut self, kind: &Kind, sort: Sort, mut keys: Vec<String>) {

@@ -8,6 +8,7 @@
 
 mod agent;
 mod alarms;
+mod bulk;
 mod bursts;
 mod call_ids;
 mod calls;
@@ -41,6 +42,7 @@ mod rejections;
 mod released;
 mod repairs;
 mod restores;
+mod retention;
 mod sharing;
 #[cfg(feature = "_all-tests")]
 mod snapshots;

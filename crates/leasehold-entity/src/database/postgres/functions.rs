@@ -33,6 +33,7 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
         include_str!("sql/reads.sql"),
         include_str!("sql/searches.sql"),
         include_str!("sql/upkeep.sql"),
+        include_str!("sql/retention.sql"),
         include_str!("sql/sending.sql"),
         include_str!("sql/upgrade.sql"),
     ];
@@ -87,6 +88,7 @@ pub(super) struct Functions {
     pub(super) due_messages: Function,
     pub(super) count_messages: Function,
     pub(super) due_tasks: Function,
+    pub(super) correct_expiries: Function,
 }
 
 impl Functions {
@@ -110,6 +112,8 @@ impl Functions {
         let mailboxes =
             "after_slot bigint, after_key text, except_keys text[], running bigint[], full_keys text[]";
         let known_tasks = "running bigint[], except_tasks text[], e_task text[], e_key text[]";
+        let expiries =
+            "of_kind text, keep_millis bigint, shortens boolean, from_key text, from_sequence bigint";
         let sweep_receipts = Statement {
             call: format!("SELECT * FROM \"{schema}\".sweep_expired('\"{schema}\".receipt', $1)"),
             ..sweep("sweep_expired", &[], &[MOST])
@@ -138,6 +142,7 @@ impl Functions {
             due_tasks: read("due_tasks", MESSAGES, &[SHARDS, known_tasks, MOST]).at(4),
             sweep_receipts: sweep_receipts.at(5),
             sweep_history: sweep("sweep_history", HISTORIES, &[MOST]).at(6),
+            correct_expiries: write("correct_expiries", HISTORIES, &[expiries, MOST]).at(7),
         }
     }
 }
@@ -167,6 +172,7 @@ fn add_parameters(arguments: &str, types: &mut Vec<Type>) -> String {
             "text[]" => Type::TEXT_ARRAY,
             "bigint" => Type::INT8,
             "bigint[]" => Type::INT8_ARRAY,
+            "boolean" => Type::BOOL,
             "boolean[]" => Type::BOOL_ARRAY,
             other => unreachable!("no function takes a {other}"),
         });

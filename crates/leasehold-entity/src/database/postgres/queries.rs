@@ -27,6 +27,7 @@ impl Postgres {
         let sql = expand(&sql, "@each(", |array| format!("ANY (ARRAY({}))", numbers(array)));
         expand(&sql, "@indexed_by(", |_| String::new())
             .replace("@instance", instance)
+            .replace("@transaction", "xmin")
             .replace("@now", "clock_timestamp()")
             .replace("@millis(", "1000 * extract(epoch FROM ")
             .replace("@epoch", "timestamptz 'epoch'")

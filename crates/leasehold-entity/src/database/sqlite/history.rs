@@ -12,10 +12,14 @@ const TOMBSTONES: u32 = 100;
 
 const DELETE: &str = "DELETE FROM leasehold_entity_history WHERE rowid = ?";
 
+/// The number and the expiry of a key's latest entry, or zeros if it has none.
+fn latest(db: &Connection, kind: &str, key: &str) -> Result<(i64, i64)> {
+    let sql = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
+    Ok(first(db, sql, [kind, key], |row| row.try_into())?.unwrap_or_default())
+}
+
 pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<Head> {
-    let latest = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
-    let (mut sequence, expires_at_ms) =
-        first(db, latest, [kind, key], |row| <(i64, i64)>::try_from(row))?.unwrap_or_default();
+    let (mut sequence, expires_at_ms) = latest(db, kind, key)?;
     if expires_at_ms <= now {
         let floor = first(db, "SELECT sequence FROM leasehold_entity_history_floor", (), |row| row.get(0))?;
         sequence = sequence.max(floor.unwrap_or(0));
@@ -25,11 +29,14 @@ pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<H
 
 pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, now: i64) -> Result<()> {
     let (sender_kind, sender_key) = entry.sender.as_ref().map(|(kind, key)| (&**kind, &**key)).unzip();
+    // No entry may expire before an earlier one, or the history would have a hole.
+    let (_, earliest) = latest(db, kind, key)?;
+    let expires_at = earliest.max(now + millis(entry.keep));
     let insert =
         "INSERT INTO leasehold_entity_history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT))";
     #[rustfmt::skip]
     execute(db, insert, params![
-        entry.head.sequence, now, entry.head.expires_at_ms.max(now + millis(entry.keep)), entry.bytes() as i64, kind, key,
+        entry.head.sequence, now, expires_at, entry.bytes() as i64, kind, key,
         entry.trigger, entry.variant, sender_kind, sender_key, entry.trace_id, entry.recorded.as_deref(),
     ])?;
     Ok(())

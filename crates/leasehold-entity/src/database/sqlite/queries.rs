@@ -27,6 +27,7 @@ fn translate(db: &Connection, sql: &str, now: i64) -> String {
     let sql = expand(&sql, "@each(", |number| format!("CAST({number} AS bigint)"));
     expand(&sql, "@indexed_by(", indexed_by)
         .replace("@instance", &format!("'{}'", inode(db)))
+        .replace("@transaction", "sent_at")
         .replace("@now", &now.to_string())
         .replace("@millis", "")
         .replace("@epoch", "0")

@@ -330,23 +330,32 @@ BEGIN
 END $$;
 
 -- Follows one of the functions above in the same statement, and appends the entries of the parts that it has written.
--- An entry expires after `y_millis`, but not before `y_earliest`, which counts from 1970. An empty array stands for one of only NULLs.
+-- An entry expires after `y_millis`, but not before the stored entry before it. `y_earliest` is what its owner remembers of that, and
+-- is ignored, because an operator may have corrected it since. An empty array stands for one of only NULLs.
 CREATE OR REPLACE FUNCTION @schema@.append_history(unwritten bigint[], y_part bigint[], y_kind text[], y_key text[], y_sequence bigint[],
   y_trigger text[], y_variant text[], y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[],
   y_earliest bigint[])
-RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET lock_timeout = '500ms' AS $$
+RETURNS void LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
 DECLARE
   moment timestamptz := clock_timestamp();
+  ignored text;
 BEGIN
   -- An erasure comes here without entries, and needs no right to append.
   IF cardinality(y_part) = 0 THEN
     RETURN;
   END IF;
+  -- This waits for a step of `correct_expiries`, whose changes the next statement then sees.
+  ignored := pg_advisory_xact_lock_shared(hashtextextended('leasehold expiries @name@', 0));
+  -- The second lookup is for the first entry of a key, and for its further ones in this batch. It costs more, because it checks all
+  -- entries of the key on a page of the index.
   INSERT INTO @schema@.history
-    SELECT y.sequence, moment, greatest(moment + y.millis * interval '1 ms', timestamptz 'epoch' + y.earliest * interval '1 ms'),
+    SELECT y.sequence, moment,
+      greatest(moment + y.millis * interval '1 ms', coalesce(
+        (SELECT expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key AND sequence = y.sequence - 1),
+        (SELECT expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key AND sequence < y.sequence ORDER BY sequence DESC LIMIT 1))),
       coalesce(octet_length(y.recorded), 0), y.kind, y.key, y.trigger, y.variant, y.sender_kind, y.sender_key, y.trace_id, y.recorded::json
     FROM (SELECT unnest(y_part), unnest(y_kind), unnest(y_key), unnest(y_sequence), unnest(y_trigger), unnest(y_variant),
-      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis), unnest(y_earliest))
-      y(part, kind, key, sequence, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis, earliest)
+      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis))
+      y(part, kind, key, sequence, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis)
     WHERE y.part <> ALL (unwritten);
 END $$;

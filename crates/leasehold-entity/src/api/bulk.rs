@@ -1,0 +1,288 @@
+//! Sends a message to many keys, or to all. A checkpoint commits each page of messages together with its position in the source.
+
+use super::checkpoint::{SEPARATOR, while_held};
+use crate::{
+    Checkpoint, Entity, Storage, StorageError, TARGET,
+    database::{
+        CHECKPOINT,
+        messages::{Message, MessageSearch, Position},
+        retry_pauses, states,
+    },
+};
+use leasehold::{BoxError, Term};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The name of the checkpoint of [`Storage::send_to_many`].
+const TO_MANY: &str = "leasehold.send_to_many";
+/// The name of the checkpoint of [`Storage::send_to_all`]. Each message has it as a part of its sender, by which the receiver knows it.
+const TO_ALL: &str = "leasehold.send_to_all";
+/// The version of [`Saved`].
+const VERSION: u32 = 1;
+/// One commit sends up to so many messages, and only while fewer keys than this have waiting messages. So the receivers have a full
+/// batch of work while the next page is on its way, and a live message finds at most two pages before it.
+const PAGE: usize = 512;
+/// How often the log shows the progress. A send of an hour then takes a few hundred lines.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+
+/// How far [`Storage::send_to_many`] or [`Storage::send_to_all`] has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BulkSend {
+    /// How many messages all terms of its lease have sent together.
+    pub sent: u64,
+    /// Whether all messages are sent; the last ones may still wait for their turns. If not, the term was asked to stop, and the next
+    /// one goes on.
+    pub is_done: bool,
+}
+
+/// The value of the checkpoint.
+#[derive(Serialize, Deserialize)]
+struct Saved<P> {
+    kind: String,
+    sent: u64,
+    /// The position of the last message that was sent. It is removed at the end, because it may be a key that is erased later.
+    after: Option<P>,
+    is_done: bool,
+}
+
+impl Storage {
+    /// Sends a message for each row of a source of your own, exactly once, as for the import of a table.
+    ///
+    /// `source` returns the next rows behind a position, or the first rows for `None`, and no rows at the end. Each row has its position,
+    /// the key of its receiver, and its message. A position must be unique, like a primary key, and the rows must come in a fixed order
+    /// of their positions. A page may have any length, and may be asked for again.
+    ///
+    /// The name of the term's lease names the job. Its progress is the checkpoint `leasehold.send_to_many` of that lease, so a later term goes on
+    /// where this one has ended, and returns at once if the job is done. The log shows the progress every 10 s.
+    ///
+    /// The send pauses while 512 keys of the kind have waiting messages, also if those fail, and while the database fails. It returns early
+    /// if the term is asked to stop. A message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
+    ///
+    /// # Errors
+    /// Those of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`]. [`StorageError::Invalid`] for an invalid key or
+    /// message, and for a position that repeats the one before it. [`StorageError::Config`] if the lease has sent to another kind.
+    /// After any error, a later call goes on behind the last message that was committed.
+    pub async fn send_to_many<To, P, F>(
+        &self,
+        term: &Term,
+        source: impl FnMut(Option<P>) -> F,
+    ) -> Result<BulkSend, BoxError>
+    where
+        To: Entity,
+        P: Serialize + DeserializeOwned + Clone + PartialEq,
+        F: Future<Output = Result<Vec<(P, String, To::Protocol)>, BoxError>>,
+    {
+        Job::claim::<To>(self, term, TO_MANY).await?.run::<To, F>(source).await
+    }
+
+    /// Sends a message to each entity of a kind that has a stored state, exactly once. Keys that get their state meanwhile may be left
+    /// out. It is paced and resumed like [`send_to_many`](Self::send_to_many), with the checkpoint `leasehold.send_to_all`.
+    ///
+    /// These messages differ from others in two ways, unless a replica of release 0.1.6 or earlier handles them:
+    ///
+    /// * If the entity has no state when its message is due, the message is dropped without a turn. So a deleted entity stays deleted.
+    /// * The turn stores a state that was [upgraded](Entity::upgrade), even if the handler changes nothing.
+    ///
+    /// # Errors
+    /// Like [`send_to_many`](Self::send_to_many).
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{leasehold::Term, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { Credit(u64) }
+    /// # protocol!(Msg, name = "account");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Account { balance: u64 }
+    /// # impl Entity for Account {
+    /// #     const KIND: &str = "account";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// #     async fn handle(&mut self, Msg::Credit(amount): Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
+    /// #         self.balance += amount;
+    /// #         Ok(())
+    /// #     }
+    /// # }
+    /// async fn pay_bonus(storage: Storage, term: Term) -> Result<(), BoxError> {
+    ///     let progress = storage.send_to_all::<Account>(&term, |_key| Msg::Credit(10)).await?;
+    ///     println!("{} accounts so far", progress.sent);
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn send_to_all<To: Entity>(
+        &self,
+        term: &Term,
+        message: impl Fn(&str) -> To::Protocol,
+    ) -> Result<BulkSend, BoxError> {
+        let message = &message;
+        let source = move |after: Option<String>| async move {
+            let keys = self.keys_after(To::KIND, after.unwrap_or_default()).await;
+            let row = |key: String| (key.clone(), key.clone(), message(&key));
+            Ok(keys.into_iter().map(row).collect())
+        };
+        Job::claim::<To>(self, term, TO_ALL).await?.run::<To, _>(source).await
+    }
+
+    /// The next page of the keys that have a state. While the database fails, this waits.
+    async fn keys_after(&self, kind: &str, after: String) -> Vec<String> {
+        let mut pauses = None;
+        loop {
+            let fault = match states::versions(&**self.database(), kind, &after, PAGE).await {
+                Ok(states) => return states.into_iter().map(|state| state.key).collect(),
+                Err(fault) => fault,
+            };
+            let is_first_failure = pauses.is_none();
+            if is_first_failure {
+                tracing::warn!(target: TARGET, kind, error = fault.why, "a bulk send waits for its database");
+            }
+            let pause = pauses.get_or_insert_with(retry_pauses).next_delay();
+            sleep(pause).await;
+        }
+    }
+}
+
+/// Whether [`Storage::send_to_all`] has sent a row.
+pub(super) fn is_sent_to_all(row: &Message) -> bool {
+    let Some((kind, key)) = &row.sender else { return false };
+    &**kind == CHECKPOINT && key.split_once(SEPARATOR).is_some_and(|(_lease, name)| name == TO_ALL)
+}
+
+/// One term's part of a bulk send.
+struct Job<'a, P> {
+    storage: &'a Storage,
+    term: &'a Term,
+    checkpoint: Checkpoint,
+    saved: Saved<P>,
+    logged_at: Instant,
+}
+
+impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
+    async fn claim<To: Entity>(
+        storage: &'a Storage,
+        term: &'a Term,
+        name: &str,
+    ) -> Result<Self, StorageError> {
+        let checkpoint = storage.named_checkpoint(term, name).await?;
+        let at_start = || Saved { kind: To::KIND.to_owned(), sent: 0, after: None, is_done: false };
+        let saved = checkpoint.load(VERSION)?.unwrap_or_else(at_start);
+        if saved.kind != To::KIND {
+            return Err(StorageError::Config(format!(
+                "the lease {} has a bulk send to the kind `{}`: give the one to `{}` a lease of its own",
+                term.name(),
+                saved.kind,
+                To::KIND
+            )));
+        }
+        Ok(Self { storage, term, checkpoint, saved, logged_at: Instant::now() })
+    }
+
+    async fn run<To: Entity, F>(
+        mut self,
+        mut source: impl FnMut(Option<P>) -> F,
+    ) -> Result<BulkSend, BoxError>
+    where
+        F: Future<Output = Result<Vec<(P, String, To::Protocol)>, BoxError>>,
+    {
+        let term = self.term;
+        let mut rows = Vec::new().into_iter();
+        while !self.saved.is_done {
+            if rows.len() == 0 {
+                let Some(page) = unless_stopped(term, source(self.saved.after.clone())).await? else { break };
+                rows = page?.into_iter();
+            }
+            if rows.len() == 0 {
+                self.finish().await?;
+            } else if unless_stopped(term, self.until_backlog_is_short()).await?.is_some() {
+                self.send_page::<To>(&mut rows).await?;
+            } else {
+                break;
+            }
+        }
+        Ok(BulkSend { sent: self.saved.sent, is_done: self.saved.is_done })
+    }
+
+    async fn until_backlog_is_short(&mut self) {
+        let mut pauses = retry_pauses();
+        loop {
+            // The search of a group with one shard visits all mailboxes, with one probe for each. So a long mailbox costs no more
+            // than a short one, and one key that is stuck does not stop the send.
+            let search = MessageSearch {
+                kind: self.saved.kind.as_str().into(),
+                count: 1,
+                shards: vec![0],
+                after: Position::default(),
+                except: Vec::new(),
+                limit: PAGE as u32,
+            };
+            match self.storage.database().search(search).await {
+                Ok(found) if found.mailboxes.len() < PAGE => return,
+                Ok(_) => self.log_progress(None),
+                Err(fault) => self.log_progress(Some(&fault.why)),
+            }
+            sleep(pauses.next_delay()).await;
+        }
+    }
+
+    /// Commits as many of the rows as fit into one page.
+    async fn send_page<To: Entity>(
+        &mut self,
+        rows: &mut impl Iterator<Item = (P, String, To::Protocol)>,
+    ) -> Result<(), StorageError> {
+        let sent_before = self.saved.sent;
+        let invalid = |why: &str| {
+            StorageError::Invalid(format!("a bulk send has stopped after {sent_before} messages: {why}"))
+        };
+        for (position, key, message) in rows.take(PAGE) {
+            if self.saved.after.as_ref() == Some(&position) {
+                return Err(invalid(
+                    "its source has repeated a position, but must return only rows behind the given one, each with its own",
+                ));
+            }
+            self.checkpoint.send::<To>(key, message);
+            self.saved.after = Some(position);
+            self.saved.sent += 1;
+            if !self.checkpoint.has_room_for_any_message() {
+                break;
+            }
+        }
+        match self.checkpoint.save(VERSION, &self.saved).await {
+            Err(StorageError::Invalid(why)) => return Err(invalid(&why)),
+            saved => saved?,
+        }
+        self.log_progress(None);
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<(), StorageError> {
+        self.saved.after = None;
+        self.saved.is_done = true;
+        self.checkpoint.save(VERSION, &self.saved).await?;
+        let Saved { kind, sent, .. } = &self.saved;
+        tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, "a bulk send is done");
+        Ok(())
+    }
+
+    fn log_progress(&mut self, error: Option<&str>) {
+        if self.logged_at.elapsed() < LOG_EVERY {
+            return;
+        }
+        self.logged_at = Instant::now();
+        let Saved { kind, sent, .. } = &self.saved;
+        tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, error, "a bulk send is under way");
+    }
+}
+
+/// Awaits `work`. Returns `None` if the term is asked to stop first, and fails if it is lost.
+async fn unless_stopped<T>(term: &Term, work: impl Future<Output = T>) -> Result<Option<T>, StorageError> {
+    let until_stop = async {
+        tokio::select! {
+            biased;
+            _ = term.quiescing() => Ok(None),
+            done = work => Ok(Some(done)),
+        }
+    };
+    while_held(term, until_stop).await
+}

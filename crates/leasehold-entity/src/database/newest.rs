@@ -1,0 +1,43 @@
+//! The statements of the search for the newest messages.
+
+use super::{Database, Fault, columns::Columns};
+use serde_json::json;
+
+/// Concerns the `shards` that a replica leads, in a group of `count`.
+pub(crate) struct NewestSearch<'a> {
+    pub(crate) kind: &'a str,
+    pub(crate) count: u32,
+    pub(crate) shards: &'a [i64],
+    /// Only higher ids are read.
+    pub(crate) above: i64,
+    /// How many of the last messages of one transaction are found.
+    pub(crate) of_transaction: u32,
+    pub(crate) limit: usize,
+}
+
+/// The highest id of any kind, or 0 if the table is empty.
+pub(crate) async fn highest_id(database: &dyn Database) -> Result<i64, Fault> {
+    const HIGHEST: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
+    let rows = database.query(HIGHEST, &[]).await?;
+    Ok(Columns::read_all(rows, Columns::get)?.pop().unwrap_or(0))
+}
+
+/// The keys of the newest messages that have not failed, the newest first.
+pub(crate) async fn keys(database: &dyn Database, search: NewestSearch<'_>) -> Result<Vec<String>, Fault> {
+    // A message is left out if the one that is `$5` places newer has the same transaction. That passes over the rows of a large
+    // transaction, and finds those that others have sent between them. The window yields its rows in order, so the limit ends the scan.
+    const NEWEST: &str = "SELECT key FROM (
+            SELECT key, @transaction AS own, lag(@transaction, CAST($5 AS integer)) OVER (ORDER BY id DESC) AS of_newer FROM @message
+            WHERE id > CAST($4 AS bigint) AND (kind || '' = $1 AND name IS NULL AND due_at IS NOT NULL AND failures = 0
+                AND slot % CAST($2 AS bigint) IN (@numbers($3))) IS TRUE) newest
+        WHERE of_newer IS NULL OR of_newer <> own LIMIT (SELECT CAST($6 AS bigint))";
+    let values: [&str; 6] = [
+        search.kind,
+        &search.count.to_string(),
+        &json!(search.shards).to_string(),
+        &search.above.to_string(),
+        &search.of_transaction.to_string(),
+        &search.limit.to_string(),
+    ];
+    Columns::read_all(database.query(NEWEST, &values).await?, Columns::get)
+}

@@ -1,0 +1,21 @@
+//! Goes through all states of a kind, without reading their JSON.
+
+use super::{Database, Fault, columns::Columns};
+
+pub(crate) struct StoredVersion {
+    pub(crate) key: String,
+    pub(crate) version: i64,
+}
+
+/// Up to `limit` states behind the key `after`, in the order of their keys. No key is empty, so that text is before all.
+pub(crate) async fn versions(
+    database: &dyn Database,
+    kind: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<StoredVersion>, Fault> {
+    const PAGE: &str = "SELECT key, version FROM @state @indexed_by(state_pkey) WHERE kind = $1 AND key > $2
+        ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
+    let rows = database.query(PAGE, &[kind, after, &limit.to_string()]).await?;
+    Columns::read_all(rows, |row| StoredVersion { key: row.get(), version: row.get() })
+}
