@@ -199,7 +199,6 @@ fn entities_are_operated_in_postgres_by_a_role_with_the_printed_rights() {
     server.sql(&site.text(&format!("doctor --print-sql --role app --store {app} --database {app}")));
     operate(&site);
 
-    a_backup_of_earlier_tables_is_restored_after_their_upgrade(&site, &owner);
     an_upgrade_that_is_left_out_fails(&site, &owner);
 
     site.sql("REVOKE DELETE ON @message FROM app; DROP INDEX @receipt_key");
@@ -225,15 +224,6 @@ fn operate(site: &Site) {
     a_checkpoint_is_reset_under_its_worker(site, &service);
     let service = a_backup_is_restored(site, service);
     nothing_comes_back_after_an_erasure(site, service);
-
-    // The tables of release 0.1.4 are read as they are.
-    site.sql("DROP TABLE @message");
-    assert_eq!(site.json("entity show cart key-1")[0]["messages"], json!([]));
-    site.fails("entity send cart ada 1", 69, "doctor --migrate");
-    assert!(site.text("doctor").contains("old-tables"));
-    let owner = site.server.as_ref().map_or_else(|| site.database.clone(), PostgresServer::url);
-    site.text(&format!("doctor --migrate --database {owner}"));
-    assert!(!site.text("doctor").contains("old-tables"));
 }
 
 fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {
@@ -410,34 +400,17 @@ fn a_backup_is_restored(site: &Site, mut service: Service) -> Service {
     service
 }
 
-fn a_backup_of_earlier_tables_is_restored_after_their_upgrade(site: &Site, owner: &str) {
-    let [backup, restore] = backup_and_restore(true);
-    // What the releases 0.1.5 and 0.1.4 lack.
-    for earlier in [
-        "DROP FUNCTION @advance_ids CASCADE",
-        "DROP TABLE @message, @lease_store; DROP FUNCTION @advance_ids",
-    ] {
-        let keys = site.text("entity list cart");
-        site.sql(earlier);
-        site.follow(&backup);
-        site.text(&format!("doctor --migrate --database {owner}"));
-        site.sql("DELETE FROM @state");
-        site.follow(&restore);
-        assert!(site.text("doctor").contains("old-tables"));
-        site.text(&format!("doctor --migrate --database {owner}"));
-        assert!(!site.text("doctor").contains("warning"));
-        assert!(keys.lines().count() > 1000 && site.text("entity list cart") == keys);
-    }
-}
-
 fn an_upgrade_that_is_left_out_fails(site: &Site, owner: &str) {
     let migrate = format!("doctor --migrate --database {owner}");
-    site.sql("DROP FUNCTION @advance_ids CASCADE");
+    // Without `assign`, the tables have no revision. Making the trigger again needs a lock on the messages.
+    site.sql("DROP FUNCTION @assign, @advance_ids CASCADE");
+    assert!(site.text("doctor").contains("old-tables"));
     site.fails("doctor --migrate", 69, "this role does not own them");
     site.sql("BEGIN; SELECT @send('cart', 'ada', '1'); PREPARE TRANSACTION 'sender'");
     site.fails(&migrate, 69, "an open transaction has sent a message");
     site.sql("ROLLBACK PREPARED 'sender'");
     site.text(&migrate);
+    assert!(!site.text("doctor").contains("old-tables"));
 }
 
 fn nothing_comes_back_after_an_erasure(site: &Site, service: Service) {

@@ -59,6 +59,10 @@ const ROW_LOCKED: &str = "LH001";
 /// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation level.
 const TRIES: usize = 10;
 
+/// How long an installation may take. It builds indexes and waits for other installations, so it gets the longest limit that a
+/// connection allows.
+const INSTALL_WITHIN: Duration = Duration::from_mins(1);
+
 /// How long the cheaper check is left out after it has failed.
 const THOROUGH_FOR: Duration = Duration::from_mins(1);
 
@@ -140,13 +144,29 @@ impl Postgres {
             Install::Never => false,
         };
         if installs {
-            let statement = Query::new(install_sql(config.schema().as_str())?, &[], None);
-            database.send(&database.background, &statement, &[]).await?;
+            database.install(&config).await?;
         }
         database.check(install).await?;
         let may = "SELECT '' WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
         database.may_identify_server = !database.query(may, &[]).await?.is_empty();
         Ok(database)
+    }
+
+    /// Creates or migrates the tables, on a connection of its own that waits longer for its answer.
+    async fn install(&self, config: &Config) -> Result<(), StorageError> {
+        #[allow(deprecated, reason = "the address has the limit for all other requests")]
+        let patient = config.clone().with_response_timeout(INSTALL_WITHIN).map_err(invalid)?;
+        let session = Session::new(&patient).map_err(invalid)?;
+        let statement = Query::new(install_sql(config.schema().as_str())?, &[], None);
+        match self.send(&session, &statement, &[]).await {
+            Ok(_) => Ok(()),
+            Err(CallFailure { fault: Fault { kind: FaultKind::Unknown, why }, .. }) => {
+                Err(StorageError::Database(format!(
+                    "it is unknown whether the tables were installed, and the server may still be at it; repeating this is harmless: {why}"
+                )))
+            }
+            Err(failure) => Err(failure.into()),
+        }
     }
 
     /// Fails if this program cannot use the tables.

@@ -73,7 +73,10 @@ pub(super) fn check_layout(address: &str, found: i64) -> Result<(), StorageError
     )))
 }
 
-/// Adds the likely cause to the database's complaint about a missing table, column or function.
+/// Adds the likely cause to the database's complaint about a missing table, column or function. The cause comes first, because
+/// the complaint can list all arguments of a function, and callers get only the beginning of a long error.
 pub(super) fn explain_missing_object(why: &str) -> String {
-    format!("{why}; if a backup of an earlier release was restored, {MIGRATE}")
+    format!(
+        "a part of the schema is missing; if a backup of an earlier release was restored, {MIGRATE}. {why}"
+    )
 }

@@ -145,17 +145,3 @@ async fn a_batch_has_no_receipt_of_a_shard_whose_part_was_refused() {
         cluster.sql("UPDATE @owner SET sequence = 0 WHERE lease = (SELECT min(lease) FROM @owner)");
     }
 }
-
-#[cfg(feature = "_all-tests")]
-#[tokio::test]
-async fn calls_go_on_when_the_functions_of_an_earlier_release_come_back() {
-    let cluster = Cluster::postgres().await;
-    let a = cluster.replica("a").await;
-    let carts: Vec<_> = (0..KEYS).map(|n| a.carts.key(n.to_string())).collect();
-    join_all(carts.iter().map(async |cart| add(cart, "tea").await.unwrap())).await;
-    cluster.sql("DROP FUNCTION @commit_call");
-    assert_eq!(add(&carts[0], "tea").await, Ok(2));
-    cluster.sql("TRUNCATE @receipt");
-    join_all(carts.iter().map(async |cart| add(cart, "tea").await.unwrap())).await;
-    assert_eq!(cluster.sql("SELECT kind, count(*) FROM @receipt GROUP BY kind"), format!("cart|{KEYS}"));
-}

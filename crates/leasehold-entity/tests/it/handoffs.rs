@@ -2,7 +2,7 @@
 
 use crate::{
     agent::{Agents, Step, World, note, send, timer},
-    cluster::{Cluster, MINUTE, SECOND, network, on_both},
+    cluster::{Cluster, MINUTE, SECOND, network},
 };
 use leasehold::{
     handoff::{self, Ending},
@@ -18,8 +18,6 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
-
-on_both!(a_successor_cancels_a_timer_in_a_table_that_was_installed_after_its_start);
 
 /// More turns wait for their commit than a shard admits, so some are dropped when it closes. Their states are large enough to be
 /// kept as values.
@@ -89,22 +87,4 @@ async fn a_message_takes_effect_once_across_a_handoff_that_is_called_off() {
 #[ignore = "takes long"]
 async fn a_timer_takes_effect_once_across_a_handoff_that_is_called_off() {
     a_called_off_handoff_leaves_no_trace(|_, name, steps| timer(&name, Duration::ZERO, steps)).await;
-}
-
-async fn a_successor_cancels_a_timer_in_a_table_that_was_installed_after_its_start(cluster: Cluster) {
-    let (world, storages) = (World::new(0), [cluster.storage().await, cluster.storage().await]);
-    cluster.sql("DROP TABLE @message");
-    let [of_a, of_b] = storages;
-    let a = Agents::on::<false>(&cluster, of_a, "a", &world, |host| host).await;
-    let b = Agents::on::<false>(&cluster, of_b, "b", &world, |host| host).await;
-    b.drain_to(&a).await;
-
-    cluster.storage().await;
-    for key in ["x", "y"] {
-        a.tell(key, [timer("t", 10 * MINUTE, [note("never")])]).await.unwrap();
-    }
-    a.drain_to(&b).await;
-    b.tell("x", [Step::Cancel("t".into())]).await.unwrap();
-    b.tell("y", [Step::Delete]).await.unwrap();
-    assert_eq!(cluster.sql("SELECT count(*) FROM @message"), "0", "I24");
 }

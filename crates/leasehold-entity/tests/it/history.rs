@@ -289,10 +289,9 @@ async fn an_entry_that_is_refused_takes_its_turn_with_it(cluster: Cluster) {
     }
 }
 
-#[cfg(feature = "_all-tests")]
 #[tokio::test]
-async fn a_history_needs_its_table_and_a_time_in_range() {
-    let cluster = Cluster::postgres().await;
+async fn a_history_needs_a_time_in_range() {
+    let cluster = Cluster::memory().await;
     let (storage, node) = (cluster.storage().await, cluster.node("a").await);
     let network = network(&node).await;
     let serve = async |time| {
@@ -300,9 +299,6 @@ async fn a_history_needs_its_table_and_a_time_in_range() {
         host.serve(&network, group(&node, "agent", SHARDS)).await.unwrap_err().to_string()
     };
     assert!(serve(Duration::ZERO).await.contains("from 1 s to 100 years"));
-    cluster.sql("DROP TABLE @history");
-    assert!(serve(MINUTE).await.contains("doctor --migrate"));
-    assert_eq!(all(&storage.history::<Agent>("x")).await, []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -113,21 +113,3 @@ async fn a_copy_of_the_database_belongs_to_no_store() {
     let (_shards, network) = serve(&staging, &node, &staging.storage().await).await.unwrap();
     assert_eq!(items(&carts(&network).key("ada")).await, ["tea"]);
 }
-
-#[cfg(feature = "_all-tests")]
-#[tokio::test]
-async fn tables_without_the_stores_work_and_get_it_from_their_owner_with_the_same_rights() {
-    let cluster = Cluster::postgres().await;
-    drop(cluster.storage().await);
-    cluster.sql(
-        "DROP TABLE @lease_store; CREATE ROLE app LOGIN; GRANT USAGE ON SCHEMA leasehold_entity TO app;
-         GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA leasehold_entity TO app",
-    );
-    let url = cluster.url().replacen("//postgres", "//app", 1);
-    let a = cluster.serve(cluster.node("a").await, &Storage::install(&url).await.unwrap(), |host| host).await;
-    assert_eq!(add(&a.carts.key("ada"), "tea").await, Ok(1));
-    drop(cluster.storage().await);
-    let _b =
-        cluster.serve(cluster.node("b").await, &Storage::connect(&url).await.unwrap(), |host| host).await;
-    assert_eq!(cluster.sql("SELECT kind, address FROM @lease_store"), "cart|memory:");
-}

@@ -6,7 +6,7 @@ use crate::{
     cluster::{Cluster, MINUTE, SECOND, assert_failed, on_both},
 };
 use leasehold::shards::Layout;
-use leasehold_entity::{Storage, StorageError, TestEntity};
+use leasehold_entity::{StorageError, TestEntity};
 use leasehold_service::{CallError, Reason, call};
 use leasehold_testkit::steps::{eventually, within};
 use std::time::Duration;
@@ -210,23 +210,6 @@ async fn sql_sends_with_its_transaction_also_if_that_commits_late() {
     agents.until("é", &["None None"]).await;
     client.batch_execute("COMMIT").await.unwrap();
     agents.until("é", &["None None", "late"]).await;
-}
-
-#[cfg(feature = "_all-tests")]
-#[tokio::test]
-async fn without_the_table_only_turns_that_need_it_fail_until_it_is_installed() {
-    let cluster = Cluster::postgres().await;
-    cluster.storage().await;
-    cluster.sql("DROP TABLE @message; DROP INDEX @receipt_key");
-    let storage = Storage::connect(&cluster.url()).await.unwrap();
-    let agents = Agents::on::<false>(&cluster, storage, "a", &World::new(0), |host| host).await;
-    agents.tell("x", [Step::Cancel("t".into()), Step::Delete]).await.unwrap();
-    for step in [send("y", []), Step::Erase] {
-        assert_failed(agents.tell("x", [step]).await, "call `Storage::install`");
-    }
-    cluster.storage().await;
-    agents.tell("x", [send("y", [note(1)])]).await.unwrap();
-    agents.until("y", &["1"]).await;
 }
 
 /// The plans are made while the table is empty and analysed.

@@ -6,7 +6,8 @@
 //! | `mail_program` | the same with messages, timers and tasks, which came with 0.1.5 |
 //! | `history_program` | the same with histories, which came with 0.1.6 |
 //! | `stored`, `stored_mail`, `stored_history` | the recorded databases |
-//! | `revisions` | installations over the functions of an earlier and of a later release |
+//! | `revisions` | which tables are refused, also after a restore; installations over those of an earlier and of a later release |
+//! | `ownership`, `replication` | what an upgrade keeps: owners, rights, and a logical replication |
 //! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of 0.1.6 |
 //! | `fleet` | a rolling upgrade and its rollback; one from 0.1.4 with transfers by message |
 //! | `fleet_mail` | one in which both versions have messages, timers and tasks |
@@ -22,8 +23,10 @@ mod fleet_history;
 mod fleet_mail;
 mod history_program;
 mod mail_program;
+mod ownership;
 mod program;
 mod progress;
+mod replication;
 mod revisions;
 mod stored;
 mod stored_history;

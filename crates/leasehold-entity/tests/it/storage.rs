@@ -49,9 +49,14 @@ async fn the_tables_of_a_later_release_are_refused(cluster: Cluster) {
 
 async fn a_lost_table_of_states_is_not_replaced_by_an_empty_one(cluster: Cluster) {
     cluster.storage().await;
-    cluster.sql("DROP TABLE @suspect");
+    // An installation only adds to the tables of an earlier revision.
+    cluster.sql(if cluster.url().starts_with("sqlite") {
+        "UPDATE @revision SET revision = 0"
+    } else {
+        "DROP FUNCTION @assign"
+    });
     cluster.sql("ALTER TABLE @state RENAME TO gone");
-    let _refused_on_postgres = Storage::install(&cluster.url()).await;
+    let _refused = Storage::install(&cluster.url()).await;
     let tables = if cluster.url().starts_with("sqlite") {
         "sqlite_schema WHERE name"
     } else {

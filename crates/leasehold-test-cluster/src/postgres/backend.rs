@@ -206,11 +206,6 @@ impl Backend {
             LockedTable::History => format!("history WHERE {of_key}"),
             LockedTable::Owner => "owner WHERE kind <> 'checkpoint' ORDER BY kind, lease LIMIT 1".to_owned(),
         };
-        // A workload may have taken the table away, as if it were of an earlier release.
-        let name = rows.split(' ').next().unwrap_or_default();
-        if select(&self.locker, &format!("SELECT to_regclass('leasehold_entity.{name}')")).await?.is_none() {
-            return Ok(false);
-        }
         let lock = format!("BEGIN; SELECT 1 FROM leasehold_entity.{rows} FOR UPDATE SKIP LOCKED");
         self.has_locked_rows = select(&self.locker, &lock).await?.is_some();
         if !self.has_locked_rows {

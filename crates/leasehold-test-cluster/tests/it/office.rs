@@ -1,4 +1,4 @@
-//! A few keys that are busy just when their alarms, timers and results are due, beside restores and older tables and programs.
+//! A few keys that are busy just when their alarms, timers and results are due, beside restores and older programs.
 //!
 //! Each state checks itself, so only committed turns are judged. That also holds after a restore, which brings all states back together.
 
@@ -38,17 +38,10 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         places: *[1, 2, 256].choose(rng).unwrap(),
         padding: *[0, 0, 1100].choose(rng).unwrap(),
         restores: rng.random_bool(0.25),
-        has_older_tables: rng.random_bool(0.2),
         has_older_program: rng.random_bool(0.2),
     };
     cluster.note(format_args!("{settings:?}"));
     let shared = Arc::new(Shared::new(settings));
-    if settings.has_older_tables {
-        sql(&[
-            "ALTER TABLE @message RENAME TO later_message",
-            "ALTER TABLE @suspect RENAME TO later_suspect",
-        ])?;
-    }
     let of_replicas = shared.clone();
     cluster
         .start(settings.replicas, async move |replica| {
@@ -98,20 +91,13 @@ async fn until_settled(callers: &callers::Callers<'_>, shared: &Shared) -> Resul
     }
 }
 
-/// Upgrades the tables and the program, and restores a backup, as far as the world has that.
+/// Upgrades the program, and restores a backup, as far as the world has that.
 async fn operate(cluster: &Cluster, shared: &Shared, rng: &mut StdRng) -> Result<(), BoxError> {
     let for_all_tables = |statements: fn(&str) -> Vec<String>| {
         let statements: Vec<_> = TABLES.into_iter().flat_map(statements).collect();
         sql(&statements.iter().map(String::as_str).collect::<Vec<_>>())
     };
     sleep(rng.random_range(0..20_000) * MS).await;
-    if shared.settings.has_older_tables {
-        cluster.note("the tables are upgraded");
-        sql(&[
-            "ALTER TABLE later_message RENAME TO @message",
-            "ALTER TABLE later_suspect RENAME TO @suspect",
-        ])?;
-    }
     if shared.settings.restores {
         for_all_tables(|table| vec![format!("CREATE TABLE backup_{table} AS SELECT * FROM @{table}")])?;
         sleep(rng.random_range(0..15_000) * MS).await;

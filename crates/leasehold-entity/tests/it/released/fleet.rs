@@ -30,6 +30,13 @@ pub(super) async fn install(mut program: Command, url: &str) {
     assert!(process.exit(PATIENCE).await.success(), "{}", process.report());
 }
 
+/// This version starts on the tables of the last release as they are, and needs older ones migrated.
+pub(super) async fn migrate_if_too_old(release: &str, owner: &str) {
+    if release != LAST {
+        install(Process::role(ROLE), owner).await;
+    }
+}
+
 pub(super) async fn until_it_leads_all(replica: &mut Replica) {
     eventually("it leads all shards", async || replica.ask("leading").await == SHARDS.to_string()).await;
 }
@@ -68,7 +75,7 @@ async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
     let mut old = Replica::start(released(), "old", url).await;
     until_it_leads_all(&mut old).await;
     old.ask("write").await;
-    // First on the tables as they are.
+    migrate_if_too_old(release, owner).await;
     let mut new = Replica::of_this_version("new", url).await;
     new.ask("write").await;
     hand_over(&mut old, &mut new, "ada").await;

@@ -2,7 +2,7 @@
 
 use super::{
     LAST, LAST_WITHOUT_HISTORIES, ROLE, Replica,
-    fleet::{install, install_release, released, until_it_leads_all},
+    fleet::{install, install_release, migrate_if_too_old, released, until_it_leads_all},
     mail_program::{Letter, RING},
 };
 use crate::cluster::Cluster;
@@ -133,9 +133,9 @@ async fn assert_all_arrived_once(replica: &mut Replica, written: &[(&str, usize)
 
 async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
     let (url, owner) = &install_release(cluster, release).await;
-    // First on the tables as they are.
-    let (mut old, mut new) =
-        (Writer::start("old", release, url).await, Writer::start("new", release, url).await);
+    let mut old = Writer::start("old", release, url).await;
+    migrate_if_too_old(release, owner).await;
+    let mut new = Writer::start("new", release, url).await;
     share(&mut old, &mut new).await;
     hand_over(cluster, &mut old, &mut new, "ada").await;
     share(&mut old, &mut new).await;

@@ -1,8 +1,99 @@
-//! An installation on PostgreSQL replaces the functions of an earlier revision, and never those of a later one.
+//! A program works with the tables of its own release and of the last one. An installation on PostgreSQL replaces the functions of an
+//! earlier revision, and never those of a later one.
 
-use super::{WITH_HISTORIES, fixture, url_of};
-use crate::cluster::Cluster;
-use leasehold_entity::{Storage, extension::admin::Admin};
+use super::{WITH_HISTORIES, WITH_MESSAGES, WITHOUT_MESSAGES, fixture, stored::sqlite_of, url_of};
+use crate::cluster::{Cluster, MINUTE, SECOND, add};
+use leasehold_entity::{
+    Storage, StorageError,
+    extension::admin::{Admin, Error},
+};
+use leasehold_service::{CallError, Reason};
+use leasehold_testkit::steps::eventually;
+
+const COMMAND: &str = "run `leasehold doctor --migrate --database URL` as the owner of the tables";
+
+/// Replaces the schemas in one transaction, like the runbook's restore. The tokens of another store would outrank those of the cluster.
+fn restore(cluster: &Cluster, release: &str) {
+    cluster.server().sql(&format!(
+        "BEGIN; DROP SCHEMA IF EXISTS leasehold, leasehold_entity CASCADE; {}; UPDATE leasehold_entity.owner SET fence = 0; COMMIT",
+        fixture(release, "postgres.sql")
+    ));
+}
+
+#[track_caller]
+fn assert_names_command<T>(result: Result<T, Error>) {
+    let error = result.err().unwrap();
+    assert!(matches!(&error, Error::Unavailable(why) if why.contains(COMMAND)), "{error:?}");
+}
+
+/// The command line opens these as they are, and an installation makes them current.
+async fn assert_last_release_is_usable_but_not_current(url: &str) {
+    let admin = Admin::open(url, false).await.unwrap();
+    assert!(admin.keys("cart", "", "", 9).await.unwrap().contains(&"ada".to_owned()));
+    assert_names_command(admin.need_current_tables().await);
+    Storage::install(url).await.unwrap();
+    admin.need_current_tables().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_sqlite_file_older_than_the_last_release_is_refused_until_a_replica_has_opened_it() {
+    for release in [WITHOUT_MESSAGES, WITH_MESSAGES] {
+        let (_cluster, url) = sqlite_of(release);
+        assert_names_command(Admin::open(&url, false).await);
+        Storage::connect(&url).await.unwrap();
+        Admin::open(&url, false).await.unwrap().need_current_tables().await.unwrap();
+    }
+    let (_cluster, url) = sqlite_of(WITH_HISTORIES);
+    assert_last_release_is_usable_but_not_current(&url).await;
+}
+
+#[tokio::test]
+async fn postgres_tables_older_than_the_last_release_are_refused_until_they_are_migrated() {
+    let cluster = Cluster::postgres().await;
+    cluster.sql("CREATE ROLE app LOGIN");
+    let app = url_of(cluster.server(), "app");
+    for release in [WITHOUT_MESSAGES, WITH_MESSAGES] {
+        restore(&cluster, release);
+        // This role may not upgrade them.
+        for opened in [Storage::connect(&app).await, Storage::install(&app).await] {
+            assert!(matches!(&opened, Err(StorageError::Config(why)) if why.contains(COMMAND)), "{opened:?}");
+        }
+        assert_names_command(Admin::open(&app, false).await);
+        Storage::connect(&format!("{}&migrate=true", url_of(cluster.server(), "postgres"))).await.unwrap();
+        Admin::open(&app, false).await.unwrap().need_current_tables().await.unwrap();
+    }
+    restore(&cluster, WITH_HISTORIES);
+    assert_last_release_is_usable_but_not_current(&cluster.url()).await;
+}
+
+#[tokio::test]
+async fn a_running_replica_fails_clearly_on_restored_tables_that_are_too_old_and_works_on_those_of_the_last_release()
+ {
+    let cluster = Cluster::postgres().await;
+    cluster.sql("CREATE ROLE app");
+    let replica = cluster.replica("a").await;
+    let cart = replica.carts.key("new").timeout(2 * MINUTE);
+    cluster.until("SELECT count(*) FROM @owner WHERE fence > 0", "2").await;
+    let states = "SELECT key, state FROM @state WHERE kind = 'cart' AND key IN ('ada', 'new')";
+
+    restore(&cluster, WITH_MESSAGES);
+    let restored = cluster.sql(states);
+    eventually("a call names the remedy", async || {
+        let result = add(&cart.timeout(SECOND), "refused").await;
+        assert!(result.is_err());
+        matches!(result, Err(CallError::NotDelivered(Reason::Database(why))) if why.contains(COMMAND))
+    })
+    .await;
+    assert_eq!(cluster.sql(states), restored);
+    Storage::install(&cluster.url()).await.unwrap();
+    assert_eq!(add(&cart, "tea").await, Ok(1));
+
+    restore(&cluster, WITH_HISTORIES);
+    assert_eq!(add(&cart, "milk").await, Ok(1));
+    assert_eq!(cluster.stored("new"), ["milk"]);
+    // The sweep has gone back to the function of that release.
+    cluster.until("SELECT count(*) FROM @history WHERE expires_at < now()", "0").await;
+}
 
 fn functions(cluster: &Cluster) -> String {
     cluster.sql(
@@ -49,17 +140,31 @@ async fn the_functions_of_an_earlier_release_are_replaced_also_when_they_have_co
 }
 
 #[tokio::test]
-async fn the_functions_of_a_later_revision_stay_even_if_a_table_is_missing() {
+async fn the_functions_of_a_later_revision_stay() {
     let cluster = Cluster::postgres().await;
     let sql = Storage::postgres_sql("leasehold").unwrap();
     cluster.server().sql(&sql.replace("revision CONSTANT int := ", "revision CONSTANT int := 9"));
     let later = functions(&cluster);
     Admin::open(&cluster.url(), true).await.unwrap().need_upgraded_tables().await.unwrap();
     assert_eq!(functions(&cluster), later);
+}
 
-    cluster.sql("DROP TABLE @task_run");
-    Storage::install(&cluster.url()).await.unwrap();
-    assert_eq!(functions(&cluster), later);
+#[tokio::test]
+#[ignore = "takes long"]
+async fn an_installation_may_take_longer_than_other_requests() {
+    let cluster = Cluster::postgres().await;
+    let url = url_of(cluster.server(), "postgres").replace("response_timeout=30s", "response_timeout=3s");
+    let mut other_installation = cluster.connect();
+    other_installation
+        .sql("BEGIN; SELECT pg_advisory_xact_lock(hashtextextended('leasehold entities', 0))")
+        .await;
+    let hold_up = async {
+        let has_waited = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory' AND now() > query_start + '3.5 s'";
+        cluster.until(has_waited, "1").await;
+        other_installation.sql("COMMIT").await;
+    };
+    let (installed, ()) = tokio::join!(Storage::install(&url), hold_up);
+    installed.unwrap();
 }
 
 #[tokio::test]
@@ -74,18 +179,6 @@ async fn a_rare_statement_needs_neither_its_function_nor_the_right_to_call_it() 
     for loss in ["REVOKE EXECUTE ON FUNCTION @run_statement FROM PUBLIC", "DROP FUNCTION @run_statement"] {
         cluster.sql(loss);
         assert_eq!(admin.keys("k", "", "", 9).await.unwrap(), ["ada"], "{loss}");
-    }
-}
-
-#[tokio::test]
-async fn an_installation_brings_back_a_function_that_was_dropped() {
-    let cluster = Cluster::postgres().await;
-    Storage::install(&cluster.url()).await.unwrap();
-    let latest = functions(&cluster);
-    for function in ["sweep_history", "sweep_history_of", "run_statement"] {
-        cluster.sql(&format!("DROP FUNCTION @{function}"));
-        Storage::install(&cluster.url()).await.unwrap();
-        assert_eq!(functions(&cluster), latest, "{function}");
     }
 }
 

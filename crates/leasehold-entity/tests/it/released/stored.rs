@@ -44,7 +44,7 @@ async fn assert_whole(cluster: &Cluster, url: &str) {
 }
 
 /// Also returns its address.
-fn sqlite_of(release: &str) -> (Cluster, String) {
+pub(super) fn sqlite_of(release: &str) -> (Cluster, String) {
     let cluster = Cluster::sqlite();
     let Database::Sqlite(dir) = &cluster.database else { unreachable!() };
     let db = rusqlite::Connection::open(dir.path().join("app.db")).unwrap();
@@ -82,8 +82,8 @@ async fn a_sqlite_file_with_histories_opens_whole() {
     Box::pin(assert_journals_go_on(&cluster, &url)).await;
 }
 
-/// Calls `check` for the schemas as the release has left them, and after each way to install. It gets the address of a role that
-/// owns nothing, and has only the grants of the release.
+/// Calls `check` after each way to install, and for the last release also for the schemas as it has left them. It gets the address of a
+/// role that owns nothing, and has only the grants of the release.
 async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &str)) {
     let cluster = Cluster::postgres().await;
     let server = cluster.server();
@@ -95,10 +95,12 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
     };
     let app = url_of(server, "app");
 
-    restore();
-    // A program that calls this at each start goes on working without the right to change the schema.
-    Storage::install(&app).await.unwrap();
-    check(&cluster, &app).await;
+    if release == WITH_HISTORIES {
+        restore();
+        // A program that calls this at each start goes on working without the right to change the schema.
+        Storage::install(&app).await.unwrap();
+        check(&cluster, &app).await;
+    }
 
     restore();
     Storage::install(&url_of(server, "keeper")).await.unwrap();
@@ -110,28 +112,12 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
 }
 
 #[tokio::test]
-async fn postgres_schemas_open_whole_as_they_are_and_after_an_installation() {
+async fn postgres_schemas_open_whole_after_an_installation() {
     with_each_installation(WITHOUT_MESSAGES, assert_whole).await;
 }
 
 #[tokio::test]
-async fn a_role_may_call_the_new_functions_if_it_could_commit_before() {
-    let cluster = Cluster::postgres().await;
-    let server = cluster.server();
-    server.sql("CREATE ROLE app LOGIN; CREATE ROLE stranger; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC");
-    server.sql(&fixture(WITHOUT_MESSAGES, "postgres.sql"));
-    server.sql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA leasehold_entity TO app");
-    Storage::install(&cluster.url()).await.unwrap();
-    let allowed = |role| {
-        cluster.sql(&format!(
-            "SELECT DISTINCT has_function_privilege('{role}', oid, 'EXECUTE') FROM pg_proc WHERE pronamespace = 'leasehold_entity'::regnamespace"
-        ))
-    };
-    assert_eq!(["app", "stranger"].map(allowed), ["t", "f"]);
-}
-
-#[tokio::test]
-async fn postgres_schemas_with_messages_open_whole_as_they_are_and_after_an_installation() {
+async fn postgres_schemas_with_messages_open_whole_after_an_installation() {
     with_each_installation(WITH_MESSAGES, async |cluster, url| {
         pass_for_the_original(cluster);
         assert_another_store_is_refused(cluster, url).await;

@@ -26,8 +26,6 @@ pub(super) struct Settings {
     pub(super) places: usize,
     pub(super) padding: usize,
     pub(super) restores: bool,
-    /// They lack the messages and the suspects.
-    pub(super) has_older_tables: bool,
     /// That of the first replica does not know the task.
     pub(super) has_older_program: bool,
 }
@@ -196,9 +194,7 @@ impl Entity for Office {
         self.require(due.is_some_and(|due| due < turn.now() + TICK), || {
             format!("I17: an alarm came at {:?} for {due:?}", turn.now())
         });
-        if !turn.shared().settings.has_older_tables {
-            self.note(turn, READER, 0, 0);
-        }
+        self.note(turn, READER, 0, 0);
         Ok(())
     }
 }
@@ -236,7 +232,7 @@ pub(super) async fn start(replica: Replica, shared: Arc<Shared>) -> Result<impl 
             tokio::select! {
                 _ = term.quiescing() => Ok::<_, BoxError>(()),
                 () = tick(&term, &events, &shared) => Ok(()),
-                fed = feed(&term, &storage), if !settings.has_older_tables => fed,
+                fed = feed(&term, &storage) => fed,
             }
         }
     };

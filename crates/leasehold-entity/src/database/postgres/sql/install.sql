@@ -8,9 +8,9 @@ DECLARE
   path pg_catalog.text := pg_catalog.current_setting('search_path');
   patience pg_catalog.text := pg_catalog.current_setting('lock_timeout');
   is_new pg_catalog.bool := false;
-  -- The tables and functions that were there before.
+  -- The tables, sequences, functions and types that were there before.
   earlier pg_catalog.oid[];
-  grant_statement pg_catalog.text;
+  command pg_catalog.text;
 BEGIN
 PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 PERFORM pg_advisory_xact_lock(hashtextextended('leasehold entities', 0));
@@ -48,11 +48,64 @@ END IF;
 EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);
 earlier := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = '@schema@'::regnamespace
-  UNION ALL SELECT oid FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace);
+  UNION ALL SELECT oid FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace
+  UNION ALL SELECT oid FROM pg_type WHERE typnamespace = '@schema@'::regnamespace);
 -- Commits queue up while this waits for a backup, or for a transaction that has sent a message.
 PERFORM set_config('lock_timeout', '2s', true);
 
 @parts@
+
+-- An administrator may upgrade what another role owns. So all that is new gets the owner, the rights and the publications of the table
+-- `owner`, which every release has. Functions run with the rights of their caller, so a role that could call one may call the new ones.
+FOR command IN
+  WITH model AS (
+    SELECT oid, relowner, relnamespace, coalesce(relacl, acldefault('r', relowner)) AS rights FROM pg_class
+    WHERE oid = '@schema@.owner'::regclass AND NOT is_new
+  ), object(oid, catalog, sort, name, owner, rights) AS (
+    SELECT c.oid, c.tableoid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid::regclass::text, c.relowner, c.relacl
+      FROM pg_class c, model WHERE c.relnamespace = model.relnamespace AND c.relkind IN ('r', 'p', 'v', 'm', 'S')
+    UNION ALL
+    SELECT p.oid, p.tableoid, 'ROUTINE', p.oid::regprocedure::text, p.proowner, coalesce(p.proacl, acldefault('f', p.proowner))
+      FROM pg_proc p, model WHERE p.pronamespace = model.relnamespace
+    UNION ALL
+    SELECT t.oid, t.tableoid, 'TYPE', t.oid::regtype::text, t.typowner, NULL FROM pg_type t, model WHERE t.typnamespace = model.relnamespace
+  ), added AS (
+    SELECT * FROM object WHERE oid <> ALL (earlier)
+  ), inherited(sort, grantee, privilege, is_grantable) AS (
+    SELECT 'TABLE', a.grantee, a.privilege_type, a.is_grantable FROM model, aclexplode(model.rights) a
+    UNION
+    -- A backup reads the sequences too, and the earliest tables have none.
+    SELECT 'SEQUENCE', a.grantee, a.privilege_type, a.is_grantable FROM model, aclexplode(model.rights) a WHERE a.privilege_type = 'SELECT'
+    UNION
+    SELECT o.sort, a.grantee, a.privilege_type, a.is_grantable FROM object o, aclexplode(o.rights) a
+      WHERE o.sort IN ('SEQUENCE', 'ROUTINE') AND o.oid = ANY (earlier)
+  )
+  SELECT statement FROM (
+    -- The sequence of a column and the row type of a table follow their table, and an array follows its element.
+    SELECT 1, format('ALTER %s %s OWNER TO %s', sort, name, model.relowner::regrole) FROM added, model
+      WHERE added.owner <> model.relowner
+        AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = added.catalog AND objid = added.oid AND deptype IN ('a', 'i'))
+    UNION ALL
+    -- All roles may call a new function by default.
+    SELECT 2, format('REVOKE ALL ON ROUTINE %s FROM PUBLIC', name) FROM added WHERE sort = 'ROUTINE'
+    UNION ALL
+    SELECT 3, format('GRANT %s ON %s %s TO %s%s', privilege, sort, name,
+        CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
+      FROM added JOIN inherited USING (sort)
+    UNION ALL
+    -- A publication of all tables, or of the schema, has the new ones already.
+    SELECT 4, format('ALTER PUBLICATION %I ADD TABLE %s', p.pubname, added.name)
+      FROM added JOIN pg_class c ON c.oid = added.oid AND c.relkind = 'r', model
+      JOIN pg_publication_rel r ON r.prrelid = model.oid JOIN pg_publication p ON p.oid = r.prpubid
+  ) statements(step, statement) ORDER BY step
+LOOP
+  BEGIN
+    EXECUTE command;
+  EXCEPTION WHEN insufficient_privilege THEN
+    -- The publication may belong to a third role, for example. The replicas work without this.
+    RAISE WARNING 'have this run by a role that may: %', command;
+  END;
+END LOOP;
 PERFORM set_config('lock_timeout', patience, true);
 EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insufficient_privilege OR read_only_sql_transaction
   OR lock_not_available THEN
@@ -67,16 +120,16 @@ END layout_1;
 IF to_regclass('@schema@.receipt') IS NOT NULL
   AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('@schema@.receipt_key') AND indisvalid) THEN
   BEGIN
+    PERFORM set_config('lock_timeout', '2s', true);
     IF pg_relation_size('@schema@.receipt') > 64 * 1024 * 1024 THEN
       RAISE WARNING 'there are many receipts, so run this yourself: %', CASE WHEN to_regclass('@schema@.receipt_key') IS NULL
         THEN 'CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)' ELSE 'REINDEX INDEX CONCURRENTLY @schema@.receipt_key' END;
     ELSIF to_regclass('@schema@.receipt_key') IS NULL THEN
       CREATE INDEX receipt_key ON @schema@.receipt (key);
     ELSE
-      PERFORM set_config('lock_timeout', '2s', true);
       REINDEX INDEX @schema@.receipt_key;
-      PERFORM set_config('lock_timeout', patience, true);
     END IF;
+    PERFORM set_config('lock_timeout', patience, true);
   EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction OR lock_not_available THEN
     RAISE WARNING 'the receipts were not indexed by their keys: %', SQLERRM;
   END;

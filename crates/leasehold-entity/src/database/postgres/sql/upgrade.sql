@@ -64,23 +64,11 @@ BEGIN
     running => running, most_rows => most_rows, most_bytes => most_bytes) r;
 END $$;
 
+-- Release 0.1.6 has this only for its own version of the function above.
+DROP FUNCTION IF EXISTS @schema@.read_messages(
+  text[], text[], text[], text[], bigint[], bigint[], bigint[], bigint[], text[], bigint[], bigint[], bigint, bigint);
+
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   RETURN greatest(@schema@.sweep_history(most), @schema@.sweep_expired('@schema@.receipt', most));
 END $$;
-
--- On what is new, each role gets the rights that it has on the owner rows, and on the function that commits.
-FOR grant_statement IN
-  SELECT format('GRANT %s ON %s TO %s', a.privilege_type, added.object, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
-  FROM (
-    SELECT c.oid::regclass::text, coalesce(model.relacl, acldefault('r', model.relowner)) FROM pg_class c, pg_class model
-      WHERE c.relnamespace = model.relnamespace AND c.relkind = 'r' AND c.oid <> ALL (earlier) AND model.oid = '@schema@.owner'::regclass
-    UNION ALL
-    SELECT 'FUNCTION ' || p.oid::regprocedure, coalesce(model.proacl, acldefault('f', model.proowner)) FROM pg_proc p, pg_proc model
-      WHERE p.pronamespace = model.pronamespace AND p.oid <> ALL (earlier)
-        AND model.pronamespace = '@schema@'::regnamespace AND model.proname = 'commit_batch' AND model.pronargs = 20
-  ) added(object, rights), aclexplode(added.rights) a
-  WHERE NOT is_new
-LOOP
-  EXECUTE grant_statement;
-END LOOP;
