@@ -18,6 +18,7 @@ pub(crate) mod descriptors;
 mod group;
 mod guard;
 mod keeper;
+mod kill;
 mod order;
 mod output;
 mod parent_death;
@@ -29,6 +30,7 @@ pub use account::Account;
 pub(crate) use cause::{display_program, locate};
 pub use guard::Guard;
 pub use keeper::Keeper;
+pub use kill::Kill;
 pub use order::{Order, Variables};
 pub(crate) use output::{Capture, Tail};
 pub use reaper::Reaper;
@@ -82,6 +84,8 @@ pub struct Child {
     stops_seen: u64,
     /// The number of INTs so far. The second one becomes KILL.
     interrupts: u32,
+    /// Whether an INT has become KILL.
+    is_interrupted: bool,
     /// Whether a TSTP was passed on since the command was last continued.
     pause_asked: bool,
 }
@@ -120,8 +124,8 @@ pub enum Suspended {
 pub struct GroupEnd {
     /// How the command itself ended.
     pub status: ChildStatus,
-    /// Whether the grace passed and KILL was sent.
-    pub killed: bool,
+    /// Why KILL was sent, if it was.
+    pub kill: Option<Kill>,
 }
 
 impl Child {
@@ -198,6 +202,7 @@ impl Child {
             relay,
             stops_seen: 0,
             interrupts: 0,
+            is_interrupted: false,
             pause_asked: false,
         })
     }
@@ -250,7 +255,10 @@ impl Child {
         match signal {
             Signal::CONT => {}
             Signal::TSTP if self.ignores_pauses() => {}
-            Signal::INT if self.interrupts > 0 => self.group.signal(Signal::KILL),
+            Signal::INT if self.interrupts > 0 => {
+                self.is_interrupted = true;
+                self.group.signal(Signal::KILL);
+            }
             Signal::INT | Signal::TERM | Signal::HUP | Signal::QUIT => {
                 self.interrupts += u32::from(signal == Signal::INT);
                 self.group.signal(signal);
@@ -370,6 +378,15 @@ impl Child {
         }
     }
 
+    /// Sends TERM to every member, and CONT in case it is stopped. The future completes when the group is gone.
+    pub fn terminate(&self) -> impl Future<Output = ()> + use<> {
+        self.group.signal(Signal::TERM);
+        self.group.signal(Signal::CONT);
+        let group = self.group.clone();
+        let keeper = self.keeper.clone();
+        async move { keeper.reaper.wait_until_gone(&group, &keeper).await }
+    }
+
     /// Ends the rest of the group, and returns when its last process is reaped.
     ///
     /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A `grace` of zero
@@ -379,12 +396,9 @@ impl Child {
     /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as another user.
     /// It may still be working, so the lease must not be released (I6).
     pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> GroupEnd {
-        let (group, keeper) = (self.group.clone(), self.keeper.clone());
-        let mut killed = grace.is_zero();
-        if !killed {
-            group.signal(Signal::TERM);
-            group.signal(Signal::CONT);
-            let gone = timeout(grace, keeper.reaper.wait_until_gone(&group, &keeper));
+        let mut killed = !self.is_gone();
+        if !grace.is_zero() {
+            let gone = timeout(grace, self.terminate());
             tokio::pin!(gone);
             killed = loop {
                 tokio::select! {
@@ -393,17 +407,21 @@ impl Child {
                 }
             };
         }
-        if killed {
-            keeper.reaper.kill(&group, Some(&keeper)).await;
-        }
-        let status = self.status().await;
+        let has_exited = self.state.borrow().ended.is_some();
+        let status = if killed { self.kill().await } else { self.status().await };
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
             if killed || matches!(status, ChildStatus::Signalled(_)) {
                 terminal.restore_modes();
             }
         }
-        GroupEnd { status, killed }
+        let kill = match (killed, has_exited) {
+            _ if self.is_interrupted => Some(Kill::SecondInterrupt),
+            (true, false) => Some(Kill::Command { grace }),
+            (true, true) => Some(Kill::Leftovers { grace }),
+            (false, _) => None,
+        };
+        GroupEnd { status, kill }
     }
 
     /// Kills the group at once, and returns when it is gone.

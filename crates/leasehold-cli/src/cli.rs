@@ -6,6 +6,7 @@
 mod crontab;
 pub mod duration;
 mod entity;
+mod health;
 mod holding;
 mod output;
 mod schedule;
@@ -17,6 +18,7 @@ mod waiting;
 
 pub use crontab::Crontab;
 pub use entity::{Checkpoint, Database, DeadLetters, Entity, EntityVerb, Failed, StuckBy};
+pub use health::HealthOptions;
 pub use holding::Holding;
 pub use output::Output;
 pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};

@@ -1,8 +1,11 @@
 //! Runs a command during one term of a lease, for all verbs that do so.
 
+mod drain;
 mod health;
+mod stop;
 
-pub(crate) use health::health_order;
+pub(crate) use drain::Drain;
+pub(crate) use health::HealthCheck;
 
 use crate::{
     child::{Capture, Child, ChildStatus, Keeper, Order, Reaper, Tail, Terminal},
@@ -16,12 +19,15 @@ use crate::{
     signals::Signals,
     supervise::{Passing, Supervised, supervise},
 };
+use drain::CommandDrain;
+use futures_util::future::OptionFuture;
 use leasehold::{Term, WorkEnd};
 use rustix::process::Signal;
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
+use stop::{KillReport, StopReason};
 
 /// A command, and how it is run under a lease.
 #[derive(Debug, Clone)]
@@ -30,9 +36,11 @@ pub(crate) struct Duty {
     /// The store, for the command's environment.
     pub(crate) url: String,
     pub(crate) grace: Duration,
-    /// The health check of the command.
-    pub(crate) health_cmd: Option<Order>,
-    pub(crate) health_every: Duration,
+    /// The drain of `elect`. Schedules drain before their terms are asked to end.
+    pub(crate) drain: Option<Drain>,
+    /// Whether the verb has the option `--drain`, so that a message may recommend it.
+    pub(crate) offers_drain: bool,
+    pub(crate) health: Option<HealthCheck>,
     /// The longest that the command may take.
     pub(crate) at_most_for: Option<Duration>,
     /// Whether it is the job of a schedule. Such jobs often come from cron, which leaves background processes alone.
@@ -68,12 +76,6 @@ pub(crate) enum DutyEnd {
     Signalled(Signal),
 }
 
-/// Why a command was ended.
-enum StopReason {
-    Quiesce,
-    GaveUp(String),
-}
-
 impl Duty {
     /// This duty for a slot of a schedule, which the command finds in its environment.
     pub(crate) fn of_slot(mut self, run: &leasehold::schedule::Run) -> Self {
@@ -98,9 +100,14 @@ impl Duty {
 
     /// Sets a variable for the command and for its health command.
     pub(crate) fn with(mut self, name: &'static str, value: String) -> Self {
-        self.health_cmd = self.health_cmd.map(|order| order.with(name, &value));
+        self.health = self.health.map(|health| health.with(name, &value));
         self.command = self.command.with(name, value);
         self
+    }
+
+    /// This duty for `elect`, with the value of its `--drain`.
+    pub(crate) fn with_drain(self, limit: Option<Duration>) -> Self {
+        Self { drain: limit.map(Drain::new), offers_drain: true, ..self }
     }
 
     /// This duty for one of `count` shards. Many such commands run at once, so none gets our input or terminal.
@@ -112,7 +119,9 @@ impl Duty {
     ///
     /// Dropping the future kills the command's group, and the term waits until that is gone.
     pub(crate) async fn perform(&self, term: &Term, signals: &mut Signals) -> DutyEnd {
-        if let Some(signal) = signals.pending_end() {
+        let drain = self.drain.as_ref().map(Drain::of_command);
+        let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
+        if let Some(signal) = signals.pending_end().or_else(|| is_stopping.then_some(Signal::TERM)) {
             term.pass_on();
             return DutyEnd::Signalled(signal);
         }
@@ -152,29 +161,31 @@ impl Duty {
                 return DutyEnd::NotStarted(error.into());
             }
         };
-        let may_go_on = || term.check().is_ok();
-        let must_end = async {
-            tokio::select! {
-                within = term.quiescing() => (usable_grace(self.grace, within), StopReason::Quiesce),
-                failure = self.watch_health(term) => self.give_up(term, "health-cmd", failure.to_string()),
-                most = time_limit(self.at_most_for) => {
-                    let most = humantime::format_duration(most);
-                    self.give_up(term, "at-most-for", format!("the command took longer than {most}"))
-                }
-            }
-        };
+        let kill_report = KillReport::new(term);
         // The guard needs new deadlines until the whole group is gone.
         let sending_deadlines = child.keep_trusted(move || trust.trusted_until());
-        let Supervised { ended, why, passed, left_some } = tokio::select! {
+        let running = async {
+            let must_end = self.must_end(term, drain.as_ref());
+            let supervised =
+                supervise(&mut child, signals, self.passing, || term.check().is_ok(), must_end).await;
+            let left_some = supervised.why.is_none() && !child.is_gone();
+            let ended = self.end(&mut child, supervised.why.as_ref(), drain.as_ref(), term, signals).await;
+            (supervised, left_some, ended)
+        };
+        let (Supervised { why, passed }, left_some, ended) = tokio::select! {
             biased;
-            supervised = supervise(&mut child, signals, self.passing, self.grace, may_go_on, must_end) => supervised,
+            ended = Box::pin(running) => ended,
             never = sending_deadlines => match never {},
         };
+        kill_report.cancel();
         span.set_exited(ended.status);
         if left_some && self.is_slot {
             tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }
         let has_lapsed = child.has_lapsed(ended.status);
+        if has_lapsed {
+            say::note(format_args!("lease {}: {}", term.name(), Child::LAPSED));
+        }
         let end = match &why {
             _ if ended.status.code() == 0 => WorkEnd::Finished,
             Some(_) => WorkEnd::Killed,
@@ -191,16 +202,33 @@ impl Duty {
             return wait_to_be_dropped().await;
         }
         match why {
-            _ if has_lapsed => {
-                say::note(format_args!("lease {}: {}", term.name(), Child::LAPSED));
-                DutyEnd::Lapsed
-            }
+            _ if has_lapsed => DutyEnd::Lapsed,
             Some(StopReason::GaveUp(why)) => DutyEnd::GaveUp(why),
-            Some(StopReason::Quiesce) => DutyEnd::Ended(ended.status),
+            Some(StopReason::Quiesce(_)) => DutyEnd::Ended(ended.status),
             None => DutyEnd::Exited {
                 status: ended.status,
                 on_request: was_requested(ended.status, passed, child.had_terminal()),
             },
+        }
+    }
+
+    /// Completes when the command must be ended.
+    async fn must_end(&self, term: &Term, drain: Option<&CommandDrain>) -> StopReason {
+        tokio::select! {
+            biased;
+            within = term.quiescing() => StopReason::Quiesce(within),
+            // The process limits the time itself.
+            Some(()) = OptionFuture::from(drain.map(CommandDrain::begun)) => StopReason::Quiesce(Duration::MAX),
+            unhealthy = self.watch_health(term) => {
+                let reason = unhealthy.failure.to_string();
+                say::note(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
+                self.give_up(term, "health-cmd", reason)
+            }
+            most = time_limit(self.at_most_for) => {
+                let reason = format!("the command took longer than {}", humantime::format_duration(most));
+                say::note(format_args!("lease {}: {reason}; giving up the lease", term.name()));
+                self.give_up(term, "at-most-for", reason)
+            }
         }
     }
 
@@ -225,11 +253,10 @@ impl Duty {
         term.pass_on();
     }
 
-    fn give_up(&self, term: &Term, by: &str, reason: String) -> (Duration, StopReason) {
-        say::note(format_args!("lease {}: {reason}; giving up the lease", term.name()));
+    fn give_up(&self, term: &Term, by: &str, reason: String) -> StopReason {
         let event = Event::Quiescing { by: by.to_owned(), reason: reason.clone() };
         self.events.put(term.name(), Some(term.fence()), &event);
-        (self.grace, StopReason::GaveUp(reason))
+        StopReason::GaveUp(reason)
     }
 
     /// Adds the variables of the term to an order.
@@ -283,11 +310,6 @@ async fn time_limit(at_most_for: Option<Duration>) -> Duration {
         }
         None => std::future::pending().await,
     }
-}
-
-/// The grace that fits into `within`. A tenth is kept for KILL and for reaping, so that the group is gone in time (I6).
-fn usable_grace(grace: Duration, within: Duration) -> Duration {
-    grace.min(within.saturating_sub(within / 10))
 }
 
 /// Whether the command was ended by a signal that we passed on, or that came from its terminal.

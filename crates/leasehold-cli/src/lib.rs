@@ -5,7 +5,7 @@
 //! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both together.
 //!   `terminal`: which process group is in the foreground.
 //! * `verbs`: what each verb does. `session`: the open store. `duty`: the command under a term, with its `notes`.
-//! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness notifications.
+//! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness and the stop timeout.
 //! * [`background_writer`]: non-blocking output, for [`say`] (messages), [`log`] and [`events`].
 //! * [`observed`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`: escapes control
 //!   characters.

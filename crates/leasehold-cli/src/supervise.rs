@@ -1,11 +1,10 @@
-//! Supervises a running command: passes signals on, handles its stops, and ends it when necessary.
+//! Supervises a running command: passes signals on, and handles its stops.
 
 use crate::{
-    child::{Child, ChildEvent, GroupEnd, Suspended},
+    child::{Child, ChildEvent, Suspended},
     signals::Signals,
 };
 use rustix::process::Signal;
-use std::{future::Future, time::Duration};
 
 /// Which signals go on to the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,61 +19,89 @@ pub enum Passing {
     None,
 }
 
-/// How a supervised command ended.
+/// Why the supervision of a command is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supervised<W> {
-    /// How the command and its group ended. Nothing of them is left.
-    pub ended: GroupEnd,
-    /// Why we ended it; `None` if it exited by itself.
+    /// Why it must end; `None` if it exited by itself.
     pub why: Option<W>,
     /// The last signal that was passed on.
     pub passed: Option<Signal>,
-    /// Whether it exited by itself, and left processes that had to be ended.
-    pub left_some: bool,
 }
 
-/// Supervises `child` until its group is empty.
+/// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its group.
 ///
-/// * If the command exits by itself, the rest of its group has `grace` to end.
-/// * When `must_end` completes, it gives the time that the command has to end.
-/// * After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the command stays
-///   stopped until the caller ends it.
+/// After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the command stays
+/// stopped until the caller ends it.
 pub async fn supervise<W>(
     child: &mut Child,
     signals: &mut Signals,
     passing: Passing,
-    grace: Duration,
     may_go_on: impl Fn() -> bool,
-    must_end: impl Future<Output = (Duration, W)>,
+    must_end: impl Future<Output = W>,
 ) -> Supervised<W> {
     tokio::pin!(must_end);
     let mut passed = None;
-    let (grace, why) = loop {
+    loop {
         tokio::select! {
             // A required end comes before a signal that would continue the command.
             biased;
-            (grace, why) = &mut must_end => break (grace, Some(why)),
+            why = &mut must_end => return Supervised { why: Some(why), passed },
             event = child.event() => match event {
-                ChildEvent::Exited(_) => break (grace, None),
+                ChildEvent::Exited(_) => return Supervised { why: None, passed },
                 ChildEvent::Stopped(_) => {
                     if child.suspend(signals).await == Suspended::Woken && may_go_on() {
                         child.resume();
                     }
                 }
             },
-            signal = signals.next() => match signal {
-                Signal::CONT => if may_go_on() { child.resume() },
-                Signal::INT if passing != Passing::All => child.note_interrupt(),
-                Signal::TERM if passing == Passing::AllButEnds => {}
-                _ if passing == Passing::None => {}
-                _ if passing == Passing::Notices && ![Signal::HUP, Signal::USR1, Signal::USR2].contains(&signal) => {}
-                signal => {
-                    passed = Some(signal);
-                    child.pass(signal);
-                }
-            },
+            signal = signals.next() => passed = on_signal(child, signal, passing, &may_go_on).or(passed),
         }
-    };
-    let left_some = why.is_none() && !child.is_gone();
-    Supervised { left_some, ended: child.end(grace, signals).await, why, passed }
+    }
+}
+
+/// Sends TERM to the group of `child`, and waits until it is gone. Returns the output of `over` if that completes first.
+///
+/// The exit of the command is not enough: it may be a shell, whose daemon still works.
+pub async fn drain<T>(
+    child: &mut Child,
+    signals: &mut Signals,
+    passing: Passing,
+    may_go_on: impl Fn() -> bool,
+    over: impl Future<Output = T>,
+) -> Option<T> {
+    let gone = child.terminate();
+    tokio::pin!(gone, over);
+    loop {
+        tokio::select! {
+            // The signal that ends the drain is consumed here. In the grace, it would count once more.
+            biased;
+            signal = signals.next() => {
+                on_signal(child, signal, passing, &may_go_on);
+            }
+            () = &mut gone => return None,
+            output = &mut over => return Some(output),
+        }
+    }
+}
+
+/// Returns the signal if it was passed on.
+fn on_signal(
+    child: &mut Child,
+    signal: Signal,
+    passing: Passing,
+    may_go_on: impl Fn() -> bool,
+) -> Option<Signal> {
+    match signal {
+        Signal::CONT if may_go_on() => child.resume(),
+        Signal::CONT => {}
+        Signal::INT if passing != Passing::All => child.note_interrupt(),
+        Signal::TERM if passing == Passing::AllButEnds => {}
+        _ if passing == Passing::None => {}
+        _ if passing == Passing::Notices && ![Signal::HUP, Signal::USR1, Signal::USR2].contains(&signal) => {}
+        signal => {
+            child.pass(signal);
+            return Some(signal);
+        }
+    }
+    None
 }

@@ -1,14 +1,27 @@
 //! Notifies systemd, if it has started us with a notification socket.
 
 use sd_notify::NotifyState;
+use std::time::Duration;
+
+/// The time for the releases after the commands have ended, as the manual recommends for `TimeoutStopSec`.
+const RELEASE_TIME: Duration = Duration::from_secs(10);
 
 /// Reports readiness although no command runs. Otherwise systemd would end a waiting replica of `Type=notify` after its
 /// start timeout.
 pub(crate) fn ready(status: String) {
-    // Sending blocks while systemd does not read. A failure cannot be helped, so it is ignored.
+    in_background(move || sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&status)]));
+}
+
+/// Asks for the time that the commands may take to end. Otherwise systemd would kill a drain after `TimeoutStopSec`.
+pub(crate) fn extend_stop_timeout(work: Duration) {
+    // The crate's own variant holds only 71 minutes.
+    let state = format!("EXTEND_TIMEOUT_USEC={}", (work + RELEASE_TIME).as_micros());
+    in_background(move || sd_notify::notify(&[NotifyState::Custom(&state)]));
+}
+
+/// Sending blocks while systemd does not read. A failure cannot be helped, so it is ignored.
+fn in_background(send: impl FnOnce() -> std::io::Result<()> + Send + 'static) {
     if std::env::var_os("NOTIFY_SOCKET").is_some() {
-        tokio::task::spawn_blocking(move || {
-            sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&status)])
-        });
+        tokio::task::spawn_blocking(send);
     }
 }

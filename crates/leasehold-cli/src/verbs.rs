@@ -27,7 +27,7 @@ use crate::{
     ancestor,
     child::{Order, Reaper},
     cli::{Cli, Fence, Holding, Output, Verb},
-    duty::{Duty, health_order},
+    duty::{Duty, HealthCheck},
     exit::Exit,
     observed::Observed,
     say,
@@ -63,8 +63,9 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     done.unwrap_or_else(|exit| exit)
 }
 
-/// Validates the ttl and the grace, before the store is opened.
+/// Validates the options of the lease, before the store is opened.
 fn timing(holding: &Holding) -> Result<Timing, Exit> {
+    holding.health.unused().into_iter().for_each(say::note);
     holding.timing().map_err(|error| {
         say::note(error);
         Exit::Usage
@@ -93,8 +94,9 @@ fn duty(
         command: ancestor::pass_on(Order::of_words(command).ok_or(Exit::Usage)?),
         url: session.url.clone(),
         grace: timing.grace(),
-        health_cmd: holding.health_cmd.as_deref().map(health_order).transpose()?,
-        health_every: timing.renew_every(),
+        drain: None,
+        offers_drain: false,
+        health: HealthCheck::new(&holding.health, timing)?,
         at_most_for: None,
         is_slot: false,
         shard: None,

@@ -6,6 +6,9 @@ use std::time::Duration;
 /// The longest wait, grace or measurement. For no limit, leave the option out.
 pub const MAX_SPAN: Duration = Duration::from_hours(24 * 366);
 
+/// The longest drain of `elect`. A handoff takes at most a day, and may need half of that to find a successor.
+const MAX_DRAIN: Duration = Duration::from_hours(12);
+
 /// Why a duration was refused.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
@@ -82,6 +85,14 @@ pub fn of_job(text: &str) -> Result<Duration, DurationError> {
         ));
     }
     Ok(span)
+}
+
+/// The drain of `elect`: 1 ms to 12 h.
+///
+/// # Errors
+/// [`DurationError`] names the bound.
+pub fn drain(text: &str) -> Result<Duration, DurationError> {
+    between(text, Duration::from_millis(1), MAX_DRAIN)
 }
 
 fn between(text: &str, least: Duration, most: Duration) -> Result<Duration, DurationError> {

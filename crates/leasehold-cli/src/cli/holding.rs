@@ -1,6 +1,6 @@
 //! How a lease is held while a command runs.
 
-use super::duration;
+use super::{HealthOptions, duration};
 use leasehold::{
     LeaseName,
     store::{Timing, TimingError},
@@ -26,10 +26,9 @@ pub struct Holding {
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
     pub grace: Option<Duration>,
 
-    /// A shell command that runs as often as the lease is renewed. If it fails or hangs, the command is ended and the lease
-    /// released.
-    #[arg(long, alias = "pulse-cmd", value_name = "CMD")]
-    pub health_cmd: Option<String>,
+    /// Its health check.
+    #[command(flatten)]
+    pub health: HealthOptions,
 
     /// Let the store notice a crash of this process, so that the next replica does not wait for the ttl. Use it only if
     /// the resource checks fence tokens.

@@ -28,10 +28,10 @@ pub enum Verb {
     Run(Run),
     /// Run a command whenever this replica is the leader, until a signal ends it.
     ///
-    /// TERM and INT end the command (TERM, the grace, KILL; a second INT is KILL), release the lease and exit with 0.
-    /// Other signals go to the command's process group. When the command exits, leasehold releases the lease and competes
-    /// for it again, after a pause that grows if this happens often. leasehold cannot end processes that leave the group
-    /// (a daemon, `docker run -d`).
+    /// TERM and INT end the command (TERM, the grace, KILL; a second INT is KILL), release the lease and exit with 0. With
+    /// `--drain`, the command may take longer. Other signals go to the command's process group. When the command exits,
+    /// leasehold releases the lease and competes for it again, after a pause that grows if this happens often. leasehold
+    /// cannot end processes that leave the group (a daemon, `docker run -d`).
     #[command(after_help = exit::OF_ELECT, after_long_help = long(exit::OF_ELECT))]
     Elect(Elect),
     /// Run a command on a schedule, on one of several hosts each time, until a signal ends it.
@@ -208,6 +208,13 @@ pub struct Elect {
     /// The exit status if it is lost.
     #[command(flatten)]
     pub lost: Losing,
+    /// On TERM, INT or a handoff, send TERM to the command, and give it this long to finish, at most 12h. The lease is renewed
+    /// meanwhile, so it may be longer than the ttl [default: no wait].
+    ///
+    /// Then the command is ended as usual: it gets TERM again and, after the grace, KILL. A second signal ends the wait, and so
+    /// does a lease that is about to be lost. A command whose health check has failed gets only the grace.
+    #[arg(long, value_name = "DUR", value_parser = duration::drain, allow_hyphen_values = true)]
+    pub drain: Option<Duration>,
     /// Its shards.
     #[command(flatten)]
     pub sharding: Sharding,
@@ -306,7 +313,7 @@ pub struct Handoff {
     #[arg(long, value_name = "REPLICA", value_parser = |id: &str| ReplicaId::new(id))]
     pub to: Option<ReplicaId>,
     /// The time limit for finding a successor and for the work to finish. The later steps have limits of their own
-    /// [default: 30s, and more on a slow store].
+    /// [default: 30s, more on a slow store, and the leader's --drain on top].
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
     pub within: Option<Duration>,
     /// The reason, which the leader's events show. At most 500 bytes are sent.

@@ -6,21 +6,78 @@
 use super::Duty;
 use crate::{
     child::{Child, ChildEvent, ChildStatus, Keeper, Order, SpawnError, locate},
+    cli::HealthOptions,
     exit::Exit,
     say,
 };
-use leasehold::Term;
+use leasehold::{Term, store::Timing};
 use std::{path::Path, sync::LazyLock, time::Duration};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+
+/// A health command, and when its failures end the command.
+#[derive(Debug, Clone)]
+pub(crate) struct HealthCheck {
+    order: Order,
+    interval: Duration,
+    timeout: Duration,
+    /// So many failures in a row end the command.
+    retries: u32,
+    start_period: Duration,
+}
+
+impl HealthCheck {
+    /// The defaults are not Docker's, but what released command lines do: the first failure counts, and times follow the ttl.
+    pub(crate) fn new(options: &HealthOptions, timing: &Timing) -> Result<Option<Self>, Exit> {
+        let Some(script) = &options.health_cmd else { return Ok(None) };
+        Ok(Some(Self {
+            order: health_order(script)?,
+            interval: options.health_interval.unwrap_or_else(|| timing.renew_every()),
+            timeout: options.health_timeout.unwrap_or_else(|| timing.renew_every()),
+            retries: options.health_retries.unwrap_or(1),
+            start_period: options.health_start_period.unwrap_or_default(),
+        }))
+    }
+
+    /// Sets a variable for the health command.
+    pub(super) fn with(self, name: &'static str, value: &str) -> Self {
+        Self { order: self.order.with(name, value), ..self }
+    }
+}
 
 /// Why a lease is given up although it could be renewed.
+pub(super) struct Unhealthy {
+    /// The last failure.
+    pub(super) failure: HealthFailure,
+    /// Whether a check of this term has succeeded.
+    was_healthy: bool,
+}
+
+impl Unhealthy {
+    /// Names the option that helps if the command was only slow.
+    pub(super) const fn advice(&self) -> &'static str {
+        match (&self.failure, self.was_healthy) {
+            (HealthFailure::Hung(_), true) => {
+                "raise --health-timeout for a slow check, or --health-retries to allow more failures in a row"
+            }
+            (HealthFailure::Hung(_), false) => {
+                "no check has succeeded: raise --health-timeout for a slow check, or --health-start-period for a slow start"
+            }
+            (HealthFailure::Failed(_), false) => {
+                "no check has succeeded: raise --health-start-period for a slow start"
+            }
+            _ => "raise --health-retries to allow more failures in a row",
+        }
+    }
+}
+
+/// Why one check has failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HealthFailure {
+pub(super) enum HealthFailure {
     /// The check failed.
     #[error("the health command ended with status {}", .0.code())]
     Failed(ChildStatus),
     /// The check did not end in time.
-    #[error("the health command did not end within {0:?}")]
+    #[error("the health command did not end within {0:?}, and was killed")]
     Hung(Duration),
     /// The check could not be started.
     #[error("the health command cannot be started: {0}")]
@@ -30,7 +87,7 @@ pub(crate) enum HealthFailure {
 const SHELL: &str = "/bin/sh";
 
 /// How the health command is started: by the shell, or directly in an image that has none.
-pub(crate) fn health_order(script: &str) -> Result<Order, Exit> {
+fn health_order(script: &str) -> Result<Order, Exit> {
     static HAS_SHELL: LazyLock<bool> = LazyLock::new(|| Path::new(SHELL).exists());
     if *HAS_SHELL {
         return Ok(Order::new(SHELL.into(), vec!["-c".into(), script.into()]).apart());
@@ -47,30 +104,73 @@ pub(crate) fn health_order(script: &str) -> Result<Order, Exit> {
 }
 
 impl Duty {
-    /// Runs the check as often as the lease is renewed, and completes only when it fails.
-    pub(super) async fn watch_health(&self, term: &Term) -> HealthFailure {
-        let Some(order) = self.health_cmd.clone() else { return std::future::pending().await };
-        let order = self.with_term_variables(term, None, order.with_user(self.command.other_user().cloned()));
-        // A keeper of its own, so that a check whose start hangs does not delay the end of the command.
-        let keeper = Keeper::of_term(term, &self.reaper);
+    /// Runs the check again and again, and completes only when it has failed too often.
+    pub(super) async fn watch_health(&self, term: &Term) -> Unhealthy {
+        let Some(health) = &self.health else { return std::future::pending().await };
+        let order = health.order.clone().with_user(self.command.other_user().cloned());
+        let mut checker = Checker {
+            order: self.with_term_variables(term, None, order),
+            timeout: health.timeout,
+            term,
+            keeper: Keeper::of_term(term, &self.reaper),
+            has_warned: false,
+        };
+        let started = Instant::now();
+        let mut was_healthy = false;
+        let mut failures = 0;
         loop {
             // The pause comes first, to give the command time to start.
-            sleep(self.health_every).await;
-            let start = Child::spawn(&keeper, order.clone(), None, || term.grant().trusted_until());
-            let mut check = match timeout(self.health_every, start).await {
-                Ok(Ok(Some(check))) => check,
-                Ok(Ok(None)) => return super::wait_to_be_dropped().await,
-                Ok(Err(error)) => return HealthFailure::NotStarted(error),
-                Err(_) => return HealthFailure::Hung(self.health_every),
-            };
-            let ended = timeout(self.health_every, wait_for_exit(&mut check)).await;
-            // Also ends the processes that it has left.
-            check.kill().await;
-            match ended {
-                Ok(ChildStatus::Exited(0)) => {}
-                Ok(status) => return HealthFailure::Failed(status),
-                Err(_) => return HealthFailure::Hung(self.health_every),
+            sleep(health.interval).await;
+            let is_starting = !was_healthy && started.elapsed() < health.start_period;
+            match checker.check().await {
+                Ok(()) => {
+                    was_healthy = true;
+                    failures = 0;
+                }
+                Err(failure) if is_starting => {
+                    tracing::info!(lease = %term.name(), "{failure}; this does not count in the start period");
+                }
+                Err(failure) => {
+                    failures += 1;
+                    if failures >= health.retries {
+                        return Unhealthy { failure, was_healthy };
+                    }
+                    tracing::warn!(lease = %term.name(), "{failure}; this is failure {failures} of {}", health.retries);
+                }
             }
+        }
+    }
+}
+
+/// Runs the checks of one term.
+struct Checker<'a> {
+    order: Order,
+    timeout: Duration,
+    term: &'a Term,
+    /// A keeper of its own, so that a check whose start hangs does not delay the end of the command.
+    keeper: Keeper,
+    /// Whether background processes were reported. Each check would leave them again.
+    has_warned: bool,
+}
+
+impl Checker<'_> {
+    async fn check(&mut self) -> Result<(), HealthFailure> {
+        let trust = self.term.grant();
+        let start = Child::spawn(&self.keeper, self.order.clone(), None, || trust.trusted_until());
+        let started = timeout(self.timeout, start).await.map_err(|_| HealthFailure::Hung(self.timeout))?;
+        let Some(mut check) = started.map_err(HealthFailure::NotStarted)? else {
+            return super::wait_to_be_dropped().await;
+        };
+        let ended = timeout(self.timeout, wait_for_exit(&mut check)).await;
+        if ended.is_ok() && !self.has_warned && !check.is_gone() {
+            self.has_warned = true;
+            tracing::warn!(lease = %self.term.name(), "the health command left processes in the background, which were killed");
+        }
+        check.kill().await;
+        match ended {
+            Ok(ChildStatus::Exited(0)) => Ok(()),
+            Ok(status) => Err(HealthFailure::Failed(status)),
+            Err(_) => Err(HealthFailure::Hung(self.timeout)),
         }
     }
 }

@@ -39,6 +39,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let words = cron.command.clone();
     let mut duty = duty(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     duty.output = cron.output;
+    duty.offers_drain = true;
     let grace = duty.grace;
     let (command, mut ends) = SlotCommand::new(duty, cron.promised.at_most_for);
 
@@ -46,7 +47,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let schedule = started.map_err(|error| schedule_failed(&error))?;
     systemd::ready(format!("waiting for the slots of {}", cron.holding.name));
     let exit = until_asked_to_end(&mut signals, &mut ends, &command).await;
-    drain(&cron.draining, [&schedule], &mut signals).await;
+    drain(&cron.draining, [&schedule], grace, &mut signals).await;
     // The node's shutdown also stops the schedule.
     session.shut_down(&node, grace + REAP_TIMEOUT).await;
     drop(schedule);
@@ -86,10 +87,12 @@ fn is_executable(program: &Path) -> bool {
 pub(super) async fn drain(
     draining: &Draining,
     schedules: impl IntoIterator<Item = &Schedule>,
+    grace: Duration,
     signals: &mut Signals,
 ) {
     let Some(within) = draining.drain else { return };
     say::to_a_person("draining: running commands may finish; another TERM or INT ends them");
+    systemd::extend_stop_timeout(within + grace);
     tokio::select! {
         _ = timeout(within, join_all(schedules.into_iter().map(Schedule::drain))) => {}
         _ = signals.next_end_beside(|| true) => {}

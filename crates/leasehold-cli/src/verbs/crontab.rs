@@ -182,7 +182,7 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     };
     let served = host.serve(jobs, &mut signals).await;
     let schedules = host.running.values().map(|(_, schedule)| schedule).chain(&host.draining);
-    cron::drain(&crontab.draining, schedules, &mut signals).await;
+    cron::drain(&crontab.draining, schedules, host.grace, &mut signals).await;
     host.session.shut_down(&host.node, host.grace + REAP_TIMEOUT).await;
     host.reaper.settle().await;
     host.session.finish();
@@ -251,7 +251,8 @@ impl Host<'_> {
                 self.observed,
             ) {
                 Ok(duty) => {
-                    let duty = Duty { command: ancestor::pass_on(job.order()), output: cron.output, ..duty };
+                    let command = ancestor::pass_on(job.order());
+                    let duty = Duty { command, output: cron.output, offers_drain: true, ..duty };
                     Ok((job, duty))
                 }
                 Err(exit) => {

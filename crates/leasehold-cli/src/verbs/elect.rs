@@ -17,7 +17,7 @@ use crate::{
     systemd,
 };
 use leasehold::{
-    BoxError, Election, LeaseName, Node, Position, Term,
+    BoxError, Election, Fence, LeaseName, Node, Position, Term,
     observe::Standing,
     store::{LeaseState, campaign::Defeat},
 };
@@ -49,7 +49,7 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     if let Some(count) = elect.sharding.shards {
         return Box::pin(shards::elect(elect, count, common, observed)).await;
     }
-    let Elect { holding, waiting, lost, command, .. } = elect;
+    let Elect { holding, waiting, lost, drain, command, .. } = elect;
     let timing = timing(&holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     // Without `--wait` or `--try`, the wait for the store has no limit either.
@@ -61,7 +61,10 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     let node = session.node(observed).await?;
     // TERM and INT are handled here, so that the lease is released in order.
     let duty = duty(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
-    let grace = duty.grace;
+    let duty = duty.with_drain(drain);
+    let ending = duty.grace + REAP_TIMEOUT;
+    let drain = duty.drain.clone();
+    let announcement = drain.as_ref().map(|drain| drain.announce(&session, &node, duty.grace));
 
     let working = Arc::new(AtomicBool::new(false));
     let (stop, mut stops) = mpsc::unbounded_channel();
@@ -107,7 +110,14 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
             }
         }
     };
-    let was_lost = resign(&mut election, &session, &node, grace).await;
+    let term = election.leading();
+    if let Some(drain) = drain {
+        drain.run(&node, ending, &mut signals).await;
+    }
+    drop(announcement);
+    // This ends the election too. Its standings stay readable.
+    session.shut_down(&node, ending).await;
+    let was_lost = was_lost(&mut election, term).await;
     reaper.settle().await;
     let exit = match reason {
         StopReason::Fatal(exit) => exit,
@@ -238,11 +248,8 @@ fn say_may_be_held(name: &LeaseName) {
     ));
 }
 
-/// Shuts down, and returns whether the lease was lost before it was released.
-async fn resign(election: &mut Election, session: &Session, node: &Node, grace: Duration) -> bool {
-    let term = election.leading();
-    // This ends the election too. Its standings stay readable.
-    session.shut_down(node, grace + REAP_TIMEOUT).await;
+/// Whether the lease of the last `term` was lost before it was released.
+async fn was_lost(election: &mut Election, term: Option<Fence>) -> bool {
     let lost = async {
         while let Some(change) = election.standings().next().await {
             // The stream begins with the first term.

@@ -165,14 +165,21 @@ async fn run(
     let lost = async {
         gate.lost().await;
         // Another command may be writing already.
-        (if gate.is_removed() { Duration::ZERO } else { LAST_GRACE }, ())
+        if gate.is_removed() { Duration::ZERO } else { LAST_GRACE }
     };
     let guarding = child.keep_trusted(end);
-    let Supervised { ended, why, .. } = tokio::select! {
+    let running = async {
+        let Supervised { why, .. } = supervise(&mut child, signals, Passing::All, is_held, lost).await;
+        (why, child.end(why.unwrap_or(GRACE), signals).await)
+    };
+    let (why, ended) = tokio::select! {
         biased;
-        supervised = supervise(&mut child, signals, Passing::All, GRACE, is_held, lost) => supervised,
+        ended = running => ended,
         never = guarding => match never {},
     };
+    if let Some(kill) = ended.kill {
+        say::note(format_args!("resource {}: {kill}", check.resource));
+    }
     if why.is_none() && child.has_lapsed(ended.status) {
         say::note(format_args!("resource {}: {}", check.resource, Child::LAPSED));
         return Exit::Lost(Exit::LOST);

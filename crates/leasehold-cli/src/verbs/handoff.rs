@@ -11,6 +11,7 @@ use super::status::named::Composite;
 use crate::{
     cli::{Common, Handoff},
     config,
+    duty::Drain,
     events::ms,
     exit::Exit,
     observed, say,
@@ -39,7 +40,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 const MARGIN: Duration = Duration::from_secs(5);
 /// A leader that has sent no news for so long will send no more. While it waits for a successor's start, it does every 2 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The default of `--within`.
+/// The default of `--within`, apart from the leader's drain.
 const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
 /// How many reads a message and its answer may last, on the store that needs the most requests for them.
 const READS_OF_AN_EXCHANGE: u32 = 25;
@@ -105,6 +106,15 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
+    let within = match handoff.within {
+        Some(within) => within,
+        None => {
+            let drain =
+                Drain::announced_by(&session, &claim.replica).await.map_err(|error| store_failed(&error))?;
+            // Half of the default is for finding a successor, and the first candidate may be dead.
+            DEFAULT_WITHIN.max(exchange * 3) + drain
+        }
+    };
     // A new id, because two readers of one inbox would take each other's messages.
     let me = config::default_replica();
     let inbox = session.ask(Verb::Inbox, session.store.inbox(&me)).await?;
@@ -112,8 +122,7 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         id: start.id,
         lease: name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
-        // Half of it is for finding a successor, and the first candidate may be dead.
-        within: handoff.within.unwrap_or_else(|| DEFAULT_WITHIN.max(exchange * 3)),
+        within,
         reason: handoff.reason.as_str().into(),
         trace: observed::current_trace(),
     };

@@ -84,8 +84,12 @@ async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
         status = timeout(TIMEOUT, exited) => status,
         never = guarding => match never {},
     };
+    let left_some = !child.is_gone();
     child.kill().await;
     match status {
+        Ok(status) if left_some => {
+            Err(format!("ended with {status}, and left processes in the background, which were killed"))
+        }
         Ok(ChildStatus::Exited(0)) => Ok(()),
         Ok(status) => Err(format!("ended with {status}")),
         Err(_) => Err(format!("was killed after {TIMEOUT:?}")),

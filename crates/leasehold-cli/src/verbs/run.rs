@@ -202,7 +202,7 @@ pub(super) fn hold_failed(error: &HoldError, conflict_exit_code: u8, lost: Exit)
         },
         HoldError::Lost(why) => {
             let cause = &why.cause;
-            say::note(format_args!("lease {} was lost: {cause}; the command was killed", why.name));
+            say::note(format_args!("lease {} was lost: {cause}", why.name));
             return lost;
         }
         _ => Exit::Internal,

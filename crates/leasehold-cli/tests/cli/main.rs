@@ -13,6 +13,7 @@ mod bucket;
 mod cases;
 mod collectors;
 mod composites;
+mod daemons;
 mod ending;
 mod entities;
 mod environment;

@@ -21,7 +21,7 @@ pub(super) async fn elect(
     common: Common,
     observed: &Observed,
 ) -> Result<Exit, Exit> {
-    let Elect { holding, sharding, command, .. } = elect;
+    let Elect { holding, sharding, drain, command, .. } = elect;
     let timing = timing(&holding)?;
     Layout::new(&holding.name, count).map_err(shards_failed)?;
     crate::child::descriptors::raise_limit();
@@ -29,8 +29,12 @@ pub(super) async fn elect(
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
     let node = session.node(observed).await?;
     let duty = duty(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
+    let duty = duty.with_drain(drain);
     // Up to half of it is for finding the successor.
     let ending = (duty.grace + REAP_TIMEOUT) * 2;
+    let move_within = ending.max(Duration::from_secs(30)) + drain.unwrap_or_default();
+    let drain = duty.drain.clone();
+    let announcement = drain.as_ref().map(|drain| drain.announce(&session, &node, duty.grace));
 
     let (stop, mut stops) = mpsc::unbounded_channel();
     let joining = node
@@ -41,7 +45,7 @@ pub(super) async fn elect(
         .weight(sharding.weight)
         .settle(sharding.settle)
         .keep_note_on_failure(sharding.keep_note_on_failure)
-        .move_within(ending.max(Duration::from_secs(30)))
+        .move_within(move_within)
         .lead(move |shard, term| {
             lead(duty.clone().of_shard(shard, count), term, Arc::default(), stop.clone())
         });
@@ -61,6 +65,10 @@ pub(super) async fn elect(
         _ = signals.next_end_beside(|| false) => Exit::Done,
         exit = running => exit,
     };
+    if let Some(drain) = drain {
+        drain.run(&node, ending, &mut signals).await;
+    }
+    drop(announcement);
     session.shut_down(&node, ending).await;
     reaper.settle().await;
     session.finish();

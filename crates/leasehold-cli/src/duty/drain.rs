@@ -1,0 +1,163 @@
+//! `elect --drain`: the time that commands get to finish after TERM, when their term ends on purpose.
+//!
+//! A drain comes before the usual end, which is TERM, the grace and KILL. The lease is renewed meanwhile. The guard knows
+//! nothing of a drain, and still kills the command at the end of trust.
+
+use crate::{say, session::Session, signals::Signals, systemd};
+use leasehold::{
+    LeaseName, Node, ReplicaId, RosterEntry,
+    store::{AttemptId, Candidacy, StoreError},
+};
+use sha2::{Digest, Sha256};
+use std::time::Duration;
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+
+/// How long a process that was told to stop looks for successors before it drains anyway. The library would take up to half
+/// of the whole time for that.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the announcement of a drain lasts without a refresh. It is long, because an outdated one does no harm.
+const ANNOUNCEMENT_TTL: Duration = Duration::from_mins(1);
+/// The pause after a first announcement that failed. It is short, because a handoff may be asked for at any time.
+const ANNOUNCEMENT_RETRY: Duration = Duration::from_secs(1);
+
+/// How far this process is with its stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Running,
+    /// It looks for successors. Each command drains as soon as it has one.
+    Searching,
+    Draining,
+    /// A second signal has come, or no command is left.
+    Over,
+}
+
+/// The drain of this process. Clones share their state.
+#[derive(Debug, Clone)]
+pub(crate) struct Drain {
+    limit: Duration,
+    /// Each running command has a receiver.
+    stage: watch::Sender<Stage>,
+}
+
+/// A drain, as one command sees it. The process drains until all of these are dropped.
+pub(super) struct CommandDrain {
+    pub(super) limit: Duration,
+    stage: watch::Receiver<Stage>,
+}
+
+/// Tells `leasehold handoff` how long the commands of this replica may take to end, until it is dropped.
+pub(crate) struct Announcement {
+    _task: JoinSet<()>,
+}
+
+impl Drain {
+    pub(crate) fn new(limit: Duration) -> Self {
+        Self { limit, stage: watch::Sender::new(Stage::Running) }
+    }
+
+    pub(super) fn of_command(&self) -> CommandDrain {
+        CommandDrain { limit: self.limit, stage: self.stage.subscribe() }
+    }
+
+    /// Keeps an entry in the roster of this replica's drain. Its priority is the drain and the grace, in seconds.
+    pub(crate) fn announce(&self, session: &Session, node: &Node, grace: Duration) -> Announcement {
+        let entry = Candidacy {
+            name: roster(node.replica()),
+            replica: node.replica().clone(),
+            id: AttemptId::random(),
+            priority: i32::try_from((self.limit + grace).as_secs()).unwrap_or(i32::MAX),
+        };
+        let ttl = ANNOUNCEMENT_TTL.max(session.store.capabilities().min_ttl);
+        let node = node.clone();
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            loop {
+                match RosterEntry::announce(&node, entry.clone(), ttl).await {
+                    Ok(_kept) => std::future::pending().await,
+                    Err(error) => tracing::debug!(%error, "the drain could not be announced"),
+                }
+                sleep(ANNOUNCEMENT_RETRY).await;
+            }
+        });
+        Announcement { _task: task }
+    }
+
+    /// How long the commands of `replica` may take to end. It is zero if that replica has announced no drain.
+    pub(crate) async fn announced_by(session: &Session, replica: &ReplicaId) -> Result<Duration, StoreError> {
+        let entries = session.handle.candidates(&roster(replica)).await?;
+        let seconds = entries.iter().filter_map(|entry| u64::try_from(entry.priority).ok()).max();
+        Ok(Duration::from_secs(seconds.unwrap_or(0)))
+    }
+
+    /// Begins to shut the node down, and waits until its commands have ended, or another signal asks to end. `ending` is the
+    /// time that a command needs after its drain.
+    ///
+    /// The caller then shuts the node down with its usual limit, so that a store that is down does not get the drain's time.
+    pub(crate) async fn run(&self, node: &Node, ending: Duration, signals: &mut Signals) {
+        self.stage.send_replace(Stage::Searching);
+        if !self.stage.is_closed() {
+            let within = SEARCH_TIMEOUT + self.limit + ending;
+            say::to_a_person(
+                "draining: running commands get TERM and may finish; another TERM or INT ends them",
+            );
+            systemd::extend_stop_timeout(within);
+            let drained = async {
+                sleep(SEARCH_TIMEOUT).await;
+                self.stage.send_replace(Stage::Draining);
+                sleep(self.limit + ending).await;
+            };
+            tokio::select! {
+                biased;
+                // The shutdown goes on in the background. It gets twice the time, because it promises the commands only half.
+                _ = node.shutdown(within * 2) => {}
+                () = drained => {}
+                () = self.stage.closed() => {}
+                _ = signals.next_end_beside(|| true) => {}
+            }
+        }
+        self.stage.send_replace(Stage::Over);
+    }
+}
+
+impl CommandDrain {
+    /// Whether the process was told to stop, so that no command may start.
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.stage.borrow() > Stage::Running
+    }
+
+    /// Completes when the command must begin to drain, even without a successor.
+    pub(super) async fn begun(&self) {
+        self.reached(Stage::Draining).await;
+    }
+
+    /// Completes when the process waits no longer.
+    pub(super) async fn over(&self) {
+        self.reached(Stage::Over).await;
+    }
+
+    async fn reached(&self, stage: Stage) {
+        // This cannot fail, because the command's duty has a sender.
+        self.stage.clone().wait_for(|present| *present >= stage).await.ok();
+    }
+}
+
+/// The roster `drain~HASH` of a replica. This is a stored format. The id is hashed, because it may be as long as a name.
+fn roster(replica: &ReplicaId) -> LeaseName {
+    let hash: String =
+        Sha256::digest(replica.as_str())[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    LeaseName::new(format!("drain~{hash}")).expect("a short name")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hash is the first half of what `printf one | sha256sum` prints.
+    #[test]
+    fn the_name_of_the_roster_never_changes() {
+        assert_eq!(
+            roster(&ReplicaId::new("one").unwrap()).as_str(),
+            "drain~7692c3ad3540bb803c020b3aee66cd88"
+        );
+    }
+}

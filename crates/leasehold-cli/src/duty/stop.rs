@@ -1,0 +1,139 @@
+//! Ends the command of a duty, and reports if it had to be killed.
+
+use super::{Duty, drain::CommandDrain};
+use crate::{
+    child::{Child, GroupEnd},
+    say,
+    signals::Signals,
+    supervise,
+};
+use leasehold::Term;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The most time that is kept for KILL and for reaping, however long the command may take.
+const MAX_KILL_TIME: Duration = Duration::from_secs(2);
+/// The longest wait without reading the trust, because the timer does not count the time of a suspend.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why a command is ended.
+pub(super) enum StopReason {
+    /// The term ends within this time, on purpose or because renewals fail.
+    Quiesce(Duration),
+    /// The health check has failed, or the command took too long. The text says which.
+    GaveUp(String),
+}
+
+/// The grace of a command, and what would give it more time.
+#[derive(Clone, Copy)]
+struct Grace {
+    length: Duration,
+    advice: &'static str,
+}
+
+const RAISE_GRACE: &str = "a longer --grace gives it more time";
+const RAISE_DRAIN: &str = "a longer --drain gives it more time";
+const RAISE_WITHIN: &str = "the handoff allowed no more: a longer `handoff --within` gives it more time";
+const LEASE_ENDS: &str = "the lease could not be renewed, and then only --grace counts";
+const SECOND_SIGNAL: &str = "a second signal has cut its drain short";
+
+impl Duty {
+    /// Ends what is left of the command's group. `why` is `None` if the command has exited by itself.
+    pub(super) async fn end(
+        &self,
+        child: &mut Child,
+        why: Option<&StopReason>,
+        drain: Option<&CommandDrain>,
+        term: &Term,
+        signals: &mut Signals,
+    ) -> GroupEnd {
+        let grace = match why {
+            Some(StopReason::Quiesce(within)) => self.quiesce(child, *within, drain, term, signals).await,
+            Some(StopReason::GaveUp(_)) | None => Grace { length: self.grace, advice: RAISE_GRACE },
+        };
+        let ended = child.end(grace.length, signals).await;
+        if let Some(kill) = ended.kill {
+            let advice = if kill.is_after_grace() { format!("; {}", grace.advice) } else { String::new() };
+            say::note(format_args!("lease {}: {kill}{advice}", term.name()));
+        }
+        ended
+    }
+
+    /// Lets the command drain, if it may. Returns the grace that follows, so that the group is gone `within` that time (I6).
+    async fn quiesce(
+        &self,
+        child: &mut Child,
+        within: Duration,
+        drain: Option<&CommandDrain>,
+        term: &Term,
+        signals: &mut Signals,
+    ) -> Grace {
+        let last_grace = || Grace { length: usable(within.min(term.remaining())), advice: LEASE_ENDS };
+        if term.remaining() <= self.grace {
+            return last_grace();
+        }
+        let length = self.grace.min(usable(within));
+        let limit = drain.map_or(Duration::ZERO, |drain| drain.limit);
+        let drain_time = limit.min(usable(within) - length);
+        let advice = if drain_time < limit || length < self.grace {
+            RAISE_WITHIN
+        } else if self.offers_drain {
+            RAISE_DRAIN
+        } else {
+            RAISE_GRACE
+        };
+        let grace = Grace { length, advice };
+        let Some(drain) = drain.filter(|_| !drain_time.is_zero()) else { return grace };
+        let over = async {
+            tokio::select! {
+                biased;
+                // The library makes no last call to a worker that it has asked to finish already.
+                () = trust_falls_to(self.grace, term) => last_grace(),
+                () = sleep(drain_time) => grace,
+                () = drain.over() => Grace { length, advice: SECOND_SIGNAL },
+            }
+        };
+        supervise::drain(child, signals, self.passing, || term.check().is_ok(), over).await.unwrap_or(grace)
+    }
+}
+
+/// Completes when no more than `rest` of the term's trust is left.
+async fn trust_falls_to(rest: Duration, term: &Term) {
+    loop {
+        let spare = term.remaining().saturating_sub(rest);
+        if spare.is_zero() {
+            return;
+        }
+        sleep(spare.min(MAX_CHECK_INTERVAL)).await;
+    }
+}
+
+/// The part of `within` that the command may use. The rest is kept for KILL and for reaping.
+fn usable(within: Duration) -> Duration {
+    within - (within / 10).min(MAX_KILL_TIME)
+}
+
+/// Reports the kill of a command whose duty is dropped, as when its lease is lost.
+pub(super) struct KillReport<'a>(Option<&'a Term>);
+
+impl<'a> KillReport<'a> {
+    pub(super) const fn new(term: &'a Term) -> Self {
+        Self(Some(term))
+    }
+
+    /// The command has ended in another way.
+    pub(super) fn cancel(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for KillReport<'_> {
+    fn drop(&mut self) {
+        let Some(term) = self.0 else { return };
+        let why = match term.check() {
+            Err(lost) if !lost.cause.is_voluntary() => "the lease was lost",
+            _ => "its time to stop was over",
+        };
+        say::note(format_args!("lease {}: the command was killed, because {why}", term.name()));
+    }
+}
