@@ -19,8 +19,8 @@ spec:
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9464" }
     spec:
       serviceAccountName: leasehold
-      # `--grace`, which is 2 s unless the command below says more, and ten seconds.
-      terminationGracePeriodSeconds: 12
+      # The sum of `--drain` below, `--grace`, which is 2 s, and ten seconds.
+      terminationGracePeriodSeconds: 42
       # With that of the container, what a `restricted` namespace asks for.
       securityContext:
         runAsNonRoot: true
@@ -30,7 +30,8 @@ spec:
       - name: scheduler
         # Yours.
         image: registry.example/scheduler:1
-        command: [leasehold, elect, scheduler, "--metrics=0.0.0.0:9464", --, /usr/local/bin/scheduler]
+        # `--drain` is the time that your program may need after TERM.
+        command: [leasehold, elect, scheduler, --drain=30s, "--metrics=0.0.0.0:9464", --, /usr/local/bin/scheduler]
         # A starting point. Add what your program needs.
         # The processor has no limit, because a throttled process renews its leases late.
         resources:
