@@ -28,7 +28,7 @@ pub(crate) async fn keys(database: &dyn Database, search: NewestSearch<'_>) -> R
     // transaction, and finds those that others have sent between them. The window yields its rows in order, so the limit ends the scan.
     const NEWEST: &str = "SELECT key FROM (
             SELECT key, @transaction AS own, lag(@transaction, CAST($5 AS integer)) OVER (ORDER BY id DESC) AS of_newer FROM @message
-            WHERE id > CAST($4 AS bigint) AND (kind || '' = $1 AND name IS NULL AND due_at IS NOT NULL AND failures = 0
+            WHERE id > CAST($4 AS bigint) AND (kind || '' = $1 AND name || '' IS NULL AND due_at IS NOT NULL AND failures = 0
                 AND slot % CAST($2 AS bigint) IN (@numbers($3))) IS TRUE) newest
         WHERE of_newer IS NULL OR of_newer <> own LIMIT (SELECT CAST($6 AS bigint))";
     let values: [&str; 6] = [

@@ -6,6 +6,7 @@ mod agendas;
 mod backlogs;
 mod bookings;
 mod bugs;
+mod bulk;
 mod checkpoints;
 mod clocks;
 mod crashes;
