@@ -27,17 +27,17 @@ pub(crate) fn count_erasures(parts: &[Part]) -> usize {
 pub(crate) struct Head {
     /// The number of its latest entry. If that has expired, it is at least that of any entry that has been swept.
     pub(crate) sequence: i64,
-    /// Since 1970. No later entry may expire before this, or the history would have a hole. Only PostgreSQL's functions of release
+    /// The expiry of that entry, since 1970. No later entry may expire before this, or the history would have a hole. Only PostgreSQL's functions of release
     /// 0.1.6 take it from here. All others look it up, because an operator may have corrected it since.
     pub(crate) expires_at_ms: i64,
 }
 
 pub(crate) struct NewEntry {
-    /// With its own number, once it is submitted.
+    /// Once the entry is submitted, this has its own number.
     pub(crate) head: Head,
     pub(crate) trigger: &'static str,
     pub(crate) variant: Option<&'static str>,
-    /// Its kind and key.
+    /// The kind and the key of the sender.
     pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
     pub(crate) trace_id: Option<String>,
     /// A JSON array, unless the handler has recorded nothing.
@@ -56,7 +56,7 @@ impl NewEntry {
 #[allow(missing_docs, reason = "its fields are those of `HistoryEntry`")]
 pub struct HistoryRow {
     pub sequence: i64,
-    /// Since 1970.
+    /// The time of its commit, since 1970.
     pub at_ms: i64,
     pub trigger: String,
     pub variant: Option<String>,

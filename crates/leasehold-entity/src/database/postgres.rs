@@ -73,8 +73,9 @@ pub(crate) struct Postgres {
     may_identify_server: bool,
     commits: Session,
     reads: Session,
-    /// For all that no call waits for.
+    /// This session takes all requests that no call waits for.
     background: Session,
+    /// Until then, calls skip the cheaper check of the tables.
     thorough_until: Mutex<Instant>,
     clock: Arc<DatabaseClock>,
     functions: Functions,
@@ -224,6 +225,7 @@ impl Postgres {
         Ok(())
     }
 
+    /// Sends a statement, and repeats it while it fails to serialize.
     async fn send(
         &self,
         on: &Session,
@@ -268,9 +270,11 @@ impl Postgres {
     ) -> Result<Vec<Row>, CallFailure> {
         let sent = Instant::now();
         let is_thorough = sent < *lock(&self.thorough_until);
-        let mut rows =
-            self.send(on, if is_thorough { &function.thorough } else { &function.cheap }, values).await?;
-        if rows.first().is_some_and(|first| matches!(first.try_get("unfinished"), Ok(Some("")))) {
+        let query = if is_thorough { &function.thorough } else { &function.cheap };
+        let mut rows = self.send(on, query, values).await?;
+        let has_failed_cheap_check =
+            rows.first().is_some_and(|first| matches!(first.try_get("unfinished"), Ok(Some(""))));
+        if has_failed_cheap_check {
             *lock(&self.thorough_until) = Instant::now() + THOROUGH_FOR;
             rows = self.send(on, &function.thorough, values).await?;
         }
@@ -304,7 +308,6 @@ impl Postgres {
             return Fault { kind, why: error.to_string() };
         };
         let code = refusal.code().code();
-        // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
             _ if code == ROW_LOCKED => FaultKind::Blocked,
             // Only some keys need that table, so the database has no outage.
@@ -315,6 +318,7 @@ impl Postgres {
             _ if code == SqlState::DISK_FULL.code() && refusal.parsed_severity() == Some(Severity::Error) => {
                 FaultKind::Full
             }
+            // These classes are bad data, a constraint, a limit, and the error of a trigger.
             Some("22" | "23" | "54" | "P0") => FaultKind::Rejected,
             _ => FaultKind::Unavailable,
         };
@@ -485,7 +489,7 @@ impl Database for Postgres {
     }
 }
 
-/// JSON is always UTF-8.
+/// Borrows JSON as a text. It is always UTF-8, so nothing is ever replaced.
 fn text(json: &Bytes) -> Cow<'_, str> {
     // The strict check is several times faster.
     str::from_utf8(json).map_or_else(|_| String::from_utf8_lossy(json), Cow::Borrowed)
@@ -495,7 +499,7 @@ fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Fault> {
     row.try_get(column).map_err(schema_fault)
 }
 
-/// The first column counts from 1.
+/// Reads the position in the first column, which counts from 1, as an index into a list of `length`.
 fn index(row: &Row, length: usize) -> Result<usize, Fault> {
     let index = usize::try_from(get::<i64>(row, 0)? - 1).ok().filter(|index| *index < length);
     index.ok_or_else(|| schema_fault("a position out of range"))

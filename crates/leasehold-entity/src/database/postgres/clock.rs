@@ -5,26 +5,35 @@ use leasehold::store::{SystemWallClock, WallClock};
 use std::{sync::Mutex, time::SystemTime};
 use tokio::time::Instant;
 
-/// It is right within a round trip. It is never behind a statement that has been answered, so no timer's turn precedes its time.
+/// This clock is right within a round trip. It is never behind a statement that has been answered, so no timer's turn precedes its time.
 #[derive(Debug)]
-pub(super) struct DatabaseClock(Mutex<(SystemTime, Instant)>);
+pub(super) struct DatabaseClock(Mutex<Reading>);
+
+/// The time that the clock showed at an instant.
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    time: SystemTime,
+    at: Instant,
+}
 
 impl DatabaseClock {
     pub(super) fn new() -> Self {
-        Self(Mutex::new((SystemWallClock.time(), Instant::now())))
+        Self(Mutex::new(Reading { time: SystemWallClock.time(), at: Instant::now() }))
     }
 
     /// A request that was `sent` has just been answered, and has run at `time`. The clock is moved only as far as that demands.
     pub(super) fn observe(&self, time: SystemTime, sent: Instant) {
-        let (shown, since) = &mut *lock(&self.0);
+        let mut reading = lock(&self.0);
         let now = Instant::now();
-        (*shown, *since) = ((*shown + (now - *since)).clamp(time, time + (now - sent)), now);
+        let shown = reading.time + (now - reading.at);
+        let latest_possible = time + (now - sent);
+        *reading = Reading { time: shown.clamp(time, latest_possible), at: now };
     }
 }
 
 impl WallClock for DatabaseClock {
     fn time(&self) -> SystemTime {
-        let (shown, since) = *lock(&self.0);
-        shown + since.elapsed()
+        let reading = *lock(&self.0);
+        reading.time + reading.at.elapsed()
     }
 }

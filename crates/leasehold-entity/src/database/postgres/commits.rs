@@ -1,8 +1,8 @@
 //! The arguments and results of the functions that commit.
 
 use super::{CallFailure, Postgres, functions::Variants, get, history, index, messages, text};
-use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, history::count_erasures, millis};
-use std::sync::Arc;
+use crate::database::{Fault, OwnerRow, PROCESS, Part, history::count_erasures, millis};
+use std::{borrow::Cow, sync::Arc};
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
 /// PostgreSQL compresses larger rows, and only `commit_batch` chooses the method.
@@ -11,7 +11,83 @@ const LARGEST_LONE_STATE: usize = 1500;
 /// The ids and the replies of packs. The functions take them from the owners of release 0.1.6.
 const NO_PACKS: &[&str] = &[];
 
+/// The index and the owner row of each part that a commit has not written.
 type Unwritten = Vec<(usize, Option<OwnerRow>)>;
+
+/// The arrays that `commit_batch` takes. A row names its part by its position, counted from 1. NULL values delete a state or an alarm.
+#[derive(Default)]
+struct Batch<'a> {
+    kinds: Vec<&'a str>,
+    leases: Vec<&'a str>,
+    fences: Vec<i64>,
+    previous_numbers: Vec<Option<i64>>,
+    numbers: Vec<i64>,
+
+    state_parts: Vec<i64>,
+    state_keys: Vec<&'a str>,
+    versions: Vec<Option<i64>>,
+    states: Vec<Option<Cow<'a, str>>>,
+
+    alarm_parts: Vec<i64>,
+    alarm_keys: Vec<&'a str>,
+    slots: Vec<Option<i64>>,
+    delays: Vec<Option<i64>>,
+    failures: Vec<Option<i64>>,
+
+    receipt_parts: Vec<i64>,
+    receipt_keys: Vec<&'a str>,
+    call_ids: Vec<&'a str>,
+    replies: Vec<Cow<'a, str>>,
+    kept_for: Vec<i64>,
+}
+
+impl<'a> Batch<'a> {
+    fn of(parts: &'a [Part]) -> Self {
+        let mut batch = Self::default();
+        for (position, part) in (1..).zip(parts) {
+            batch.add(position, part);
+        }
+        batch
+    }
+
+    fn add(&mut self, position: i64, part: &'a Part) {
+        self.kinds.push(&part.kind);
+        self.leases.push(&part.lease);
+        self.fences.push(part.fence);
+        self.previous_numbers.push(part.previous);
+        self.numbers.push(part.sequence);
+        for (key, state) in &part.states {
+            self.state_parts.push(position);
+            self.state_keys.push(key);
+            self.versions.push(state.as_ref().map(|state| state.version));
+            self.states.push(state.as_ref().map(|state| text(&state.json)));
+        }
+        for (key, alarm) in &part.alarms {
+            self.alarm_parts.push(position);
+            self.alarm_keys.push(key);
+            self.slots.push(alarm.map(|alarm| i64::from(alarm.slot)));
+            self.delays.push(alarm.map(|alarm| millis(alarm.delay)));
+            self.failures.push(alarm.map(|alarm| alarm.failures));
+        }
+        for (key, receipt) in &part.receipts {
+            self.receipt_parts.push(position);
+            self.receipt_keys.push(key);
+            self.call_ids.push(&receipt.id);
+            self.replies.push(text(&receipt.reply));
+            self.kept_for.push(millis(receipt.keep));
+        }
+    }
+
+    #[rustfmt::skip]
+    fn values(&self) -> Vec<&(dyn ToSql + Sync)> {
+        vec![
+            &*PROCESS, &self.kinds, &self.leases, &self.fences, &self.previous_numbers, &self.numbers,
+            &self.state_parts, &self.state_keys, &self.versions, &self.states,
+            &self.alarm_parts, &self.alarm_keys, &self.slots, &self.delays, &self.failures,
+            &self.receipt_parts, &self.receipt_keys, &self.call_ids, &self.replies, &self.kept_for,
+        ]
+    }
+}
 
 impl Postgres {
     pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Unwritten, Fault> {
@@ -28,40 +104,10 @@ impl Postgres {
     }
 
     async fn commit_batch(&self, parts: &[Part]) -> Result<Unwritten, CallFailure> {
-        let kinds: Vec<_> = parts.iter().map(|part| &*part.kind).collect();
-        let leases: Vec<_> = parts.iter().map(|part| &*part.lease).collect();
-        let fences: Vec<_> = parts.iter().map(|part| part.fence).collect();
-        let previous: Vec<_> = parts.iter().map(|part| part.previous).collect();
-        let numbers: Vec<_> = parts.iter().map(|part| part.sequence).collect();
-
-        let (state_parts, state_keys, states): (Vec<_>, Vec<_>, Vec<_>) =
-            rows(parts, |part| &part.states).collect();
-        let versions: Vec<_> = states.iter().map(|state| state.as_ref().map(|state| state.version)).collect();
-        let states: Vec<_> =
-            states.iter().map(|state| state.as_ref().map(|state| text(&state.json))).collect();
-
-        let (alarm_parts, alarm_keys, alarms): (Vec<_>, Vec<_>, Vec<&Option<Alarm>>) =
-            rows(parts, |part| &part.alarms).collect();
-        let slots: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| i64::from(alarm.slot))).collect();
-        let delays: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| millis(alarm.delay))).collect();
-        let failures: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| alarm.failures)).collect();
-
-        let (receipt_parts, receipt_keys, receipts): (Vec<_>, Vec<_>, Vec<_>) =
-            rows(parts, |part| &part.receipts).collect();
-        let ids: Vec<_> = receipts.iter().map(|receipt| &*receipt.id).collect();
-        let replies: Vec<_> = receipts.iter().map(|receipt| text(&receipt.reply)).collect();
-        let kept: Vec<_> = receipts.iter().map(|receipt| millis(receipt.keep)).collect();
-
-        #[rustfmt::skip]
-        let values: [&(dyn ToSql + Sync); 20] = [
-            &*PROCESS, &kinds, &leases, &fences, &previous, &numbers,
-            &state_parts, &state_keys, &versions, &states,
-            &alarm_parts, &alarm_keys, &slots, &delays, &failures,
-            &receipt_parts, &receipt_keys, &ids, &replies, &kept,
-        ];
+        let batch = Batch::of(parts);
         let has_mail = parts.iter().any(|part| !part.mail.is_empty());
         let mail = if has_mail { messages::arguments(parts) } else { Vec::new() };
-        let mut values = values.to_vec();
+        let mut values = batch.values();
         values.extend(mail.iter().map(|value| &**value as &(dyn ToSql + Sync)));
         values.extend([&NO_PACKS as &(dyn ToSql + Sync); 2]);
         let commit = if has_mail { &self.functions.commit_messages } else { &self.functions.commit };
@@ -85,10 +131,9 @@ impl Postgres {
             &&**key, &state.version, &text(&state.json),
             &&*receipt.id, &text(&receipt.reply), &millis(receipt.keep),
         ];
-        Ok(!self
-            .call_with_entries(&self.functions.commit_call, &values, std::slice::from_ref(part))
-            .await?
-            .is_empty())
+        let rows =
+            self.call_with_entries(&self.functions.commit_call, &values, std::slice::from_ref(part)).await?;
+        Ok(!rows.is_empty())
     }
 
     async fn call_with_entries(
@@ -119,14 +164,4 @@ fn unwritten(row: &Row, parts: usize) -> Result<(usize, Option<OwnerRow>), Fault
 
 fn has_entries(parts: &[Part]) -> bool {
     parts.iter().any(|part| !part.entries.is_empty())
-}
-
-/// One list of all parts: the position of the part, the key, and the value.
-fn rows<'a, T: 'a>(
-    parts: &'a [Part],
-    list: impl Fn(&'a Part) -> &'a [(Arc<str>, T)],
-) -> impl Iterator<Item = (i64, &'a str, &'a T)> {
-    (1..).zip(parts).flat_map(move |(position, part)| {
-        list(part).iter().map(move |(key, value)| (position, &**key, value))
-    })
 }

@@ -8,7 +8,7 @@ use leasehold_postgres::{
 };
 use tokio_postgres::types::Type;
 
-/// Those of each function that searches a table. `idioms.sql` says why.
+/// The settings of each function that searches a table. `idioms.sql` says why.
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
     SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
     SET enable_incremental_sort = off";
@@ -47,7 +47,7 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     Ok(sql)
 }
 
-/// For the sweeps, which share their session with the searches.
+/// The sweeps share their session with the searches, so they must not wait long for a lock.
 const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
 
 /// The tables that must be whole for any function. A statement names those that it needs beyond them.
@@ -159,7 +159,8 @@ pub(super) struct Function {
     pub(super) thorough: Query,
 }
 
-/// A function's place is below this, and differs from that of the session's other functions.
+/// A session keeps 16 prepared statements, and each function needs two. A function's *place* is below this number, and differs from
+/// that of the session's other functions.
 const PLACES: usize = 8;
 
 /// Adds a parameter to `types` for each of the declared arguments, and returns them as `name => $1, …`.
@@ -204,6 +205,7 @@ impl<'a> Statement<'a> {
         Self { schema, name, call, setting, tables: [&TABLES, tables].concat(), types }
     }
 
+    /// Adds the checks, and gives the function a [place](PLACES).
     fn at(&self, place: usize) -> Function {
         self.checked(Some(place))
     }
@@ -227,35 +229,48 @@ impl<'a> Statement<'a> {
         Variants { plain, with_history: self.at(place_with_history) }
     }
 
+    /// Without a place, the statements are not prepared.
     fn checked(&self, place: Option<usize>) -> Function {
-        let Self { schema, name, call, setting, tables, types } = self;
-        let tables: Vec<_> = tables.iter().map(|table| format!("\"{schema}\".{table}")).collect();
-        let query = |check: String, has_policies, place| {
-            let setting = setting.replace("@has_policies@", has_policies);
-            let sql = format!(
-                "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
-                 ({call} WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
-            );
-            Query::new(sql, types, place)
-        };
-        let is_plain = |table| {
-            format!(
-                "to_regclass('{table}_pkey') IS NOT NULL AND NOT row_security_active('{table}'::regclass::oid)"
-            )
-        };
-        let are_plain = tables.iter().map(is_plain).collect::<Vec<_>>().join(" AND ");
-        let cheap =
-            format!("CASE WHEN NOT ({are_plain}) THEN '' END AS unfinished, NULL::text AS hidden OFFSET 0");
-        let thorough = format!(
-            "min(t::text) FILTER (WHERE to_regclass(t::text || '_pkey') IS NULL \
-               AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = t AND indisunique)) AS unfinished, \
-             min(t::text) FILTER (WHERE {}) AS hidden FROM unnest(ARRAY['{}']::regclass[]) t",
-            may_hide_rows("t::oid"),
-            tables.join("', '")
-        );
+        let tables: Vec<_> = self.tables.iter().map(|table| format!("\"{}\".{table}", self.schema)).collect();
+        let cheap = self.behind(&cheap_check(&tables), "false");
+        let thorough = self.behind(&thorough_check(&tables), "bool_or(row_security_active(t))");
         Function {
-            cheap: query(cheap, "false", place.map(|place| place + PLACES)),
-            thorough: query(thorough, "bool_or(row_security_active(t))", place),
+            cheap: Query::new(cheap, &self.types, place.map(|place| place + PLACES)),
+            thorough: Query::new(thorough, &self.types, place),
         }
     }
+
+    /// A statement that calls the function only if `check` names no table as `unfinished` or `hidden`. It has at least one row.
+    /// `has_policies` is the expression for whether row security applies to any of the tables.
+    fn behind(&self, check: &str, has_policies: &str) -> String {
+        let Self { name, call, .. } = self;
+        let setting = self.setting.replace("@has_policies@", has_policies);
+        // `OFFSET 0` keeps the planner from calling the function before the check.
+        format!(
+            "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
+             ({call} WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
+        )
+    }
+}
+
+/// Passes only if the tables are as they were installed. Otherwise `unfinished` is the empty text, which asks for the thorough check.
+fn cheap_check(tables: &[String]) -> String {
+    let is_plain = |table| {
+        format!(
+            "to_regclass('{table}_pkey') IS NOT NULL AND NOT row_security_active('{table}'::regclass::oid)"
+        )
+    };
+    let are_plain = tables.iter().map(is_plain).collect::<Vec<_>>().join(" AND ");
+    format!("CASE WHEN NOT ({are_plain}) THEN '' END AS unfinished, NULL::text AS hidden OFFSET 0")
+}
+
+/// Names a table without a unique index as `unfinished`, and one whose policies may hide rows as `hidden`.
+fn thorough_check(tables: &[String]) -> String {
+    format!(
+        "min(t::text) FILTER (WHERE to_regclass(t::text || '_pkey') IS NULL \
+           AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = t AND indisunique)) AS unfinished, \
+         min(t::text) FILTER (WHERE {}) AS hidden FROM unnest(ARRAY['{}']::regclass[]) t",
+        may_hide_rows("t::oid"),
+        tables.join("', '")
+    )
 }

@@ -2,7 +2,7 @@
 
 use super::{get, text};
 use crate::database::{
-    Fault, Part, history,
+    Fault, Part, duration_of, history,
     messages::{Backlog, Found, Mail, Message, NewMessage, Update},
     millis,
 };
@@ -18,74 +18,113 @@ pub(super) const COMMIT: &str = "h_part bigint[], h_key text[], h_id bigint[],
     updates text, erasures text, cancellations text";
 
 pub(super) type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
-/// A new row, with the position of its part, its sender and its change.
-type Sent<'a> = (i64, &'a str, &'a Mail, &'a NewMessage);
 
+/// What one change of a key does to the table.
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    /// The position of its part in the batch, counted from 1.
+    part: i64,
+    key: &'a str,
+    mail: &'a Mail,
+}
+
+/// A new row, and the change that sends it.
+#[derive(Clone, Copy)]
+struct Sent<'a> {
+    by: Change<'a>,
+    row: &'a NewMessage,
+}
+
+/// The values for [`COMMIT`].
 pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
-    let all = || {
-        (1_i64..)
-            .zip(parts)
-            .flat_map(|(at, part)| part.mail.iter().map(move |(key, mail)| (at, &**key, &**mail)))
-    };
-    let handled = all().filter_map(|(part, key, mail)| Some((part, key, mail.handled?)));
-    let (handled_parts, handled_keys, ids): (Vec<_>, Vec<_>, Vec<_>) = handled.collect();
-    let sent: Vec<_> = (1..).zip(parts).flat_map(|(at, part)| lasting(at, part)).collect();
-    let updates = all().filter_map(|(part, key, mail)| {
-        Some(match mail.update.as_ref()? {
+    let mut changes = Vec::new();
+    let mut sent = Vec::new();
+    for (position, part) in (1..).zip(parts) {
+        changes.extend(part.mail.iter().map(|(key, mail)| Change { part: position, key, mail }));
+        sent.extend(lasting(position, part));
+    }
+    let handling: Vec<_> = changes.iter().copied().filter(|change| change.mail.handled.is_some()).collect();
+    let erased_entries = history::share_of(history::count_erasures(parts));
+    vec![
+        column(&handling, |change| change.part),
+        column(&handling, |change| change.key),
+        column(&handling, |change| change.mail.handled),
+        column(&sent, |sent| sent.by.part),
+        column(&sent, |sent| sent.by.key),
+        column(&sent, |sent| sent.by.mail.trace.as_deref()),
+        column(&sent, |sent| sent.by.mail.hops),
+        column(&sent, |sent| sent.row.kind),
+        column(&sent, |sent| &*sent.row.key),
+        column(&sent, |sent| i64::from(sent.row.slot)),
+        column(&sent, |sent| sent.row.name.as_deref()),
+        column(&sent, |sent| sent.row.task.as_ref().map(|(kind, _)| *kind)),
+        column(&sent, |sent| sent.row.task.as_ref().map(|(_, id)| id.as_str())),
+        column(&sent, |sent| sent.row.version),
+        column(&sent, |sent| text(&sent.row.body)),
+        column(&sent, |sent| sent.row.due.millis().0),
+        column(&sent, |sent| sent.row.due.millis().1),
+        records(changes.iter().filter_map(Change::update)),
+        records(changes.iter().filter_map(|change| change.erasure(erased_entries))),
+        records(changes.iter().flat_map(Change::cancellations)),
+    ]
+}
+
+/// These are rare, so they are passed as records of JSON, and need no arrays of their own.
+impl Change<'_> {
+    fn update(&self) -> Option<Value> {
+        let Self { part, key, mail } = self;
+        let record = match mail.update.as_ref()? {
             Update::Failure { id, failures, error, pause } => {
                 json!({ "part": part, "key": key, "id": id, "millis": pause.map(millis), "failures": failures, "error": error })
             }
             Update::Result { id, version, body } => json!({
                 "part": part, "key": key, "id": id, "millis": 0, "failures": 0, "body": text(body), "version": version, "trace": mail.trace,
             }),
-        })
-    });
-    let entries = history::share_of(history::count_erasures(parts));
-    let erasures = all().filter_map(|(part, key, mail)| {
+        };
+        Some(record)
+    }
+
+    /// The commit deletes up to `entries` of the key's history.
+    fn erasure(&self, entries: u32) -> Option<Value> {
+        let Self { part, key, mail } = self;
         let erasure = mail.erasure.as_ref()?;
         Some(json!({
             "part": part, "key": key, "slot": erasure.slot, "id": erasure.call_id, "millis": millis(erasure.keep), "entries": entries,
         }))
-    });
-    let cancellations = all().flat_map(|(part, key, mail)| {
-        let names = mail.cancelled.iter().map(Some).chain(mail.cancels_all.then_some(None));
-        names.map(move |name| json!({ "part": part, "key": key, "name": name }))
-    });
-    vec![
-        Box::new(handled_parts),
-        Box::new(handled_keys),
-        Box::new(ids),
-        column(&sent, |(part, ..)| part),
-        column(&sent, |(_, sender, ..)| sender),
-        column(&sent, |(_, _, mail, _)| mail.trace.as_deref()),
-        column(&sent, |(_, _, mail, _)| mail.hops),
-        column(&sent, |(.., new)| new.kind),
-        column(&sent, |(.., new)| &*new.key),
-        column(&sent, |(.., new)| i64::from(new.slot)),
-        column(&sent, |(.., new)| new.name.as_deref()),
-        column(&sent, |(.., new)| new.task.as_ref().map(|(kind, _)| *kind)),
-        column(&sent, |(.., new)| new.task.as_ref().map(|(_, id)| id.as_str())),
-        column(&sent, |(.., new)| new.version),
-        column(&sent, |(.., new)| text(&new.body)),
-        column(&sent, |(.., new)| new.due.millis().0),
-        column(&sent, |(.., new)| new.due.millis().1),
-        records(updates),
-        records(erasures),
-        records(cancellations),
-    ]
+    }
+
+    /// A record without a name cancels all timers and tasks of the key.
+    fn cancellations(&self) -> Vec<Value> {
+        let Self { part, key, mail } = self;
+        let mut records = Vec::new();
+        for name in &mail.cancelled {
+            records.push(json!({ "part": part, "key": key, "name": name }));
+        }
+        if mail.cancels_all {
+            records.push(json!({ "part": part, "key": key, "name": null }));
+        }
+        records
+    }
 }
 
-/// The new rows of a part, without those that a later change of it removes. The function inserts last.
+/// The new rows of a part, without those that a later change of it removes. The function inserts last, so it would keep them.
 fn lasting(position: i64, part: &Part) -> Vec<Sent<'_>> {
     let mut sent = Vec::new();
     for of_key in part.mail.chunk_by(|a, b| a.0 == b.0).rev() {
-        let (mut cancelled, mut cancels_all, mut erases) = (HashSet::<&str>::new(), false, false);
+        // The changes are visited backwards, so these three tell what the later ones do.
+        let mut cancelled = HashSet::<&str>::new();
+        let mut cancels_all = false;
+        let mut erases = false;
         for (key, mail) in of_key.iter().rev() {
-            let lasts = |new: &&NewMessage| match &new.name {
-                Some(name) => !cancels_all && !cancelled.contains(&**name),
-                None => !erases || (new.kind, &new.key) != (&*part.kind, key),
-            };
-            sent.extend(mail.sent.iter().rev().filter(lasts).map(|new| (position, &**key, &**mail, new)));
+            for row in mail.sent.iter().rev() {
+                let is_removed = match &row.name {
+                    Some(name) => cancels_all || cancelled.contains(&**name),
+                    None => erases && row.kind == &*part.kind && row.key == *key,
+                };
+                if !is_removed {
+                    sent.push(Sent { by: Change { part: position, key, mail }, row });
+                }
+            }
             cancelled.extend(mail.cancelled.iter().map(|name| &**name));
             cancels_all |= mail.cancels_all;
             erases |= mail.erasure.is_some();
@@ -95,6 +134,7 @@ fn lasting(position: i64, part: &Part) -> Vec<Sent<'_>> {
     sent
 }
 
+/// An array with one value of each row.
 pub(super) fn column<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
     rows: &[R],
     value: impl Fn(R) -> T,
@@ -102,12 +142,14 @@ pub(super) fn column<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
     Box::new(rows.iter().copied().map(value).collect::<Vec<_>>())
 }
 
-/// NULL if there are none.
+/// An array of JSON, or NULL if there are no records.
 fn records(records: impl Iterator<Item = Value>) -> Argument<'static> {
     let records: Vec<_> = records.collect();
-    Box::new((!records.is_empty()).then(|| Value::Array(records).to_string()))
+    let array = if records.is_empty() { None } else { Some(Value::Array(records).to_string()) };
+    Box::new(array)
 }
 
+/// Reads a row of `read_due_messages`.
 pub(super) fn message(row: &Row, id: i64, body: Bytes, late: i64) -> Result<Message, Fault> {
     let name = |column| Ok::<_, Fault>(get::<Option<&str>>(row, column)?.map(Arc::from));
     Ok(Message {
@@ -121,11 +163,12 @@ pub(super) fn message(row: &Row, id: i64, body: Bytes, late: i64) -> Result<Mess
         trace: get(row, 10)?,
         hops: get(row, 11)?,
         failures: get(row, 12)?,
-        late: Duration::from_millis(late.try_into().unwrap_or(0)),
-        sent_at: row.try_get("its_sent_at").ok(),
+        late: duration_of(late),
+        sent_at: get(row, 13)?,
     })
 }
 
+/// Reads the rows of `due_messages`. Only those of mailboxes have a slot.
 pub(super) fn found(rows: &[Row]) -> Result<Found, Fault> {
     let mut found = Found::default();
     for row in rows {
@@ -137,6 +180,7 @@ pub(super) fn found(rows: &[Row]) -> Result<Found, Fault> {
     Ok(found)
 }
 
+/// Reads the row of `count_messages`.
 pub(super) fn backlog(row: &Row) -> Result<Backlog, Fault> {
     Ok(Backlog {
         waiting: get(row, 0)?,

@@ -42,19 +42,20 @@ pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, n
     Ok(())
 }
 
+/// Makes the latest entry a tombstone, and deletes up to `limit` earlier ones.
 pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64) -> Result<()> {
     let tombstone = "UPDATE leasehold_entity_history SET committed_at = ?3, expires_at = 0, bytes = 0, trigger = 'erasure',
             variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
         WHERE kind = ?1 AND key = ?2 AND sequence = (SELECT max(sequence) FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2)
         RETURNING sequence";
     if let Some(latest) = first(db, tombstone, params![kind, key, now], |row| row.get(0))? {
-        sweep_erased(db, (kind, key, latest), limit)?;
+        sweep_erased(db, kind, key, latest, limit)?;
     }
     Ok(())
 }
 
 /// Deletes the oldest entries before a tombstone, and that one when it is alone. Returns the number of the former.
-fn sweep_erased(db: &Connection, (kind, key, sequence): (&str, &str, i64), limit: u32) -> Result<u32> {
+fn sweep_erased(db: &Connection, kind: &str, key: &str, sequence: i64, limit: u32) -> Result<u32> {
     let oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
     let tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
         AND NOT EXISTS (SELECT 1 FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence < ?3)";
@@ -72,17 +73,30 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);
     }
-    let tombstones: Vec<(String, String, i64)> = prepare(db,
-            "SELECT kind, key, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
-        WHERE expires_at = 0 LIMIT ?",
-        )?
-        .query_map([limit.min(TOMBSTONES)], |row| row.try_into())?
-        .collect::<Result<_>>()?;
+    let has_more_erased = sweep_tombstones(db, limit)?;
+    let deleted = sweep_expired(db, limit, now)?;
+    Ok(if has_more_erased { limit as usize } else { deleted })
+}
+
+/// Deletes up to `limit` erased entries. Returns whether more may be left.
+fn sweep_tombstones(db: &Connection, limit: u32) -> Result<bool> {
+    let find = "SELECT kind, key, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
+        WHERE expires_at = 0 LIMIT ?";
+    let max_tombstones = limit.min(TOMBSTONES);
+    let tombstones: Vec<(String, String, i64)> =
+        prepare(db, find)?.query_map([max_tombstones], |row| row.try_into())?.collect::<Result<_>>()?;
     let count = tombstones.len() as u32;
-    let (share, mut has_more) = (limit / count.max(1), count == limit.min(TOMBSTONES));
+    let share = limit / count.max(1);
+    let mut has_more = count == max_tombstones;
     for (kind, key, sequence) in tombstones {
-        has_more |= sweep_erased(db, (&kind, &key, sequence), share)? == share;
+        let deleted = sweep_erased(db, &kind, &key, sequence, share)?;
+        has_more |= deleted == share;
     }
+    Ok(has_more)
+}
+
+/// Deletes up to `limit` entries that have expired, and raises the floor above them. Returns their number.
+fn sweep_expired(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     let expired =
         "SELECT rowid, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
         WHERE expires_at > 0 AND expires_at < ? LIMIT ?";
@@ -95,5 +109,5 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     }
     let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
     execute(db, raise, [highest])?;
-    Ok(if has_more { limit as usize } else { gone.len() })
+    Ok(gone.len())
 }

@@ -65,8 +65,10 @@ BEGIN
 END $$;
 
 -- Release 0.1.6 has this only for its own version of the function above.
-DROP FUNCTION IF EXISTS @schema@.read_messages(
-  text[], text[], text[], text[], bigint[], bigint[], bigint[], bigint[], text[], bigint[], bigint[], bigint, bigint);
+IF EXISTS (SELECT FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace AND proname = 'read_messages' AND pronargs = 13) THEN
+  DROP FUNCTION @schema@.read_messages(
+    text[], text[], text[], text[], bigint[], bigint[], bigint[], bigint[], text[], bigint[], bigint[], bigint, bigint);
+END IF;
 
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 BEGIN
