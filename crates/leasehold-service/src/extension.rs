@@ -4,23 +4,37 @@
 pub use crate::{
     keyed::{Attempt, Header, HeldReply, KeyedCall, KeyedHandler, Position, check_name},
     proxy::{Hints, Listening},
+    readiness::{Readiness, Unready},
     server::{Estimate, Hold, Outlet},
     transport::{Io, Sockets},
     wire::decode,
 };
 
 use crate::{
-    CallError, Event, Gap, Network, NetworkError, Protocol, Proxy, Reason, Subscription, Transport,
-    keyed::key_prefix, method::Descriptor, proxy::Form, server::Adapter,
+    CallError, Event, Gap, Network, NetworkError, Protocol, Proxy, Reason, Sharded, Subscription, Transport,
+    method::Descriptor, proxy::Form, server::Adapter,
 };
 use leasehold::{
     Node, Term,
     extension::{HandlerActor, Unfit},
-    shards::{Shards, ShardsBuilder},
+    shards::{Layout, Shards, ShardsBuilder},
 };
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+/// Which group has replaced another.
+pub mod successor {
+    pub use crate::successor::{announce, has_members, named_by, read, refusal};
+}
+
+impl Readiness {
+    /// The readiness of a network.
+    #[must_use]
+    pub fn of(network: &Network) -> Self {
+        network.client.readiness.clone()
+    }
+}
 
 impl Hints {
     /// The hints of a network.
@@ -33,6 +47,17 @@ impl Hints {
 /// A transport like [`Transport::insecure_plaintext`], over other sockets than those of the operating system.
 pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
     Transport::simulated(sockets)
+}
+
+/// Like [`Network::sharded`], but keyed calls and subscriptions follow their kind to a group that replaces this one.
+pub fn entities<P: Protocol>(network: &Network, name: &str, count: u32) -> Result<Sharded<P>, NetworkError> {
+    Ok(Sharded::of_entities(&network.client, Layout::new(name, count)?, network.limits.validate()?))
+}
+
+/// A clone of `proxy` that follows no move, and calls the lease whose events `subscription` reads.
+#[must_use]
+pub fn beside<P: Protocol>(proxy: &Proxy<P>, subscription: &Subscription<P::Event>) -> Proxy<P> {
+    proxy.beside(subscription)
 }
 
 /// Makes a keyed call, and repeats it while its outcome is unknown.
@@ -76,9 +101,7 @@ pub fn variant<P: Protocol>(json: &[u8]) -> Option<&'static str> {
 
 /// Subscribes to the events of one key.
 pub async fn subscribe<P: Protocol>(proxy: &Proxy<P>, key: &str) -> Result<Subscription<P::Event>, Reason> {
-    let mut subscription = proxy.subscribe().await?;
-    subscription.key = Some(key_prefix(key));
-    Ok(subscription)
+    proxy.subscribe_to_key(key).await
 }
 
 /// Fails if `network` could not serve on `node`.

@@ -25,11 +25,13 @@ mod network;
 mod peer;
 mod protocol;
 mod proxy;
+mod readiness;
 mod replica;
 mod reply;
 mod ring;
 #[allow(deprecated, reason = "it still serves a `Service`")]
 mod server;
+mod successor;
 mod support;
 mod transport;
 mod unary;

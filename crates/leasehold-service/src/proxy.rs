@@ -18,6 +18,7 @@ mod sharded;
 mod stream;
 mod subscription;
 mod target;
+mod way;
 
 pub(crate) use client::Client;
 pub use hints::{Hints, Listening};
@@ -43,6 +44,7 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use target::{Settings, Target};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{Instrument, Span, field::Empty};
+use way::Way;
 
 /// Calls the actor that holds a lease, on whichever replica it runs. Created by [`Network::proxy`](crate::Network::proxy).
 ///
@@ -71,7 +73,7 @@ const REPEATS: u32 = 3;
 impl<P: Protocol> Proxy<P> {
     pub(crate) fn new(client: &Arc<Client>, name: LeaseName, limits: Limits) -> Self {
         let settings = Settings { protocol: Descriptor::of::<P>(), limits, budget: client.budget.clone() };
-        Self::to(Hub::new(Target::new(&Leases::one(client, &name), name, &settings)))
+        Self::to(Hub::new(Target::new(&Leases::one(client, &name), name, &settings), None))
     }
 
     const fn to(hub: Arc<Hub>) -> Self {
@@ -151,8 +153,17 @@ impl<P: Protocol> Proxy<P> {
     /// # Errors
     /// If no leader is reached within the timeout, or the leader refuses this caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
-        let relay = tokio::time::timeout(self.timeout, Box::pin(self.hub.join())).await;
-        relay.unwrap_or_else(|_| Err(self.hub.target.obstacle())).map(Subscription::new)
+        Way::new(&self.hub, None).join(self.timeout).await.map(Subscription::new)
+    }
+
+    pub(crate) async fn subscribe_to_key(&self, key: &str) -> Result<Subscription<P::Event>, Reason> {
+        let start = Way::new(&self.hub, Some(key)).join(self.timeout).await?;
+        Ok(Subscription::of_key(start, self.hub.clone(), key.into()))
+    }
+
+    /// A clone that calls only the lease whose events `subscription` reads.
+    pub(crate) fn beside(&self, subscription: &Subscription<P::Event>) -> Self {
+        Self { hub: Hub::new(subscription.target().clone(), None), ..self.clone() }
     }
 
     pub(crate) async fn send<T>(
@@ -212,6 +223,8 @@ impl<P: Protocol> Proxy<P> {
     ) -> Result<Bytes, CallError> {
         let mut unknown_outcomes = 0;
         let repeats = if self.is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
+        let key = if let Form::Keyed(header) = form { Some(&*header.key) } else { None };
+        let mut way = Way::new(&self.hub, key);
         let reason = loop {
             let payload = Payload::new(match form {
                 Form::Keyed(header) => {
@@ -219,11 +232,14 @@ impl<P: Protocol> Proxy<P> {
                 }
                 Form::Call | Form::Cast => request.clone(),
             });
-            let route = match timeout_at(deadline, self.hub.target.route_for_call()).await {
+            let found = timeout_at(deadline, way.hub().target.route_for_call()).await;
+            let route = match found {
                 Ok(Ok(route)) if Instant::now() < deadline => route,
+                Ok(Err(reason)) if way.follow(&reason, deadline).await => continue,
                 Ok(Err(reason)) => break reason,
-                _ => break self.hub.target.obstacle(),
+                _ => break way.hub().target.obstacle(),
             };
+            let target = &way.hub().target;
             envelope.set_timeout(deadline - Instant::now());
             if let Some(address) = route.link.address()
                 && !span.is_disabled()
@@ -237,7 +253,7 @@ impl<P: Protocol> Proxy<P> {
                     Ok(reply) => return Ok(reply),
                     Err(error) => error,
                 },
-                () = self.hub.target.wait_for_next_term(route.fence()) => payload.abandon(Reason::LeaderLost),
+                () = target.wait_for_next_term(route.fence()) => payload.abandon(Reason::LeaderLost),
                 () = sleep_until(deadline) => payload.abandon(Reason::Timeout),
             };
             if error.is_unknown() {
@@ -245,7 +261,10 @@ impl<P: Protocol> Proxy<P> {
             }
             let reason = error.reason();
             if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
-                self.hub.target.on_route_failed(&route, reason.clone());
+                target.on_route_failed(&route, reason.clone());
+            }
+            if way.follow(reason, deadline).await {
+                continue;
             }
             if !reason.is_transient() || unknown_outcomes > repeats {
                 break reason.clone();

@@ -7,9 +7,9 @@ use super::{
 };
 use crate::{
     Entity, ServeError, Storage, StorageError, Task, check_name,
-    database::{CHECKPOINT, FaultKind, retry_pauses},
+    database::CHECKPOINT,
     key::{Common, Keys, receipt::KEEP_RECEIPT},
-    shard::{Kind, Services, Settings, lease_store::Scope, other_group},
+    shard::{Applicant, Kind, Services, Settings, lease_store::Scope},
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
@@ -18,15 +18,12 @@ use leasehold::{
 };
 use leasehold_service::{Network, NetworkError, extension};
 use std::{any::TypeId, fmt, sync::Arc, time::Duration};
-use tokio::time::sleep;
 
 /// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could overflow.
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
 /// How long the database and the kind of a replica that has crashed still count as those of its group. A group that
 /// moves to a new database must wait for this long.
 const ROSTER_TTL: Duration = Duration::from_secs(15);
-/// How often a kind is assigned while the outcome is unknown. Giving up at once could leave the kind with no running group.
-const ASSIGN_TRIES: u32 = 5;
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
 #[must_use = "nothing happens until `serve` is called"]
@@ -51,7 +48,7 @@ impl Storage {
             max_failures: 10,
             max_running_tasks: 256,
             task_types: 0,
-            replacing: None,
+            replacing: Vec::new(),
             has_keys_in_spans: false,
         };
         Host { storage: self.clone(), shared, settings, tasks: Vec::new() }
@@ -138,42 +135,42 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// Takes this kind over from the group `former`, to change the number of shards. No row is moved. The former group can
-    /// commit nothing from then on, and its callers fail until they use the new name and count. Once the new group has the kind,
-    /// this setting does nothing. Subscribers of the former group get a gap.
+    /// Takes this kind over from the group `former` at the start, to change the number of shards in a rolling deploy. No row is moved.
+    /// Callers of the former group follow the kind, and their subscriptions get a gap. Callers of release 0.1.6 and earlier fail.
+    ///
+    /// The former group can commit nothing while this one has the kind. If this group loses its last replica, running replicas of the
+    /// former one take the kind back, unless they are of release 0.1.6 or earlier.
+    ///
+    /// Call this once for each former group that a caller may still name.
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
-        self.settings.replacing = Some(former.into());
+        self.settings.replacing.push(former.into());
         self
     }
 
     /// Joins the group, and serves the entities of the shards that this replica leads. The number of shards must be a power of
-    /// two. A kind belongs to the first group that serves it, and each kind needs a group of its own.
+    /// two. A kind belongs to the first group that serves it, and each kind needs a group of its own. A group that
+    /// another has [replaced](Self::replacing) still starts, and sends its callers on.
     ///
     /// The group's warm-up is replaced by a check of the database.
     ///
     /// # Errors
-    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a kind that belongs to another group or
-    /// to another store of leases, a database or kind other than that of the group's running replicas, or a database or store that does
-    /// not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
+    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a new group for a kind that has one, a kind
+    /// that belongs to another store of leases or is being renamed, a group that has another kind or database, or a database or store
+    /// that does not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings, tasks } = self;
         extension::check(network, shards.node())?;
         let layout = check_settings(&settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
-        layout.check(shards.node().store()).await?;
+        let has_run = layout.check(shards.node().store()).await?;
         if let Some(time) = settings.keep_history {
             check_history(time)?;
         }
-        let replacing = settings.replacing.clone();
         let lease_store = storage.lease_store(shards.node().store());
         lease_store.check(Scope::Kind(E::KIND)).await?;
-        let assigned_to =
-            other_group(&storage.backend, E::KIND, &layout).await.map_err(StorageError::from)?;
-        if let Some([group, count]) = assigned_to
-            && replacing.as_ref() != Some(&group)
-        {
-            return Err(belongs_to(E::KIND, &group, count).into());
-        }
+        let store = shards.node().store_handle();
+        let applicant =
+            Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
         let announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
         let runner = Box::new(RunnerOf(Arc::new(Setup {
             shared,
@@ -184,6 +181,8 @@ impl<E: Entity> Host<E> {
         let services = Services {
             node: shards.node(),
             hints: extension::Hints::of(network),
+            is_new: applicant.is_new_kind,
+            readiness: extension::Readiness::of(network),
             backend: storage.backend.clone(),
             probation: storage.probation.clone(),
             lease_store: lease_store.clone(),
@@ -203,7 +202,7 @@ impl<E: Entity> Host<E> {
         // The kind is assigned last, so that the former group is not retired for one that cannot be joined.
         let assigned = async {
             lease_store.bind(Scope::Kind(E::KIND)).await?;
-            assign(&storage, E::KIND, &layout, replacing.as_deref()).await
+            applicant.assign().await
         };
         if let Err(error) = assigned.await {
             let _ = shards.stop(Duration::ZERO).await;
@@ -218,7 +217,6 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
     let kind = settings.kind;
     let refuse = |why: String| Err(StorageError::Config(why).into());
     let count = shards.count().unwrap_or_default();
-    let replacing = settings.replacing.as_deref();
     check_name("kind", kind).map_err(StorageError::Config)?;
     check_count(count).map_err(StorageError::Config)?;
     let layout = Layout::new(shards.group(), count)?;
@@ -233,7 +231,7 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
             "`keep_receipts` is {:?}, but must be from 5 minutes to 10 years",
             settings.keep_receipts
         ));
-    } else if replacing == Some(layout.name().as_str()) {
+    } else if settings.replacing.iter().any(|former| former == layout.name().as_str()) {
         return refuse(format!(
             "the group {} cannot replace itself: give the new one another name",
             layout.name()
@@ -302,36 +300,6 @@ async fn agree(
         }
         _ => Ok(Ok(entry)),
     }
-}
-
-/// Gives the kind to this group. Fails if it belongs to another one.
-async fn assign(
-    storage: &Storage,
-    kind: &str,
-    layout: &Layout,
-    replacing: Option<&str>,
-) -> Result<(), StorageError> {
-    let mut pauses = retry_pauses();
-    let mut tries = 1;
-    let (group, count) = loop {
-        match storage.database().assign(kind, layout, replacing).await {
-            // The former group may be retired already.
-            Err(fault) if fault.kind == FaultKind::Unknown && tries < ASSIGN_TRIES => tries += 1,
-            answer => break answer?,
-        }
-        sleep(pauses.next_delay()).await;
-    };
-    if group != layout.name().as_str() || count != i64::from(layout.count()) {
-        return Err(belongs_to(kind, &group, count));
-    }
-    Ok(())
-}
-
-fn belongs_to(kind: &str, group: &str, count: impl fmt::Display) -> StorageError {
-    StorageError::Config(format!(
-        "the entities of the kind `{kind}` belong to the group `{group}`, with {count} shards: use that name and count, or move \
-         them to a group of a new name with `.replacing({group:?})`"
-    ))
 }
 
 impl<E: Entity> fmt::Debug for Host<E> {

@@ -5,7 +5,7 @@ use crate::{Watch, check_name, database::SLOTS, key::CallId};
 use futures_util::FutureExt;
 use leasehold_service::{
     CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription,
-    extension::{self, Header},
+    extension::{self, Header, successor},
 };
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::{fmt, sync::Arc, time::Duration};
@@ -15,7 +15,8 @@ const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Calls the entities of one group, on whichever replicas they run. `P` is their [protocol](crate::Entity::Protocol).
 ///
-/// It watches the leases of the group, so make it once, and clone it. It needs no database.
+/// It watches the leases of the group, so make it once, and clone it. It needs no database. If another group
+/// [replaces](crate::Host::replacing) this one, calls, subscriptions and watches follow the entities there.
 pub struct Entities<P> {
     shards: Sharded<P>,
 }
@@ -27,7 +28,7 @@ impl<P: Protocol> Entities<P> {
     /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is out of range.
     pub fn new(network: &Network, name: impl AsRef<str>, count: u32) -> Result<Self, NetworkError> {
         check_count(count).map_err(NetworkError::Config)?;
-        Ok(Self { shards: network.sharded(name, count)? })
+        Ok(Self { shards: extension::entities(network, name.as_ref(), count)? })
     }
 
     /// The entity with this key. This is cheap. Keys are compared byte by byte. One has 1 to 200 bytes and no NUL; calls to
@@ -148,9 +149,13 @@ impl<P: Protocol> EntityRef<P> {
             async move {
                 let events = entity.subscribe().await.map_err(CallError::NotDelivered)?;
                 let header = entity.header(true);
-                let (reply, position) =
-                    extension::call_with_position(&entity.proxy, request, &header).await?;
-                Ok(Start { events, reply, position })
+                // A position means nothing among the events of another group.
+                let proxy = extension::beside(&entity.proxy, &events);
+                match extension::call_with_position(&proxy, request, &header).await {
+                    Ok((reply, position)) => Ok(Some(Start { events, reply, position })),
+                    Err(error) if successor::named_by(error.reason()).is_some() => Ok(None),
+                    Err(error) => Err(error),
+                }
             }
             .boxed()
         })

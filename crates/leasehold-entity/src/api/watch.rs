@@ -37,7 +37,8 @@ pub(super) struct Start<T, E> {
     pub(super) position: Position,
 }
 
-type Asking<T, E> = BoxFuture<'static, Result<Start<T, E>, CallError>>;
+/// Yields `None` if the entity has moved to another group between the subscription and the request.
+type Asking<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
 
 /// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
 ///
@@ -95,8 +96,12 @@ pub struct Watch<T, E> {
 
 impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
     pub(super) async fn start(ask: impl Fn() -> Asking<T, E> + Send + 'static) -> Result<Self, CallError> {
-        let asking = ask();
-        let Start { events, reply, position } = asking.await?;
+        let Start { events, reply, position } = loop {
+            let asking = ask();
+            if let Some(start) = asking.await? {
+                break start;
+            }
+        };
         Ok(Self { ask: Box::new(ask), asking: None, reply: Some(reply), events, position: Some(position) })
     }
 
@@ -129,7 +134,7 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 let asked = self.asking.get_or_insert_with(&self.ask).await;
                 self.asking = None;
                 // The new subscription skips the backlog, with any further gaps in it.
-                let Start { events, reply, position } = asked?;
+                let Some(Start { events, reply, position }) = asked? else { continue };
                 self.events = events;
                 self.reply = Some(reply);
                 self.position = Some(position);

@@ -162,7 +162,12 @@ impl Backend {
 
     async fn count(&self, kind: Arc<str>) -> Result<(), Fault> {
         let destinations = &self.destinations;
-        self.find_group(&kind).await?;
+        let exists = self.find_group(&kind).await?;
+        // The kind was renamed. Further messages would wait for ever, so their turns must fail.
+        if !exists && destinations.served().iter().all(|served| served.kind() != &*kind) {
+            lock(&destinations.known).remove(&kind);
+            return Ok(());
+        }
         let backlog = self.database.count(kind.clone()).await?;
         for served in &destinations.served() {
             if served.kind() == &*kind {

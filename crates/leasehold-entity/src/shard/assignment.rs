@@ -1,60 +1,150 @@
-//! Which group serves a kind. A group that has lost its kind keeps its leases, so that its callers are told why they fail.
+//! Which group serves a kind.
+//!
+//! A group that has lost its kind is *retired*. It keeps its leases, so that it can tell its callers where the kind is. If the group
+//! that has the kind has no replica left, a retired group takes the kind back. None of this is needed for safety: the owner rows let
+//! only one group commit.
+
+mod formers;
+mod neighbours;
+mod start;
+
+pub(crate) use start::Applicant;
 
 use super::{Kind, lease_store::Scope};
 use crate::{
     StorageError, TARGET,
-    commit::{Backend, health::Check, upkeep::Upkeep},
-    database::{Fault, group_of},
+    commit::{health::Check, upkeep::Upkeep},
+    database::{Database, Fault, group_of, waits},
     error::truncate_error,
     lock,
 };
+use formers::Formers;
 use futures_util::future::join_all;
 use leasehold::shards::Layout;
-use leasehold_service::Reason;
+use leasehold_service::{Reason, extension::successor};
+use neighbours::Neighbours;
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
 /// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only after this time.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// The name and the count of the group that has the kind, if that is not `own`.
-pub(crate) async fn other_group(
-    backend: &Backend,
-    kind: &str,
-    own: &Layout,
-) -> Result<Option<[String; 2]>, Fault> {
-    let group = group_of(&*backend.database, kind).await?;
-    Ok(group.filter(|group| *group != [own.name().as_str().to_owned(), own.count().to_string()]))
+/// What the table `assignment` says to one group about its kind.
+enum Assignment {
+    Own,
+    Other(Layout),
+    /// No group has the kind. It is new, or a restore has removed it.
+    Missing,
+    /// The group cannot serve the kind until an operator acts. The text has the cause and the remedy.
+    Barred(String),
+}
+
+impl Assignment {
+    async fn read(database: &dyn Database, kind: &str, own: &Layout) -> Result<Self, Fault> {
+        let assignment = match group_of(database, kind).await? {
+            Some([group, count]) => Self::of(kind, &group, count.parse().unwrap_or_default(), own),
+            None => Self::Missing,
+        };
+        // Earlier releases could give a group two kinds. Such a kind goes on working.
+        if matches!(assignment, Self::Own | Self::Barred(_)) {
+            return Ok(assignment);
+        }
+        let group = own.name();
+        let kinds = kinds_of(database, group.as_str()).await?;
+        let Some(other) = kinds.iter().find(|other| *other != kind) else { return Ok(assignment) };
+        Ok(Self::Barred(format!(
+            "the group `{group}` is there to serve the kind `{other}`, not `{kind}`: give each kind a group of its own. If you are \
+             changing `KIND`, stop the group, and run `leasehold entity rename {other} {kind}`"
+        )))
+    }
+
+    fn of(kind: &str, group: &str, count: u32, own: &Layout) -> Self {
+        match Layout::new(group, count) {
+            Ok(layout) if layout == *own => Self::Own,
+            Ok(layout) => Self::Other(layout),
+            Err(error) => Self::Barred(format!("the kind `{kind}` is assigned to an invalid group: {error}")),
+        }
+    }
+}
+
+/// The kinds that are assigned to a group.
+async fn kinds_of(database: &dyn Database, group: &str) -> Result<Vec<String>, Fault> {
+    let all = waits::of_all_kinds(database).await?;
+    Ok(all.into_iter().filter(|wait| wait.group == group).map(|wait| wait.kind).collect())
 }
 
 impl Kind {
     /// Asks the database whether the kind belongs to another group or store, and returns what callers are then told.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
-        let group = other_group(&self.backend, &self.name, &self.layout).await?;
-        self.check_store(group).await
+        let assignment = Assignment::read(&*self.backend.database, &self.name, &self.layout).await?;
+        self.note_assignment(&assignment).await
     }
 
-    async fn check_store(&self, other_group: Option<[String; 2]>) -> Result<Option<Reason>, StorageError> {
-        let retirement = if let Some([group, count]) = other_group {
-            Some(Reason::Layout(format!(
-                "the group `{group}`, with {count} shards, has replaced `{}` for the entities of the kind `{}`",
-                self.layout.name(),
-                self.name
-            )))
-        } else {
-            match self.lease_store.bind(Scope::Kind(&self.name)).await {
-                Err(StorageError::Config(why)) => Some(Reason::Database(truncate_error(why))),
-                Err(error) => return Err(error),
-                Ok(()) => None,
+    async fn note_assignment(&self, assignment: &Assignment) -> Result<Option<Reason>, StorageError> {
+        let scope = Scope::Kind(&self.name);
+        let of_store = match assignment {
+            Assignment::Own | Assignment::Missing => self.lease_store.bind(scope).await,
+            // Callers cannot follow the kind to a group in another store.
+            Assignment::Other(_) => self.lease_store.check(scope).await,
+            Assignment::Barred(why) => Err(StorageError::Config(why.clone())),
+        };
+        let obstacle = match of_store {
+            Err(StorageError::Config(why)) => Some(truncate_error(why)),
+            Err(error) => return Err(error),
+            Ok(()) => None,
+        };
+        let is_failure = obstacle.is_some() || matches!(assignment, Assignment::Missing);
+        *lock(&self.unready) = is_failure.then(|| self.readiness.fail());
+
+        let retirement = match (obstacle, assignment) {
+            (Some(why), _) => Some(Reason::Database(why)),
+            (None, Assignment::Other(group)) => {
+                let remark = format!(" for the entities of the kind `{}`", self.name);
+                Some(successor::refusal(group, self.layout.name(), &remark))
             }
+            (None, _) => None,
         };
         let before = std::mem::replace(&mut *lock(&self.retirement), retirement.clone());
-        if before.is_none()
-            && let Some(error) = &retirement
-        {
-            tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities");
+        match &retirement {
+            _ if before == retirement => {}
+            Some(reason @ Reason::Layout(_)) => {
+                tracing::info!(target: TARGET, %reason, "this replica sends its callers on")
+            }
+            Some(error) => {
+                tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities")
+            }
+            None => {}
         }
         Ok(retirement)
+    }
+
+    /// Takes the kind from a group that has no replica. The next check finds out whether that has worked.
+    async fn take_back_from(&self, other: &Layout) -> bool {
+        let store = self.node.store_handle();
+        // A replica that has left its group must not take the kind, and nor must one whose store has just lost all members.
+        let is_abandoned = successor::has_members(store, other).await.is_ok_and(|has| !has)
+            && successor::has_members(store, &self.layout).await.is_ok_and(|has| has);
+        if !is_abandoned {
+            return false;
+        }
+        tracing::warn!(
+            target: TARGET, kind = &*self.name, group = %self.layout.name(), from = %other.name(),
+            "the group of these entities has no replica left, so this group takes them back"
+        );
+        self.backend.database.assign(&self.name, &self.layout, Some(other.name().as_str())).await.is_ok()
+    }
+
+    /// A term that is retired stays so. It ends if its callers are to be told something else, and the next one begins anew.
+    fn update_shards(&self, retirement: Option<&Reason>) {
+        for shard in self.led_shards() {
+            match (shard.outlet.retirement(), retirement) {
+                (None, Some(reason)) => shard.outlet.retire(reason.clone()),
+                (told, reason) if told != reason => {
+                    shard.fail("the group of its kind has changed again".into())
+                }
+                _ => {}
+            }
+        }
     }
 }
 
@@ -62,24 +152,36 @@ impl Kind {
 /// or were undone by a restore.
 pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
     let mut upkeep = Upkeep::new(check);
+    let mut formers = Formers::default();
+    let Some(mut neighbours) = kind.upgrade().map(|kind| Neighbours::of(&kind)) else { return };
+    let mut pause = CHECK_EVERY;
     loop {
-        sleep(CHECK_EVERY).await;
+        sleep(pause).await;
+        pause = CHECK_EVERY;
         let Some(kind) = kind.upgrade() else { return };
-        let group = other_group(&kind.backend, &kind.name, &kind.layout);
-        let Some(group) = upkeep.run(&*kind.backend.database, group).await else { continue };
+        let database = &*kind.backend.database;
+        let assignment = Assignment::read(database, &kind.name, &kind.layout);
+        let Some(assignment) = upkeep.run(database, assignment).await else { continue };
         // The store reports its own failures, and the search for contests those of this table.
-        let Ok(retirement) = kind.check_store(group).await else { continue };
+        let Ok(retirement) = kind.note_assignment(&assignment).await else { continue };
+        kind.update_shards(retirement.as_ref());
         let shards = kind.led_shards();
-        for shard in &shards {
-            match &retirement {
-                Some(reason) => shard.outlet.retire(reason.clone()),
-                None if shard.outlet.retirement().is_some() => {
-                    shard.fail("its group has got the kind back".into());
-                }
-                None => {}
-            }
-        }
         let subscribed = shards.iter().filter(|shard| shard.outlet.has_subscribers());
         join_all(subscribed.map(|shard| shard.verify_commits())).await;
+
+        let present = match (&assignment, &retirement) {
+            (Assignment::Own, None) => Some(&kind.layout),
+            (Assignment::Other(other), Some(Reason::Layout(_))) => Some(other),
+            _ => None,
+        };
+        if let Some(other) = present.filter(|present| **present != kind.layout)
+            && kind.take_back_from(other).await
+        {
+            // Calls are waiting.
+            pause = Duration::ZERO;
+            continue;
+        }
+        formers.point_to(present, &kind).await;
+        neighbours.look_if_due(&kind).await;
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 use leasehold::{LeaseName, Node, ReplicaId, RosterEntry, extension::Instruments, shards::Layout};
 use leasehold_service::{
     Reason,
-    extension::{Hints, Listening},
+    extension::{Hints, Listening, Readiness, Unready},
 };
 use std::{
     collections::HashMap,
@@ -41,7 +41,8 @@ pub(crate) struct Settings {
     pub(crate) max_running_tasks: usize,
     /// How many types of tasks are registered.
     pub(crate) task_types: usize,
-    pub(crate) replacing: Option<String>,
+    /// The names of the former groups.
+    pub(crate) replacing: Vec<String>,
     pub(crate) has_keys_in_spans: bool,
 }
 
@@ -56,6 +57,8 @@ impl Settings {
 pub(crate) struct Services<'a> {
     pub(crate) node: &'a Node,
     pub(crate) hints: Hints,
+    pub(crate) readiness: Readiness,
+    pub(crate) is_new: bool,
     pub(crate) backend: Arc<Backend>,
     pub(crate) probation: Probation,
     pub(crate) lease_store: Arc<LeaseStore>,
@@ -73,16 +76,22 @@ pub(crate) struct Kind {
     pub(crate) due: Arc<DueKeys>,
     pub(crate) places: Arc<TaskPlaces>,
     pub(super) replica: ReplicaId,
+    pub(super) node: Node,
     hints: Hints,
     _listening: Listening,
     pub(super) probation: Probation,
     /// The shards that have claimed their rows, by their index.
     pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
     pub(super) lease_store: Arc<LeaseStore>,
+    /// Whether the database had no such kind when this replica started.
+    pub(super) is_new: bool,
     /// Terms wait for this, because a group is joined before it gets its kind.
     pub(super) is_assigned: SetOnce<()>,
     /// Set while the kind belongs to another group or store: what callers are told.
     pub(super) retirement: Mutex<Option<Reason>>,
+    pub(super) readiness: Readiness,
+    /// Set while calls to the kind fail until an operator acts.
+    pub(super) unready: Mutex<Option<Unready>>,
     _announced: [RosterEntry; 2],
 }
 
@@ -94,7 +103,7 @@ impl Kind {
         layout: Layout,
         announced: [RosterEntry; 2],
     ) -> Arc<Self> {
-        let Services { node, hints, backend, probation, lease_store } = services;
+        let Services { node, hints, readiness, is_new, backend, probation, lease_store } = services;
         let due = Arc::<DueKeys>::default();
         let hinted = due.clone();
         let wake = move |keys, has_more| {
@@ -113,6 +122,10 @@ impl Kind {
             shards: Mutex::default(),
             is_assigned: SetOnce::new(),
             retirement: Mutex::default(),
+            unready: Mutex::default(),
+            node: node.clone(),
+            readiness,
+            is_new,
             _announced: announced,
             backend,
             settings,

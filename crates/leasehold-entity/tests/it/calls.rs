@@ -6,10 +6,10 @@ use crate::{
 };
 use futures_util::future::join_all;
 use leasehold_entity::Entities;
-use leasehold_service::{CallError, Network, Reason, Transport, call};
+use leasehold_service::{CallError, Network, Transport, call};
 use leasehold_testkit::steps::{eventually, within};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 on_both!(
     a_reply_means_that_the_row_has_the_change,
@@ -21,7 +21,7 @@ on_both!(
     a_deleted_entity_starts_anew_and_its_receipts_stay,
     events_follow_the_commit_and_are_those_of_the_key,
     expired_receipts_are_deleted,
-    a_cutover_keeps_the_states_and_refuses_the_former_group,
+    a_cutover_keeps_the_states_and_the_alarms,
     a_former_owner_can_neither_write_nor_answer,
     an_owner_notices_that_the_database_has_lost_its_commits,
 );
@@ -164,7 +164,7 @@ async fn expired_receipts_are_deleted(cluster: Cluster) {
     cluster.until("SELECT call_id FROM @receipt", "new").await;
 }
 
-async fn a_cutover_keeps_the_states_and_refuses_the_former_group(cluster: Cluster) {
+async fn a_cutover_keeps_the_states_and_the_alarms(cluster: Cluster) {
     let a = cluster.replica("a").await;
     let old = a.carts.key("ada");
     add(&old.once("first"), "tea").await.unwrap();
@@ -182,36 +182,13 @@ async fn a_cutover_keeps_the_states_and_refuses_the_former_group(cluster: Cluste
     let _shards = host().replacing("carts").serve(&network, group(&node, "more", 16)).await.unwrap();
     let new = Entities::<Msg>::new(&network, "more", 16).unwrap().key("ada");
     assert_eq!((add(&new.once("first"), "tea").await, add(&new, "milk").await), (Ok(1), Ok(2)));
-    assert!(
-        matches!(add(&old, "late").await.unwrap_err().reason(), Reason::Layout(why) if why.contains("replaced"))
-    );
-    assert!(matches!(call!(old, Msg::Items), Err(CallError::NotDelivered(Reason::Layout(_)))));
-    assert!(host().serve(&network, group(&node, "carts", SHARDS)).await.is_err());
+    assert_eq!(items(&old).await, ["tea", "milk"]);
 
     let long_ago = if cluster.url().starts_with("sqlite") { "0" } else { "'2000-01-01'" };
     cluster.sql(&format!("UPDATE @alarm SET due_at = {long_ago}"));
     let mut connection = cluster.connect();
     eventually("the alarm has run", async || connection.stored("ada").await == ["tea", "milk", "alarm"])
         .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_replaced_group_tells_its_subscribers_and_serves_again_if_it_gets_the_kind_back() {
-    let cluster = Cluster::memory().await;
-    let (a, storage) = (cluster.replica("a").await, cluster.storage().await);
-    let old = a.carts.key("ada");
-    let mut events = old.subscribe().await.unwrap();
-    let node = cluster.node("b").await;
-    let network = network(&node).await;
-    let host = || storage.host::<Cart>((cluster.probe.clone(), a.carts.clone()));
-    let _more = host().replacing("carts").serve(&network, group(&node, "more", 16)).await.unwrap();
-    add(&Entities::<Msg>::new(&network, "more", 16).unwrap().key("ada"), "tea").await.unwrap();
-    timeout(5 * SECOND, events.recv()).await.unwrap().unwrap_err();
-    assert!(matches!(old.subscribe().await, Err(Reason::Layout(why)) if why.contains("replaced")));
-
-    let idle = group(&node, "carts", SHARDS).weight(0);
-    let _back = host().replacing("more").serve(&network, idle).await.unwrap();
-    eventually("the former group serves", async || add(&old, "milk").await == Ok(2)).await;
 }
 
 /// The owner's lease is valid throughout, so only the database can stop it.
@@ -366,3 +343,5 @@ async fn a_remote_caller_gets_replies_failures_and_events() {
     assert_eq!(add(&ada, "tea").await, Ok(1));
     assert_eq!(within(events.recv()).await.unwrap().value, "tea");
 }
+#[path = "resharding.rs"]
+mod resharding;

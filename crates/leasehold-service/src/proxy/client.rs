@@ -7,6 +7,7 @@ use crate::{
     limits::Limits,
     lock,
     method::Descriptor,
+    readiness::Readiness,
     server::Server,
     wire::{Hint, Recipient, TermInfo},
 };
@@ -39,6 +40,7 @@ const LONG_PATIENCE: Duration = Duration::from_secs(12);
 /// What the proxies of a network share.
 pub(crate) struct Client {
     pub(crate) local: Option<Arc<Server>>,
+    pub(crate) readiness: Readiness,
     pub(super) store: StoreHandle,
     pub(super) budget: Arc<Budget>,
     pub(super) instruments: Instruments,
@@ -103,6 +105,7 @@ impl Client {
     ) -> Arc<Self> {
         Arc::new(Self {
             local,
+            readiness: Readiness::default(),
             store: node.store_handle().clone(),
             budget: Budget::new(limits.buffered_bytes),
             instruments: Instruments::of(node),

@@ -1,12 +1,13 @@
 //! One watch for all the leases behind a proxy.
 
 use super::client::Client;
-use crate::{REMIND_EVERY, Reason, TARGET, lock};
+use crate::{REMIND_EVERY, Reason, TARGET, lock, successor};
 use leasehold::{
     Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
     store::{
-        EndReason, LeaseRecord, NameSet, Scope, WatchEvent, backoff::Backoff, driver::link, sync::AbortOnDrop,
+        EndReason, LeaseRecord, NameSet, Scope, StoreError, WatchEvent, backoff::Backoff, driver::link,
+        sync::AbortOnDrop,
     },
 };
 use std::{
@@ -15,9 +16,12 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{OnceCell, watch},
+    sync::{Mutex as AsyncMutex, OnceCell, watch},
     time::Instant,
 };
+
+/// How long one search for the successor of a group serves all its shards. Each of thousands may be vacant.
+const SUCCESSOR_KEPT_FOR: Duration = Duration::from_millis(250);
 
 pub(super) struct Leases {
     pub(super) client: Arc<Client>,
@@ -26,8 +30,17 @@ pub(super) struct Leases {
     views: Arc<Views>,
     /// The layout of a group, and whether it was found to be the stored one.
     layout: Option<(Layout, OnceCell<()>)>,
+    /// Set for a group of entities.
+    succession: Option<Succession>,
     warned_at: Mutex<Option<Instant>>,
     _watch: AbortOnDrop,
+}
+
+struct Succession {
+    /// The group that the caller has named.
+    origin: Layout,
+    /// When the last search has ended, and what it has found.
+    found: AsyncMutex<Option<(Instant, Option<Layout>)>>,
 }
 
 type Views = HashMap<LeaseName, watch::Sender<View>>;
@@ -71,6 +84,16 @@ impl Leases {
     }
 
     pub(super) fn group(client: &Arc<Client>, layout: &Layout) -> Arc<Self> {
+        Arc::new(Self::watch_group(client, layout))
+    }
+
+    /// `origin` is the group that the caller has named.
+    pub(super) fn of_entities(client: &Arc<Client>, layout: &Layout, origin: &Layout) -> Arc<Self> {
+        let succession = Succession { origin: origin.clone(), found: AsyncMutex::default() };
+        Arc::new(Self { succession: Some(succession), ..Self::watch_group(client, layout) })
+    }
+
+    fn watch_group(client: &Arc<Client>, layout: &Layout) -> Self {
         let names: Vec<_> = (0..layout.count()).map(|shard| layout.lease(shard)).collect();
         // `Scope::Names` would read each lease again whenever it could have expired.
         let live = NameSet::default();
@@ -78,7 +101,7 @@ impl Leases {
             live.insert(name.clone());
         }
         let leases = Self::watch(client, layout.name().clone(), names, Scope::Live(live));
-        Arc::new(Self { layout: Some((layout.clone(), OnceCell::new())), ..leases })
+        Self { layout: Some((layout.clone(), OnceCell::new())), ..leases }
     }
 
     fn watch(client: &Arc<Client>, label: LeaseName, names: Vec<LeaseName>, scope: Scope) -> Self {
@@ -92,6 +115,7 @@ impl Leases {
             label,
             views,
             layout: None,
+            succession: None,
             warned_at: Mutex::default(),
         }
     }
@@ -123,6 +147,34 @@ impl Leases {
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// A shard of entities may be vacant because another group has them.
+    pub(super) async fn check_successor(&self) -> Result<(), Reason> {
+        let Some(succession) = &self.succession else { return Ok(()) };
+        let Some((layout, _)) = &self.layout else { return Ok(()) };
+        let mut found = succession.found.lock().await;
+        if found.as_ref().is_none_or(|(at, _)| at.elapsed() >= SUCCESSOR_KEPT_FOR) {
+            let named = self.find_successor(layout, &succession.origin).await;
+            let named = named.map_err(|error| Reason::Store(error.to_string()))?;
+            *found = Some((Instant::now(), named));
+        }
+        match &*found {
+            Some((_, Some(named))) => Err(successor::refusal(named, &self.label, "")),
+            _ => Ok(()),
+        }
+    }
+
+    async fn find_successor(&self, layout: &Layout, origin: &Layout) -> Result<Option<Layout>, StoreError> {
+        let store = &self.client.store;
+        if let Some(announced) = successor::read(store, layout).await? {
+            return Ok(Some(announced));
+        }
+        // After a rollback, no program knows of this group any more. So the caller begins again with its own.
+        if layout != origin && !successor::has_members(store, layout).await? {
+            return Ok(Some(origin.clone()));
+        }
+        Ok(None)
     }
 
     /// A shard may be vacant because the group does not have it.

@@ -9,11 +9,12 @@ use super::{client::Route, target::Target};
 use crate::{
     Gap, Reason, TARGET, lock,
     ring::{Amount, Cursor, OVERHEAD, Ring},
+    successor,
     wire::Batch,
 };
 use futures_util::StreamExt;
 use leasehold::{
-    Fence, Leader, ReplicaId,
+    Fence, Leader, LeaseName, ReplicaId,
     store::{AttemptId, Claim, sync::AbortOnDrop},
 };
 use std::{
@@ -59,12 +60,23 @@ pub(super) struct Start {
 /// What the clones of a proxy share. The relay runs only while there are subscribers.
 pub(super) struct Hub {
     pub(super) target: Arc<Target>,
+    /// Set for a shard of the group that a caller of entities has named.
+    pub(super) follower: Option<Arc<dyn Follow>>,
     relay: Mutex<Weak<Relay>>,
 }
 
+/// Knows which group has replaced that of a hub.
+pub(super) trait Follow: Send + Sync {
+    /// The hub of a key in that group. `None` if there is no such group.
+    fn hub_of(&self, key: &str) -> Option<Arc<Hub>>;
+
+    /// Takes a refusal of the group `from`. Returns whether it names another group.
+    fn follow(&self, from: &LeaseName, refusal: &Reason) -> bool;
+}
+
 impl Hub {
-    pub(super) fn new(target: Arc<Target>) -> Arc<Self> {
-        Arc::new(Self { target, relay: Mutex::default() })
+    pub(super) fn new(target: Arc<Target>, follower: Option<Arc<dyn Follow>>) -> Arc<Self> {
+        Arc::new(Self { target, follower, relay: Mutex::default() })
     }
 
     /// Reaches the leader. Returns where a new subscriber begins.
@@ -189,7 +201,10 @@ impl Reader {
                 }
                 Err(reason) => {
                     let previous = last_refusal.replace(reason.clone());
-                    if previous.as_ref() != Some(&reason) {
+                    let is_news = previous.as_ref() != Some(&reason);
+                    if is_news && successor::named_by(&reason).is_some() {
+                        self.gap(Gap::LeaderLost);
+                    } else if is_news {
                         tracing::warn!(target: TARGET, lease = %target.name, %reason, "the leader refuses a subscription");
                         self.gap(Gap::Unreadable);
                     }

@@ -4,15 +4,18 @@ use super::{
     Proxy,
     client::Client,
     leases::Leases,
-    relay::Hub,
+    relay::{Follow, Hub},
     target::{Settings, Target},
 };
-use crate::{Protocol, limits::Limits, method::Descriptor};
-use leasehold::shards::Layout;
+use crate::{Protocol, Reason, TARGET, limits::Limits, lock, method::Descriptor, successor};
+use leasehold::{LeaseName, shards::Layout};
 use std::{
     fmt,
     marker::PhantomData,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 /// The proxies of a group's shards. They share one watch. Each has its own limit of pending calls. Clones are cheap.
@@ -26,14 +29,44 @@ struct Group {
     leases: Arc<Leases>,
     settings: Settings,
     hubs: Vec<OnceLock<Arc<Hub>>>,
+    follower: Option<Arc<dyn Follow>>,
+}
+
+/// Follows a kind of entities from group to group.
+struct Follower {
+    client: Arc<Client>,
+    /// The group that the caller has named.
+    origin: Layout,
+    settings: Settings,
+    /// Whether calls go to `latest`. While they do not, a call takes no lock here.
+    has_moved: AtomicBool,
+    /// The last successor. It stays after a return to the origin, because two groups can name each other for a while.
+    latest: Mutex<Option<Group>>,
 }
 
 impl<P: Protocol> Sharded<P> {
     pub(crate) fn new(client: &Arc<Client>, layout: Layout, limits: Limits) -> Self {
-        let settings = Settings { protocol: Descriptor::of::<P>(), limits, budget: client.budget.share() };
         let leases = Leases::group(client, &layout);
-        let hubs = vec![OnceLock::new(); layout.count() as usize];
-        Self { group: Arc::new(Group { layout, leases, settings, hubs }), protocol: PhantomData }
+        let group = Group::new(layout, leases, Self::settings(client, limits), None);
+        Self { group: Arc::new(group), protocol: PhantomData }
+    }
+
+    /// Its keyed calls and subscriptions follow their kind to other groups.
+    pub(crate) fn of_entities(client: &Arc<Client>, layout: Layout, limits: Limits) -> Self {
+        let settings = Self::settings(client, limits);
+        let follower = Arc::new(Follower {
+            client: client.clone(),
+            origin: layout.clone(),
+            settings: settings.clone(),
+            has_moved: AtomicBool::new(false),
+            latest: Mutex::default(),
+        });
+        let leases = Leases::of_entities(client, &layout, &layout);
+        Self { group: Arc::new(Group::new(layout, leases, settings, Some(follower))), protocol: PhantomData }
+    }
+
+    fn settings(client: &Client, limits: Limits) -> Settings {
+        Settings { protocol: Descriptor::of::<P>(), limits, budget: client.budget.share() }
     }
 
     /// The proxy of the shard that `key` belongs to. This is cheap. The key is not sent: if the actor needs it, put it into
@@ -49,10 +82,58 @@ impl<P: Protocol> Sharded<P> {
     }
 
     fn shard(&self, shard: u32) -> Proxy<P> {
-        let Group { layout, leases, settings, hubs } = &*self.group;
-        let hub =
-            hubs[shard as usize].get_or_init(|| Hub::new(Target::new(leases, layout.lease(shard), settings)));
-        Proxy::to(hub.clone())
+        Proxy::to(self.group.hub(shard))
+    }
+}
+
+impl Group {
+    fn new(
+        layout: Layout,
+        leases: Arc<Leases>,
+        settings: Settings,
+        follower: Option<Arc<dyn Follow>>,
+    ) -> Self {
+        let hubs = vec![OnceLock::new(); layout.count() as usize];
+        Self { layout, leases, settings, hubs, follower }
+    }
+
+    fn hub(&self, shard: u32) -> Arc<Hub> {
+        let Self { layout, leases, settings, hubs, follower } = self;
+        let new = || Hub::new(Target::new(leases, layout.lease(shard), settings), follower.clone());
+        hubs[shard as usize].get_or_init(new).clone()
+    }
+}
+
+impl Follow for Follower {
+    fn hub_of(&self, key: &str) -> Option<Arc<Hub>> {
+        if !self.has_moved.load(Relaxed) {
+            return None;
+        }
+        lock(&self.latest).as_ref().map(|group| group.hub(group.layout.shard_of(key)))
+    }
+
+    fn follow(&self, from: &LeaseName, refusal: &Reason) -> bool {
+        let Some(named) = successor::named_by(refusal) else { return false };
+        let mut latest = lock(&self.latest);
+        let present = match &*latest {
+            Some(group) if self.has_moved.load(Relaxed) => &group.layout,
+            _ => &self.origin,
+        };
+        // Another call has left that group already, and may know more.
+        if present.name() != from {
+            return true;
+        }
+        let has_moved = named != self.origin;
+        if has_moved && latest.as_ref().is_none_or(|group| group.layout != named) {
+            tracing::warn!(
+                target: TARGET, group = %self.origin.name(), successor = %named.name(), shards = named.count(),
+                "these entities have moved to another group, and calls follow them; name that group in the next release of this program"
+            );
+            let leases = Leases::of_entities(&self.client, &named, &self.origin);
+            *latest = Some(Group::new(named, leases, self.settings.clone(), None));
+        }
+        self.has_moved.store(has_moved, Relaxed);
+        true
     }
 }
 

@@ -1,9 +1,13 @@
 //! What a subscriber reads.
 
-use super::relay::{Item, Relay, Start};
+use super::{
+    relay::{Hub, Item, Relay, Start},
+    target::Target,
+    way,
+};
 use crate::{
     Gap, TARGET,
-    keyed::strip_mark,
+    keyed::{key_prefix, strip_mark},
     ring::Cursor,
     wire::{self, Batch},
 };
@@ -30,7 +34,7 @@ const CREDITS: usize = 256;
 const READ_BYTES: usize = 16 << 10;
 
 /// A published event. Its `(fence, sequence)` is higher than that of all events before it, unless the store has lost its
-/// counter. There is a [`Gap`] then.
+/// counter, or entities have moved to another group. There is a [`Gap`] then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event<T> {
@@ -59,8 +63,18 @@ pub struct Subscription<T> {
     reading: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
     has_warned: bool,
     /// For an entity: what its events begin with. Those of other keys are skipped.
-    pub(crate) key: Option<Vec<u8>>,
+    key: Option<Vec<u8>>,
+    /// For an entity: its hub in the group that the subscriber has named, and its key.
+    origin: Option<(Arc<Hub>, Arc<str>)>,
+    /// Looks for an entity after a gap, which is all that tells of a move to another group.
+    search: Option<BoxFuture<'static, Start>>,
     value: PhantomData<fn() -> T>,
+}
+
+impl<T> Subscription<T> {
+    pub(super) fn target(&self) -> &Arc<Target> {
+        &self.relay.target
+    }
 }
 
 /// The item that is being read.
@@ -91,8 +105,14 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             reading: None,
             has_warned: false,
             key: None,
+            origin: None,
+            search: None,
             value: PhantomData,
         }
+    }
+
+    pub(super) fn of_key(start: Start, origin: Arc<Hub>, key: Arc<str>) -> Self {
+        Self { key: Some(key_prefix(&key)), origin: Some((origin, key)), ..Self::new(start) }
     }
 
     /// Waits for the next event. Cancel safe.
@@ -140,7 +160,18 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
-        let found = ready!(self.poll_item(cx));
+        let found = match self.poll_item(cx) {
+            // A lag can hide the gap of a move.
+            Poll::Ready(Err(gap)) => {
+                self.search = self.origin.clone().map(|(origin, key)| way::find(origin, key).boxed());
+                Err(gap)
+            }
+            Poll::Ready(found) => found,
+            Poll::Pending => {
+                ready!(self.poll_move(cx));
+                Err(Gap::LeaderLost)
+            }
+        };
         let event = found.and_then(|found| self.decode(found));
         if let Err(gap) = event {
             let cause = match gap {
@@ -152,6 +183,20 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             leases.client.instruments.record(&Measurement::Gap { lease: &leases.label, cause });
         }
         Poll::Ready(event)
+    }
+
+    /// Is ready when the subscription has moved to another group.
+    fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(search) = &mut self.search else { return Poll::Pending };
+        let start = ready!(search.poll_unpin(cx));
+        self.search = None;
+        if start.relay.target.name != self.relay.target.name
+            && let Some((origin, key)) = self.origin.take()
+        {
+            *self = Self::of_key(start, origin, key);
+            return Poll::Ready(());
+        }
+        Poll::Pending
     }
 
     fn decode(&mut self, Found { sequence, json, is_mark }: Found) -> Result<Event<Result<T, String>>, Gap> {

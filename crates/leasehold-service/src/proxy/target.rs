@@ -243,6 +243,7 @@ impl Resolver {
         let Some(leader) = leader else {
             refreshed?;
             if is_retry {
+                leases.check_successor().await?;
                 leases.check_stored_layout().await?;
             }
             return Err(Reason::NoLeader);

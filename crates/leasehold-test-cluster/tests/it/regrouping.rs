@@ -4,16 +4,16 @@ use crate::{
     MS, SECOND,
     support::{
         tables::count,
-        waits::{PATIENCE, TTL, until_count, until_ok, with_faults},
+        waits::{IN_DOUBT_FOR, PATIENCE, TTL, until_count, until_ok, with_faults},
     },
 };
 use futures_util::future::join_all;
-use leasehold_entity::{ServeError, StorageError, extension::admin::Admin, prelude::*};
+use leasehold_entity::{extension::admin::Admin, prelude::*};
 use leasehold_service::CallError;
 use leasehold_test_cluster::Cluster;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
-use std::{cell::Cell, time::Duration};
+use std::time::Duration;
 use tokio::time::sleep;
 
 const KEYS: u32 = 6;
@@ -105,12 +105,7 @@ impl Entity for Bystander {
 
 async fn former_program(replica: Replica) -> Result<(), BoxError> {
     let group = replica.node.shards("former", FORMER_SHARDS).ttl(TTL);
-    match replica.serve_entities(group, replica.storage.host::<Shelf<1>>(())).await {
-        // It has been restarted after the move.
-        Err(ServeError::Storage(StorageError::Config(why)))
-            if why.contains("belong to the group `later`") => {}
-        served => drop(served?),
-    }
+    replica.serve_entities(group, replica.storage.host::<Shelf<1>>(())).await?;
     replica
         .serve_entities(replica.node.shards("bystanders", 1).ttl(TTL), replica.storage.host::<Bystander>(()))
         .await?;
@@ -135,7 +130,6 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     cluster.start(1, former_program).await;
     assert_eq!(count(claimed), FORMER_SHARDS as usize, "I16: a start has forgotten the claims of its group");
 
-    let has_moved = Cell::new(false);
     let moves_after = rng.random_range(0..12_000) * MS;
     let later_program = async move |replica: Replica| {
         let host = replica.storage.host::<Shelf<2>>(()).replacing("former");
@@ -144,23 +138,8 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let move_kind = async {
         sleep(moves_after).await;
         cluster.start(1, later_program).await;
-        has_moved.set(true);
     };
-    let add = async |item: u32| {
-        let is_after_move = has_moved.get();
-        let result = call!(former.key(key_of(item)).timeout(SECOND), Msg::Add, item);
-        assert!(result.is_err() || !is_after_move, "I16: the former group has answered after the move");
-        match result {
-            Err(error) if is_after_move => {
-                assert!(
-                    count("@owner WHERE kind = 'shelf' AND lease LIKE 'former%'") == 0,
-                    "I16: after {error}"
-                );
-                (item, call!(later.key(key_of(item)).timeout(SECOND), Msg::Add, item))
-            }
-            result => (item, result),
-        }
-    };
+    let add = async |item: u32| (item, call!(former.key(key_of(item)).timeout(SECOND), Msg::Add, item));
     let work = async {
         for round in 0..ROUNDS {
             calls.extend(join_all((5 * round..).take(5).map(add)).await);
@@ -168,6 +147,11 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         }
     };
     with_faults(cluster, 25 * SECOND, async { tokio::join!(move_kind, work) }).await;
+    // The former group has taken the kind back if a fault has ended the only replica of the later one.
+    sleep(IN_DOUBT_FOR).await;
+    if count("@assignment WHERE group_name = 'former'") > 0 {
+        cluster.restart("r3").await;
+    }
 
     for item in lone_items(101) {
         let shelf = later.key(key_of(item)).once("last");
@@ -222,3 +206,5 @@ async fn check_tables(cluster: &Cluster, shards: u32) -> Result<(), BoxError> {
     until_count(PATIENCE, "I20", "@owner WHERE fence > 0", shards as usize + 1).await;
     Ok(())
 }
+#[path = "resharding.rs"]
+mod resharding;

@@ -42,7 +42,7 @@ pub(super) const SETTINGS: Settings = Settings {
     max_failures: 3,
     max_running_tasks: 0,
     task_types: 0,
-    replacing: None,
+    replacing: Vec::new(),
     has_keys_in_spans: false,
 };
 

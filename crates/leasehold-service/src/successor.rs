@@ -1,0 +1,74 @@
+//! How callers learn that another group has replaced their group of entities.
+//!
+//! While the former group has replicas, their refusal names the *successor*. After that, the roster `GROUP/successor` does. Both are
+//! only advice: the database decides which group can commit. Releases exchange both formats, so they never change.
+
+use crate::{NetworkError, Reason};
+use leasehold::{
+    LeaseName, Node, ReplicaId, RosterEntry, StoreHandle,
+    presence::Share,
+    shards::Layout,
+    store::{AttemptId, Candidacy, StoreError},
+};
+use std::time::Duration;
+
+/// How long the entry of a replica that has crashed can still mislead callers. It is well within the default timeout of a call.
+const ENTRY_TTL: Duration = Duration::from_secs(15);
+
+/// What the callers of the group `former` are told. Only its beginning is read, so a remark may follow.
+#[must_use]
+pub fn refusal(successor: &Layout, former: &LeaseName, remark: &str) -> Reason {
+    let name = successor.name().as_str();
+    let count = successor.count();
+    Reason::Layout(format!("the group `{name}`, with {count} shards, has replaced `{former}`{remark}"))
+}
+
+/// The successor that a [`refusal`] names.
+#[must_use]
+pub fn named_by(reason: &Reason) -> Option<Layout> {
+    let Reason::Layout(text) = reason else { return None };
+    let (group, _) = text.strip_prefix("the group `")?.split_once(" shards, has replaced `")?;
+    let (name, count) = group.rsplit_once("`, with ")?;
+    Layout::new(name, count.parse().ok()?).ok()
+}
+
+fn roster(group: &LeaseName, name: &str) -> LeaseName {
+    LeaseName::from_stored(format!("{}/{name}", group.as_str())).expect("the name of a group leaves room")
+}
+
+/// Names the successor of the group `former`, until the entry is dropped.
+pub async fn announce(node: &Node, former: &Layout, successor: &Layout) -> Result<RosterEntry, NetworkError> {
+    let text = ReplicaId::from_stored(format!("{} {}", successor.count(), successor.name().as_str()))?;
+    let name = roster(former.name(), "successor");
+    let entry = Candidacy { name, replica: text, id: AttemptId::random(), priority: 0 };
+    let ttl = ENTRY_TTL.max(node.store().capabilities().min_ttl);
+    Ok(RosterEntry::announce(node, entry, ttl).await?)
+}
+
+/// The successor that was announced last.
+pub async fn read(store: &StoreHandle, group: &Layout) -> Result<Option<Layout>, StoreError> {
+    let parse = |entry: &Candidacy| {
+        let (count, name) = entry.replica.as_str().split_once(' ')?;
+        Layout::new(name, count.parse().ok()?).ok()
+    };
+    let entries = store.candidates(&roster(group.name(), "successor")).await?;
+    Ok(entries.iter().rev().find_map(parse))
+}
+
+/// Whether a group has replicas. One that has crashed counts for the ttl of the group's leases, and for at most a minute.
+pub async fn has_members(store: &StoreHandle, group: &Layout) -> Result<bool, StoreError> {
+    let entries = store.candidates(&roster(group.name(), "members")).await?;
+    Ok(entries.iter().any(|entry| Share::of(entry).is_some()))
+}
+
+#[test]
+fn the_refusal_keeps_the_text_of_earlier_releases() {
+    let released = "the group `b`, with 16 shards, has replaced `a` for the entities of the kind `k`";
+    let successor = Layout::new("b", 16).unwrap();
+    let reason = refusal(&successor, &LeaseName::new("a").unwrap(), " for the entities of the kind `k`");
+    assert_eq!(reason, Reason::Layout(released.into()));
+    assert_eq!(named_by(&reason), Some(successor));
+
+    let other = Reason::Layout("group a has 2 shards, but this caller expects 4 shards".into());
+    assert_eq!(named_by(&other), None);
+}
