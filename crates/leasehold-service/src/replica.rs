@@ -1,6 +1,7 @@
 //! One process of a service, from its start to its stop.
 
 mod environment;
+mod startup;
 
 use crate::{Network, NetworkError, Proxy, Publisher, ServiceMessage, Sharded, TARGET, Transport, lock};
 use environment::Environment;
@@ -12,6 +13,7 @@ use leasehold::{
     shutdown::{Signals, on_signal},
     store::{SystemWallClock, WallClock},
 };
+use startup::Startup;
 use std::{
     any::Any,
     panic::{AssertUnwindSafe, resume_unwind},
@@ -62,12 +64,41 @@ impl Replica {
     /// [`run`](Self::run).
     ///
     /// With the feature `telemetry`, it first starts that for the name `service`, as the `OTEL_*` variables say, and installs a
-    /// `tracing` subscriber with a log. Traces and metrics are sent only if a variable names their collector.
+    /// `tracing` subscriber with a log. Traces and metrics are sent only if a variable names their collector. If your service
+    /// has a subscriber of its own, use `from_env_with_subscriber`, or no spans are exported.
     ///
     /// # Errors
     /// If a variable is empty or invalid, or lacks another; if the store cannot be opened; or if the network cannot start.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
         Ok(Self::from_env_with(service, async { Ok(()) }).await?.0)
+    }
+
+    /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, before anything is logged. Add
+    /// [`telemetry.layer()`](leasehold_otel::Telemetry::layer) to it, which exports your spans and ours. Give your other layers the
+    /// filter `ractor=off`. This needs the feature `telemetry`.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), leasehold::BoxError> {
+    /// use leasehold_service::Replica;
+    /// use tracing_subscriber::{filter::Targets, fmt, prelude::*};
+    ///
+    /// let log = fmt::layer().with_filter("info,ractor=off".parse::<Targets>()?);
+    /// let replica = Replica::from_env_with_subscriber("shop", |telemetry| {
+    ///     tracing_subscriber::registry().with(log).with(telemetry.layer()).try_init()
+    /// })
+    /// .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Also that of `install`.
+    #[cfg(feature = "telemetry")]
+    pub async fn from_env_with_subscriber<E: Into<BoxError>>(
+        service: &str,
+        install: impl FnOnce(&leasehold_otel::Telemetry) -> Result<(), E>,
+    ) -> Result<Self, BoxError> {
+        Ok(Self::from_env_with_subscriber_and(service, install, async { Ok(()) }).await?.0)
     }
 
     /// For `leasehold-entity`: awaits `open` while the probes answer, and before the store learns of this replica.
@@ -76,9 +107,29 @@ impl Replica {
         service: &str,
         open: impl Future<Output = Result<T, BoxError>>,
     ) -> Result<(Self, T), BoxError> {
-        let is_ready = Arc::default();
+        Self::start(service, Startup::new(service)?, open).await
+    }
+
+    /// For `leasehold-entity`: both `from_env_with_subscriber` and `from_env_with`.
+    #[doc(hidden)]
+    #[cfg(feature = "telemetry")]
+    pub async fn from_env_with_subscriber_and<T, E: Into<BoxError>>(
+        service: &str,
+        install: impl FnOnce(&leasehold_otel::Telemetry) -> Result<(), E>,
+        open: impl Future<Output = Result<T, BoxError>>,
+    ) -> Result<(Self, T), BoxError> {
+        let startup = Startup::with_subscriber(service, install)?;
+        Self::start(service, startup, open).await
+    }
+
+    async fn start<T>(
+        service: &str,
+        startup: Startup,
+        open: impl Future<Output = Result<T, BoxError>>,
+    ) -> Result<(Self, T), BoxError> {
+        let is_ready = startup.is_ready;
         #[cfg(feature = "telemetry")]
-        let telemetry = start_telemetry(service, Arc::clone(&is_ready))?;
+        let telemetry = startup.telemetry;
         let environment = Environment::read(service)?;
         let mut node = Node::builder(Box::pin(leasehold::connect(&environment.store)).await?);
         let opened = open.await?;
@@ -236,19 +287,6 @@ impl Replica {
 }
 
 type ProtocolOf<A> = <<A as Actor>::Msg as ServiceMessage>::Protocol;
-
-#[cfg(feature = "telemetry")]
-fn start_telemetry(service: &str, is_ready: Arc<AtomicBool>) -> Result<leasehold_otel::Telemetry, BoxError> {
-    let setup = leasehold_otel::Setup::from_env(service)?.without_default_collector();
-    let telemetry = setup.ready(move || is_ready.load(Relaxed)).start()?;
-    if telemetry.install().is_err() && telemetry.tracer().is_some() {
-        tracing::warn!(target: TARGET, "no spans are exported, because this process already has a `tracing` subscriber");
-    }
-    if let Some(address) = telemetry.metrics_address() {
-        tracing::info!(target: TARGET, %address, "serving metrics and probes");
-    }
-    Ok(telemetry)
-}
 
 /// Resolves when [`Replica::run`] begins to stop. Your server should then accept no further request. Give clones to its streams,
 /// so that they end.

@@ -1,0 +1,52 @@
+//! What a replica starts before its node: telemetry, with the probes and a log.
+
+use leasehold::BoxError;
+#[cfg(feature = "telemetry")]
+use leasehold_otel::{Setup, Telemetry};
+use std::sync::{Arc, atomic::AtomicBool};
+
+/// The first step of [`Replica::from_env`](crate::Replica::from_env).
+pub(super) struct Startup {
+    /// The answer of `/readyz`.
+    pub(super) is_ready: Arc<AtomicBool>,
+    #[cfg(feature = "telemetry")]
+    pub(super) telemetry: Telemetry,
+}
+
+#[cfg(not(feature = "telemetry"))]
+impl Startup {
+    #[allow(clippy::unnecessary_wraps, reason = "it can fail with the feature `telemetry`")]
+    pub(super) fn new(_service: &str) -> Result<Self, BoxError> {
+        Ok(Self { is_ready: Arc::default() })
+    }
+}
+
+#[cfg(feature = "telemetry")]
+impl Startup {
+    /// Starts telemetry, and installs our subscriber unless the process has one.
+    pub(super) fn new(service: &str) -> Result<Self, BoxError> {
+        Self::with_subscriber(service, |telemetry| {
+            if telemetry.install().is_err() && telemetry.tracer().is_some() {
+                let remedy = "install it in `Replica::from_env_with_subscriber`";
+                tracing::warn!(target: crate::TARGET, remedy, "no spans are exported, because this process already has a `tracing` subscriber");
+            }
+            Ok::<_, BoxError>(())
+        })
+    }
+
+    /// Starts telemetry, and lets `install` set the subscriber.
+    pub(super) fn with_subscriber<E: Into<BoxError>>(
+        service: &str,
+        install: impl FnOnce(&Telemetry) -> Result<(), E>,
+    ) -> Result<Self, BoxError> {
+        let is_ready = Arc::<AtomicBool>::default();
+        let probed = is_ready.clone();
+        let setup = Setup::from_env(service)?.without_default_collector();
+        let telemetry = setup.ready(move || probed.load(std::sync::atomic::Ordering::Relaxed)).start()?;
+        install(&telemetry).map_err(Into::into)?;
+        if let Some(address) = telemetry.metrics_address() {
+            tracing::info!(target: crate::TARGET, %address, "serving metrics and probes");
+        }
+        Ok(Self { is_ready, telemetry })
+    }
+}
