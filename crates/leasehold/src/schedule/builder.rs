@@ -91,7 +91,7 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// A replica that changes the definition sends a message to the others, which follow at once. If that is lost twice, or
     /// they are older than 0.1.4, they follow at their next slot, or within two hours.
     ///
-    /// They go back about 10 s after the last replica of a definition has stopped. One that was killed counts as alive for up
+    /// They go back 10 to 20 s after the last replica of a definition has stopped. One that was killed counts as alive for up
     /// to four hours; the one that brought the definition, for at most twice its lifetime plus 10 s. This needs replicas newer
     /// than 0.1.0 that left less than 22 hours ago.
     pub const fn revision(mut self, revision: u32) -> Self {
