@@ -87,7 +87,10 @@ pub(crate) struct Recorder;
 
 impl Subscriber for Recorder {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        !metadata.is_span() && *metadata.level() <= Level::INFO
+        // The events of single shards have the level debug, and explain many failures. Their renewals would drown them.
+        let is_of_lease =
+            metadata.target() == "leasehold::event" && metadata.fields().field("remaining").is_none();
+        !metadata.is_span() && (*metadata.level() <= Level::INFO || is_of_lease)
     }
 
     fn event(&self, event: &Event<'_>) {

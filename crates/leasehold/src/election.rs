@@ -386,6 +386,8 @@ impl Electing {
     async fn lead(&mut self, me: &ActorRef<ElectionMsg>, win: Win) -> Result<(), ActorProcessingErr> {
         let fence = win.scope.grant.fence();
         self.record_change(fence, win.scope.predecessor.end_reason());
+        let ctx = &self.args.ctx;
+        ctx.store.incidents().on_elected(&self.args.options.name, &ctx.replica, &win.scope.predecessor);
         if let Some(warmed) = self.succession.take_warmed() {
             win.scope.give_warmed(warmed);
         }

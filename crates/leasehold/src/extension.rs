@@ -7,7 +7,10 @@ mod stop_request;
 
 pub use crate::{
     health::{Health, Unfit, Witnesses},
-    observe::telemetry::{OwnedSpan, local_parent},
+    observe::{
+        incidents::Incidents,
+        telemetry::{OwnedSpan, local_parent},
+    },
     term::{Gate, Intercepted, panic_text},
 };
 pub use entities::{Handler, HandlerActor, Input};
@@ -80,17 +83,29 @@ pub fn shutdown_hook(node: &Node) -> watch::Receiver<bool> {
     node.context().shutdown_hooks.subscribe()
 }
 
-/// The meters and the propagator of a node. They do not keep it alive.
+/// The meters, the propagator and the incidents of a node. They do not keep it alive.
 #[derive(Debug, Clone)]
 pub struct Instruments {
     meters: Meters,
     traces: Traces,
+    incidents: Arc<Incidents>,
 }
 
 impl Instruments {
     #[must_use]
     pub fn of(node: &Node) -> Self {
-        Self { meters: node.context().meters.clone(), traces: node.context().traces.clone() }
+        let ctx = node.context();
+        Self {
+            meters: ctx.meters.clone(),
+            traces: ctx.traces.clone(),
+            incidents: ctx.store.incidents().clone(),
+        }
+    }
+
+    /// For [`log_or_count`](crate::log_or_count).
+    #[must_use]
+    pub fn incidents(&self) -> &Incidents {
+        &self.incidents
     }
 
     pub fn record(&self, measurement: &Measurement<'_>) {

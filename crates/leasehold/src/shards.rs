@@ -62,6 +62,7 @@
 mod assignment;
 mod builder;
 mod candidate;
+mod change_log;
 mod error;
 mod group;
 mod handle;

@@ -81,6 +81,15 @@ struct Batcher<'a> {
     failure_instruments: Option<Instruments>,
 }
 
+fn log_rejection(change: &Change, error: &str) {
+    let lease = change.lease();
+    if let Some(instruments) = change.owner.instruments() {
+        leasehold::log_or_count!(warn, target: TARGET, instruments.incidents(), lease, cause: error, "the database has rejected a change", error);
+    } else {
+        tracing::warn!(target: TARGET, %lease, error, "the database has rejected a change of a checkpoint");
+    }
+}
+
 /// A part whose outcome is unknown.
 struct Doubt {
     owner: Arc<Owner>,
@@ -267,7 +276,7 @@ impl<'a> Batcher<'a> {
             let keeps_failing = !was_widespread && has_failed_for_long(lone_key);
             if cause == Cause::Row || keeps_failing {
                 let change = lone_key.first();
-                tracing::warn!(target: TARGET, lease = change.lease(), error = why, "the database has rejected a change");
+                log_rejection(change, &why);
                 // Each call that writes has a receipt.
                 let spares_calls = cause == Cause::Row && change.writes.receipt.is_none();
                 change.rejection = Some(Rejection { why, fault, spares_calls });

@@ -14,7 +14,7 @@ use crate::{
     shard::{CrashCounts, LONGEST_PAUSE, Shard, Suspect, Ticket, Wanted},
 };
 use bytes::Bytes;
-use leasehold::store::AttemptId;
+use leasehold::{log_or_count, store::AttemptId};
 use leasehold_service::Reason;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
@@ -197,19 +197,25 @@ pub(super) fn log_ending(shard: &Shard, row: &Message, ending: &Ending) {
 
 fn log_failure(shard: &Shard, row: &Message, error: &str) {
     let lease = shard.owner.term.name();
+    let incidents = shard.kind.instruments.incidents();
     let failures = row.failures.saturating_add(1);
+    let trigger = row.trigger();
+    let cause = format!("{trigger}: {error}");
     if row.is_alarm() {
-        tracing::warn!(target: TARGET, %lease, error, failures, "an alarm has failed, and will come again");
+        log_or_count!(warn, target: TARGET, incidents, lease, cause: cause, "an alarm has failed, and will come again", error, failures);
     } else if row::is_last_try(row, shard.kind.settings.max_failures) {
-        tracing::error!(target: TARGET, %lease, error, failures, id = row.id, "a message has become a dead letter");
+        log_or_count!(error, target: TARGET, incidents, lease, cause: cause, "a message has become a dead letter", error, trigger, failures, id = row.id);
     } else {
-        tracing::warn!(target: TARGET, %lease, error, failures, id = row.id, "a message has failed, and will come again");
+        log_or_count!(warn, target: TARGET, incidents, lease, cause: cause, "a message has failed, and will come again", error, trigger, failures, id = row.id);
     }
 }
 
 pub(super) fn log_put_off(shard: &Shard, row: &Message, error: &str) {
     let lease = shard.owner.term.name();
-    tracing::warn!(target: TARGET, %lease, error, trigger = row.trigger(), id = row.id, "work waits for a program that can read it");
+    let incidents = shard.kind.instruments.incidents();
+    let trigger = row.trigger();
+    let cause = format!("{trigger}: {error}");
+    log_or_count!(warn, target: TARGET, incidents, lease, cause: cause, "work waits for a program that can read it", error, trigger, id = row.id);
 }
 
 pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {

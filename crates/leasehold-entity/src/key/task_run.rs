@@ -193,7 +193,8 @@ impl TaskRun {
         let lease = owner.term.name();
         let failures = row.failures.saturating_add(1);
         span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
-        tracing::warn!(target: TARGET, %lease, task, error, failures, "a task has failed, and will run again");
+        let cause = format!("{task}: {error}");
+        leasehold::log_or_count!(warn, target: TARGET, kind.instruments.incidents(), lease, cause: cause, "a task has failed, and will run again", task, error, failures);
         let failure = || match pause {
             Some(pause) => row::failure_with_pause(key, row, &error, pause, AttemptId::random),
             None => row::failure(key, row, &error, kind.settings.max_failures, AttemptId::random),

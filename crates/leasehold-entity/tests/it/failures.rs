@@ -1,5 +1,7 @@
 //! Bad code, bad rows and overload stay with their key.
 
+mod logs;
+
 use crate::{
     cart::{Msg, Then},
     cluster::{Cluster, MINUTE, SECOND, add, assert_failed, items, on_both},

@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "hidden, and the store documents its verbs")]
 
 use super::pauses::{Pauses, Recovery};
+use crate::observe::incidents::Incidents;
 use futures_util::{
     FutureExt, StreamExt,
     stream::{self, BoxStream},
@@ -30,6 +31,8 @@ pub struct StoreHandle {
     min_limit: Duration,
     in_flight: Arc<Semaphore>,
     recovery: Arc<Recovery>,
+    /// Kept here, because each part of a node that warns of a lease has this handle.
+    incidents: Arc<Incidents>,
 }
 
 impl StoreHandle {
@@ -37,7 +40,7 @@ impl StoreHandle {
     #[must_use]
     pub fn new(store: SharedStore) -> Self {
         let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
-        Self { store, min_limit: MIN_LIMIT, in_flight, recovery: Arc::default() }
+        Self { store, min_limit: MIN_LIMIT, in_flight, recovery: Arc::default(), incidents: Arc::default() }
     }
 
     /// The same handle, for a caller that would rather ask again than wait 10 s. A slow server still gets its time.
@@ -60,6 +63,10 @@ impl StoreHandle {
     #[must_use]
     pub fn capabilities(&self) -> &Capabilities {
         self.store.capabilities()
+    }
+
+    pub(crate) const fn incidents(&self) -> &Arc<Incidents> {
+        &self.incidents
     }
 
     pub(crate) fn time_limit(&self) -> Duration {

@@ -265,7 +265,7 @@ impl Messaging {
                 let _ = timeout(NEWS_WAIT, previous).await;
             }
             if let Err(error) = store.send(&to, &message).await {
-                telemetry::message_lost(&message, &to, &error);
+                telemetry::message_lost(store.incidents(), &message, &to, &error);
             }
         });
     }

@@ -193,11 +193,12 @@ fn listen(
     message: impl Fn(LeaseRecord) -> WatcherMsg + Send + 'static,
 ) -> AbortOnDrop {
     let mut events = store.subscribe(scope.clone());
+    let incidents = store.incidents().clone();
     let task = tokio::spawn(async move {
         loop {
             match events.next().await {
                 WatchEvent::State(record) => drop(me.cast(message(record))),
-                WatchEvent::Trouble(error) => telemetry::watch_failed(&scope, &error),
+                WatchEvent::Trouble(error) => telemetry::watch_failed(&incidents, &scope, &error),
             }
         }
     });

@@ -148,7 +148,7 @@ impl NodeBuilder {
         let own = self.renew_on.unwrap_or_else(|| app.clone());
         let traces = Traces::new(self.propagator);
         let (store, floors) = (StoreHandle::new(self.store), Floors::default());
-        let events = Events::new(replica.clone(), self.observers);
+        let events = Events::new(replica.clone(), self.observers, store.incidents().clone());
         let (is_metered, meters) = (!self.meters.is_empty(), Meters::new(self.meters));
         let (clock, probe) = match self.clock {
             Some(clock) => (clock, Probe::idle()),

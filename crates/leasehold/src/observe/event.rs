@@ -1,6 +1,9 @@
 //! Events: what happens to the leases of a node.
 
-use crate::observe::telemetry;
+use crate::{
+    log_or_count,
+    observe::{incidents::Incidents, telemetry},
+};
 use leasehold_core::{
     EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
     handoff::{HandoffId, Step},
@@ -191,26 +194,36 @@ impl Happening {
 
 impl Event {
     /// Logs the event, with the lease, the fence and the replica as fields.
-    fn log(&self) {
+    fn log(&self, incidents: &Incidents) {
+        // A group logs one line for all its shards that come or go.
+        macro_rules! routine {
+            ($($said:tt)*) => {
+                if incidents.is_shard(&self.lease) { debug!(target: TARGET, $($said)*) } else { info!(target: TARGET, $($said)*) }
+            };
+        }
+        macro_rules! warn_or_count {
+            ($($said:tt)*) => { log_or_count!(warn, target: TARGET, incidents, self.lease, $($said)*) };
+        }
+
         let (lease, replica) = (&self.lease, &self.replica);
         let fence = self.fence.map(Fence::get);
         match &self.what {
-            Happening::Campaigning => info!(target: TARGET, %lease, %replica, "campaigning"),
+            Happening::Campaigning => routine!(%lease, %replica, "campaigning"),
             Happening::Acquired { predecessor, waited, trusted } => {
-                info!(target: TARGET, %lease, %replica, fence, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
+                routine!(%lease, %replica, fence, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
             }
             Happening::Jeopardy { cause, remaining } => {
-                warn!(target: TARGET, %lease, %replica, fence, %cause, ?remaining, "not renewed; still held");
+                warn_or_count!(cause: cause, "not renewed; still held", %replica, fence, %cause, ?remaining);
             }
             Happening::Renewed { remaining } => {
                 debug!(target: TARGET, %lease, %replica, fence, ?remaining, "renewed");
             }
             Happening::ClockAnomaly { asked, remaining } => {
-                warn!(target: TARGET, %lease, %replica, fence, ?asked, ?remaining, "the store's clock is inconsistent");
+                warn_or_count!(cause: "", "the store's clock is inconsistent", %replica, fence, ?asked, ?remaining);
             }
-            Happening::Lost { cause } => warn!(target: TARGET, %lease, %replica, fence, %cause, "lost"),
+            Happening::Lost { cause } => warn_or_count!(cause: cause, "lost", %replica, fence, %cause),
             Happening::Quiescing { by, reason } => {
-                info!(target: TARGET, %lease, %replica, fence, by = &**by, reason = &**reason, "quiescing");
+                routine!(%lease, %replica, fence, by = &**by, reason = &**reason, "quiescing");
             }
             Happening::WorkerEnded { outcome } => {
                 let why = match outcome {
@@ -220,10 +233,10 @@ impl Event {
                 let outcome_word = outcome.as_str();
                 match outcome {
                     WorkerOutcome::Finished => {
-                        info!(target: TARGET, %lease, %replica, fence, outcome = outcome_word, "worker ended");
+                        routine!(%lease, %replica, fence, outcome = outcome_word, "worker ended");
                     }
                     _ => {
-                        warn!(target: TARGET, %lease, %replica, fence, outcome = outcome_word, why, "worker did not finish");
+                        warn_or_count!(cause: why.unwrap_or(outcome_word), "worker did not finish", %replica, fence, outcome = outcome_word, why);
                     }
                 }
             }
@@ -232,20 +245,20 @@ impl Event {
             }
             Happening::Released { successor } => {
                 let successor = successor.as_ref().map(AsRef::<str>::as_ref);
-                info!(target: TARGET, %lease, %replica, fence, successor, heir = successor, "released");
+                routine!(%lease, %replica, fence, successor, heir = successor, "released");
             }
             Happening::Handoff { id, step, elapsed, gap } => {
                 let (to, why) = (step.partner().map(tracing::field::display), step.why());
                 let (step_word, gap) = (step.as_str(), gap.map(tracing::field::debug));
-                // The beginning and the end are logged at level info, the steps in between at level debug.
+                // The beginning and the end are logged like other routine events, the steps in between at level debug.
                 if matches!(step, Step::Asked(_) | Step::Ended(_)) {
-                    info!(target: TARGET, %lease, %replica, fence, handoff = %id, step = step_word, to, why, ?elapsed, gap, "handoff");
+                    routine!(%lease, %replica, fence, handoff = %id, step = step_word, to, why, ?elapsed, gap, "handoff");
                 } else {
                     debug!(target: TARGET, %lease, %replica, fence, handoff = %id, step = step_word, to, why, ?elapsed, "handoff");
                 }
             }
             Happening::Flapping { changes, within, cause } => {
-                warn!(target: TARGET, %lease, %replica, fence, changes, ?within, %cause, "leadership flaps");
+                warn_or_count!(cause: cause, "leadership flaps", %replica, fence, changes, ?within, %cause);
             }
             Happening::SlotsSkipped(SkippedRange { first, last, count, why, .. }) => {
                 telemetry::slots_skipped(lease, *first, *last, *count, &SlotOutcome::Skipped(*why));
@@ -281,11 +294,12 @@ pub(crate) type Observer = dyn Fn(&Event) + Send + Sync;
 pub(crate) struct Events {
     replica: ReplicaId,
     observers: Arc<[Box<Observer>]>,
+    incidents: Arc<Incidents>,
 }
 
 impl Events {
-    pub(crate) fn new(replica: ReplicaId, observers: Vec<Box<Observer>>) -> Self {
-        Self { replica, observers: observers.into() }
+    pub(crate) fn new(replica: ReplicaId, observers: Vec<Box<Observer>>, incidents: Arc<Incidents>) -> Self {
+        Self { replica, observers: observers.into(), incidents }
     }
 
     /// Whether renewals are logged or observed.
@@ -319,7 +333,7 @@ impl Events {
         let event =
             Event { at: wall_clock(), lease: lease.clone(), replica: self.replica.clone(), fence, what };
         if is_logged {
-            telemetry::catch_subscriber_panic(|| event.log());
+            telemetry::catch_subscriber_panic(|| event.log(&self.incidents));
         }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.

@@ -2,6 +2,8 @@
 //!
 //! No span lives as long as a term, because a killed holder could not end it. Each span covers one request, or one loss.
 
+use super::incidents::Incidents;
+use crate::log_or_count;
 use leasehold_core::{
     Claim, Fence, LeaseName, Message, Release, Renew, ReplicaId, ResourceName, Retry, Scope, Stale,
     StoreError, Timing, TraceContext,
@@ -26,6 +28,7 @@ const TARGET: &str = "leasehold::telemetry";
 macro_rules! debug { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::debug!(target: TARGET, $($said)*)).unwrap_or_default() } }
 macro_rules! info { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::info!(target: TARGET, $($said)*)).unwrap_or_default() } }
 macro_rules! warn { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::warn!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! warn_or_count { ($($said:tt)*) => { catch_subscriber_panic(|| log_or_count!(warn, target: TARGET, $($said)*)).unwrap_or_default() } }
 macro_rules! debug_span { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::debug_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
 macro_rules! info_span { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::info_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
 
@@ -370,12 +373,12 @@ pub(crate) fn stalls(runtime: &str, timing: &Timing, every: Duration, longest: D
     );
 }
 
-pub(crate) fn release_failed(claim: &Claim, error: &StoreError) {
+pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &StoreError) {
     let (lease, fence) = (&claim.name, claim.fence.get());
     if error.retry() == Retry::Never {
-        warn!(%lease, fence, %error, "the store did not confirm the release, and a retry cannot succeed; the lease will expire");
+        warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release, and a retry cannot succeed; the lease will expire", fence, %error);
     } else {
-        warn!(%lease, fence, %error, "the store did not confirm the release; retrying in the background until the lease expires");
+        warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release; retrying in the background until the lease expires", fence, %error);
     }
 }
 
@@ -392,8 +395,8 @@ pub(crate) fn released_late(claim: &Claim, answer: &Release, repeats: u32) {
     }
 }
 
-pub(crate) fn release_expired(claim: &Claim, repeats: u32) {
-    warn!(lease = %claim.name, fence = claim.fence.get(), repeats, "the store never confirmed the release; the lease has expired");
+pub(crate) fn release_expired(incidents: &Incidents, claim: &Claim, repeats: u32) {
+    warn_or_count!(incidents, claim.name, cause: "", "the store never confirmed the release; the lease has expired", fence = claim.fence.get(), repeats);
 }
 
 pub(crate) fn note_dropped(claim: &Claim, error: &dyn fmt::Display) {
@@ -415,11 +418,11 @@ pub(crate) fn actor_not_started(why: &str) {
     warn!(why, "an actor of a term did not start; start it with `spawn_child` to be told");
 }
 
-pub(crate) fn watch_failed(scope: &Scope, error: &dyn fmt::Display) {
+pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt::Display) {
     match scope {
         Scope::Names(names) => {
-            let lease = names.first().map(tracing::field::display);
-            warn!(lease, %error, "the watch of the lease failed, and is being restored; until then, a release is noticed late");
+            let lease = names.first().map_or("", LeaseName::as_str);
+            warn_or_count!(incidents, lease, cause: error, "the watch of the lease failed, and is being restored; until then, a release is noticed late", %error);
         }
         // Renewals continue, and show whether the store works.
         Scope::All | Scope::Live(_) => {
@@ -476,8 +479,13 @@ pub(crate) fn inbox_failed(error: &dyn fmt::Display) {
     debug!(%error, "the inbox could not be opened; messages from other replicas are not read until it is");
 }
 
-pub(crate) fn message_lost(message: &Message, to: &ReplicaId, error: &dyn fmt::Display) {
-    warn!(lease = %message.lease, kind = &*message.kind, %to, %error, "a message was not sent; a handoff may take longer or fail");
+pub(crate) fn message_lost(
+    incidents: &Incidents,
+    message: &Message,
+    to: &ReplicaId,
+    error: &dyn fmt::Display,
+) {
+    warn_or_count!(incidents, message.lease, cause: error, "a message was not sent; a handoff may take longer or fail", kind = &*message.kind, %to, %error);
 }
 
 pub(crate) fn message_unsent(lease: &LeaseName) {

@@ -3,6 +3,7 @@
 
 use super::{
     candidate::{Candidate, Starting},
+    change_log::ChangeLog,
     layout::Names,
     marker::Marker,
     message::{GroupMsg, News},
@@ -16,8 +17,9 @@ use crate::{
     client::handle::Subscription,
     election::Position,
     health::{Health, Ring, Witnesses},
+    log_or_count,
     node::Node,
-    observe::measurement::Measurement,
+    observe::{incidents::Repetitions, measurement::Measurement},
     presence::{QuarantineCause, Share},
     stopped::Stopped,
     support::{alarm::Alarm, supervision::ended_child},
@@ -120,6 +122,9 @@ pub(super) struct Group {
     alarm: Alarm<Instant>,
     /// Set for a service.
     ring: Option<Ring>,
+    change_log: ChangeLog,
+    /// While it lives, the shards share their warnings, and log their routine events at level debug.
+    _repetitions: Arc<Repetitions>,
     _sources: JoinSet<()>,
 }
 
@@ -165,7 +170,9 @@ impl Actor for GroupActor {
         let (share, announced) = watch::channel(presence.share());
         let (member, mut sources) = (presence.id(), JoinSet::new());
         sources.spawn(presence.run(announced, me.clone()));
-        sources.spawn(sources::follow_leases(watch, Scope::Live(settings.watched.clone()), me.clone()));
+        let incidents = settings.node.store_handle().incidents();
+        let scope = Scope::Live(settings.watched.clone());
+        sources.spawn(sources::follow_leases(watch, scope, incidents.clone(), me.clone()));
         let layout_doubt = Arc::new(Notify::new());
         sources.spawn(marker.keep(layout_doubt.clone(), me.clone()));
         if let Some(partitions) = partitions {
@@ -178,6 +185,8 @@ impl Actor for GroupActor {
             me: me.clone(),
             standbys_at: Some(settings.begin_at),
             ring: settings.health.witnesses().map(Witnesses::ring),
+            change_log: ChangeLog::new(settings.names.group.clone(), settings.node.replica().clone()),
+            _repetitions: incidents.add_group(settings.names.group.clone(), settings.names.prefix.clone()),
             settings,
             view,
             reconciler,
@@ -339,7 +348,8 @@ impl Group {
             News::Moved(moved) => {
                 candidate.on_move_ended(moved.is_ok(), now);
                 if let Err(why) = moved {
-                    tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids");
+                    let incidents = self.settings.node.store_handle().incidents();
+                    log_or_count!(warn, target: module_path!(), incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
                 }
                 self.moving.remove(name);
                 self.begin_moves(now);
@@ -354,9 +364,14 @@ impl Group {
             }
         }
         let leads = self.candidates.get(name).is_some_and(|candidate| candidate.leads);
-        self.settings.report.send_if_modified(|Report { leading, .. }| {
-            if leads { leading.insert(name.clone()) } else { leading.remove(name) }
-        });
+        let report = &self.settings.report;
+        let led_before = report.borrow().leading.len();
+        report.send_if_modified(
+            |Report { leading, .. }| {
+                if leads { leading.insert(name.clone()) } else { leading.remove(name) }
+            },
+        );
+        self.change_log.record(led_before, report.borrow().leading.len(), now);
     }
 
     /// Makes sure that the group is steered no later than `at`.

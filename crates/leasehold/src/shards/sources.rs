@@ -4,7 +4,7 @@ use super::{MAX_SHARDS, ShardsError, layout::Names, message::GroupMsg};
 use crate::{
     client::{handle::Subscription, messenger::MessengerMsg},
     node::Node,
-    observe::{Measurement, telemetry},
+    observe::{Measurement, incidents::Incidents, telemetry},
     presence::{RosterEntry, Share},
     support::{
         reply::{Callback, OnDrop},
@@ -190,11 +190,16 @@ impl Drop for Outage<'_> {
     }
 }
 
-pub(super) async fn follow_leases(mut watch: Subscription, scope: Scope, group: ActorRef<GroupMsg>) {
+pub(super) async fn follow_leases(
+    mut watch: Subscription,
+    scope: Scope,
+    incidents: Arc<Incidents>,
+    group: ActorRef<GroupMsg>,
+) {
     loop {
         match watch.next().await {
             WatchEvent::State(record) => drop(group.cast(GroupMsg::Observed(Box::new(record)))),
-            WatchEvent::Trouble(error) => telemetry::watch_failed(&scope, &error),
+            WatchEvent::Trouble(error) => telemetry::watch_failed(&incidents, &scope, &error),
         }
     }
 }

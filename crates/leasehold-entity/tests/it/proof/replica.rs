@@ -22,7 +22,12 @@ use std::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Subscriber, span};
-use tracing_subscriber::{Layer, filter::LevelFilter, layer::Context, prelude::*};
+use tracing_subscriber::{
+    Layer,
+    filter::{LevelFilter, Targets},
+    layer::Context,
+    prelude::*,
+};
 
 const ROLE: &str = "proof::replica::role_of_replica";
 const OVERDRAFT: i64 = 100;
@@ -170,7 +175,10 @@ async fn role_of_replica() {
         ["REPLICA", "LEASES", "DATABASE", "ADVERTISE", "GROUP", "SHARDS", "TTL", "CACHED"]
             .map(|name| env::var(name).unwrap());
     let log = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(false);
-    tracing_subscriber::registry().with(LevelFilter::INFO).with(CommitSpans).with(log).init();
+    // Tests wait for the events of single shards.
+    let filter =
+        Targets::new().with_default(LevelFilter::INFO).with_target("leasehold::event", LevelFilter::DEBUG);
+    tracing_subscriber::registry().with(filter).with(CommitSpans).with(log).init();
     thread::spawn(|| TRAP.obey_input());
     let mut terminate = signal(SignalKind::terminate()).unwrap();
 

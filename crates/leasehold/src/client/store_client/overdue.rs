@@ -76,7 +76,7 @@ impl OverdueRelease {
                 }
             }
             if self.time_left().is_zero() {
-                telemetry::release_expired(&self.claim, repeats);
+                telemetry::release_expired(store.incidents(), &self.claim, repeats);
                 return OverdueOutcome::Expired;
             }
             if self.error.retry() != Retry::Never {

@@ -133,14 +133,14 @@ pub(super) async fn release(
             },
             Release::Released => return Release::Released,
             Release::Refused(error) if open.is_none() && error.retry() != Retry::Soon => {
-                telemetry::release_failed(claim, &error);
+                telemetry::release_failed(store.incidents(), claim, &error);
                 return Release::Refused(error);
             }
             Release::Refused(error) | Release::Unknown(error) => error.with_unknown(true),
         };
         let delay = backoff.next_delay();
         if Instant::now() + delay >= last_repeat {
-            telemetry::release_failed(claim, &error);
+            telemetry::release_failed(store.incidents(), claim, &error);
             return Release::Unknown(error);
         }
         open = Some(error);

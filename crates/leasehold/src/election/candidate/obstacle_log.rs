@@ -1,7 +1,7 @@
 //! Logs why a campaign does not get its lease, unless it is simply held. Otherwise a candidate would wait silently for a
 //! store that is full, damaged or unreachable.
 
-use crate::{context::Context, observe::measurement::Measurement};
+use crate::{context::Context, log_or_count, observe::measurement::Measurement};
 use leasehold_core::{
     LeaseName, Moment, Retry,
     campaign::{Defeat, Obstacle},
@@ -47,7 +47,7 @@ impl ObstacleLog {
         if self.is_due(ctx.now(), obstacle)
             && let Some(cause) = obstacle
         {
-            tracing::warn!(%lease, %cause, "the lease was not acquired; this replica keeps trying");
+            log_or_count!(warn, target: module_path!(), ctx.store.incidents(), lease, cause: cause, "the lease was not acquired; this replica keeps trying", %cause);
         }
         if was_reported || self.logged_at.is_some() {
             report(ctx, lease, self.logged_at.and(obstacle));

@@ -5,5 +5,6 @@ mod failures;
 mod fleet;
 mod large;
 mod layouts;
+mod logs;
 mod partitions;
 mod saturation;

@@ -11,12 +11,15 @@ use std::{
     future::pending,
     io,
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::{Duration, SystemTime},
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
-use tracing::subscriber::DefaultGuard;
+use tracing::{
+    Dispatch, Level,
+    subscriber::{DefaultGuard, NoSubscriber},
+};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -243,10 +246,17 @@ pub(crate) struct Lines(Arc<Mutex<Vec<u8>>>);
 
 impl Lines {
     pub(crate) fn capture() -> (Self, DefaultGuard) {
+        Self::capture_from(Level::INFO)
+    }
+
+    pub(crate) fn capture_from(level: Level) -> (Self, DefaultGuard) {
+        // With only one subscriber in the process, another test's thread could disable a message for all.
+        static SECOND_SUBSCRIBER: OnceLock<Dispatch> = OnceLock::new();
+        SECOND_SUBSCRIBER.get_or_init(|| Dispatch::new(NoSubscriber::new()));
         let lines = Self::default();
         let writer = lines.clone();
         let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone());
-        (lines, tracing::subscriber::set_default(subscriber.finish()))
+        (lines, tracing::subscriber::set_default(subscriber.with_max_level(level).finish()))
     }
 
     pub(crate) fn with(&self, words: &str) -> Vec<String> {

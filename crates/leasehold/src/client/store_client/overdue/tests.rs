@@ -40,7 +40,7 @@ impl InFlight {
     async fn settle(&self, kind: StoreErrorKind) -> OverdueOutcome {
         let released = self.events.clone();
         let observer = move |event: &Event| released.lock().unwrap().push(event.clone());
-        let events = Events::new(self.claim.replica.clone(), vec![Box::new(observer)]);
+        let events = Events::new(self.claim.replica.clone(), vec![Box::new(observer)], Arc::default());
         let overdue = OverdueRelease {
             claim: self.claim.clone(),
             options: ReleaseOptions::default(),

@@ -1,0 +1,235 @@
+//! Keeps the log of a node to one warning for each incident, however many shards, keys or messages it concerns.
+
+use super::telemetry::catch_subscriber_panic;
+use leasehold_core::{
+    LeaseName, Predecessor, ReplicaId,
+    sync::{AbortOnDrop, lock},
+};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
+use tracing::warn;
+
+/// Users filter logs by it, so it does not follow the path of this module.
+const TARGET: &str = "leasehold::incident";
+/// How long repetitions are counted before their number is logged. Other lasting problems are logged as often.
+const PERIOD: Duration = Duration::from_mins(1);
+/// How many causes of one warning a group counts apart. An error that contains a key is another cause for each key.
+const MAX_CAUSES: usize = 32;
+/// How many characters of a cause its count repeats. The first warning has all of them.
+const EXCERPT_CHARS: usize = 200;
+/// How many crashed replicas are named in one period. No fleet loses more without other signs.
+const MAX_CRASHES: usize = 256;
+
+/// Logs a line about a lease at the `level`, or at level debug if [`Incidents::is_first`] has counted it as a repetition.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! log_or_count {
+    ($level:ident, target: $target:expr, $incidents:expr, $lease:expr, cause: $cause:expr, $message:literal, $($fields:tt)+) => {
+        if $incidents.is_first($message, $lease.as_ref(), &$cause) {
+            tracing::$level!(target: $target, lease = %$lease, $($fields)+, $message);
+        } else {
+            tracing::debug!(target: $target, lease = %$lease, $($fields)+, $message);
+        }
+    };
+}
+
+/// What a node has lately warned of.
+#[derive(Debug, Default)]
+pub struct Incidents {
+    groups: Mutex<Vec<Weak<Repetitions>>>,
+    /// When each crashed replica was named.
+    crashes: Mutex<BTreeMap<ReplicaId, Instant>>,
+}
+
+impl Incidents {
+    /// Until the result is dropped, the leases with this prefix are the shards of `group`, and share their warnings.
+    pub(crate) fn add_group(&self, group: LeaseName, prefix: String) -> Arc<Repetitions> {
+        let repetitions = Arc::new(Repetitions { group, prefix, counts: Mutex::default() });
+        let mut groups = lock(&self.groups);
+        groups.retain(|group| group.strong_count() > 0);
+        groups.push(Arc::downgrade(&repetitions));
+        repetitions
+    }
+
+    fn group_of(&self, lease: &str) -> Option<Arc<Repetitions>> {
+        // A group logs when it is dropped, which must not happen under the lock.
+        let groups: Vec<_> = lock(&self.groups).iter().filter_map(Weak::upgrade).collect();
+        groups.into_iter().find(|group| lease.starts_with(&group.prefix))
+    }
+
+    pub(crate) fn is_shard(&self, lease: &LeaseName) -> bool {
+        self.group_of(lease.as_str()).is_some()
+    }
+
+    /// Whether the warning `message` is news, and should be logged. Otherwise the group of the lease has lately had it for this
+    /// cause, and logs a count later. The warnings of a lease without a group are always news.
+    pub fn is_first(&self, message: &'static str, lease: &str, cause: &dyn Display) -> bool {
+        self.group_of(lease).is_none_or(|group| group.is_first(message, &cause.to_string(), lease))
+    }
+
+    /// Names the previous holder of a lease that `replica` has won, if that holder has vanished. Its other leases add no line.
+    pub(crate) fn on_elected(&self, lease: &LeaseName, replica: &ReplicaId, predecessor: &Predecessor) {
+        let (ended, message) = match predecessor {
+            Predecessor::Crashed(ended) => (ended, "a replica has crashed; its leases are taken over"),
+            Predecessor::Expired(ended) => {
+                (ended, "a replica has crashed, has hung or was cut off; its expired leases are taken over")
+            }
+            _ => return,
+        };
+        let crashed = &ended.replica;
+        let mut crashes = lock(&self.crashes);
+        crashes.retain(|_, named_at| named_at.elapsed() < PERIOD);
+        if crashes.contains_key(crashed) || crashes.len() >= MAX_CRASHES {
+            return;
+        }
+        crashes.insert(crashed.clone(), Instant::now());
+        drop(crashes);
+        catch_subscriber_panic(|| warn!(target: TARGET, %crashed, %lease, %replica, "{message}"));
+    }
+}
+
+/// The repeated warnings of one group. Dropping it logs the counts that are left.
+#[derive(Debug)]
+pub(crate) struct Repetitions {
+    group: LeaseName,
+    prefix: String,
+    /// By the message of the warning. The maps are ordered, so that a simulation repeats its log.
+    counts: Mutex<BTreeMap<&'static str, BTreeMap<Cause, Count>>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// The hash of its text, without ids and numbers.
+    Known(u64),
+    /// All causes beyond [`MAX_CAUSES`].
+    Other,
+}
+
+impl Cause {
+    /// Leaves out each word with a digit, which is most often an id, an address or an amount.
+    fn of(text: &str) -> Self {
+        let words = text.split(|char: char| !char.is_alphanumeric() && !matches!(char, '-' | '_' | '.'));
+        let mut hasher = DefaultHasher::new();
+        for word in words.filter(|word| !word.contains(|char: char| char.is_ascii_digit())) {
+            word.hash(&mut hasher);
+        }
+        Self::Known(hasher.finish())
+    }
+}
+
+#[derive(Debug)]
+struct Count {
+    excerpt: Arc<str>,
+    /// The repetitions since the last line.
+    unlogged: u64,
+    _task: AbortOnDrop,
+}
+
+impl Repetitions {
+    fn is_first(self: &Arc<Self>, message: &'static str, text: &str, lease: &str) -> bool {
+        // Without a runtime, nothing would log the count.
+        let Ok(runtime) = Handle::try_current() else { return true };
+        // The errors of a store name the lease, which for a partition may have no digit.
+        let mut cause = Cause::of(&text.replace(lease, ""));
+        let mut counts = lock(&self.counts);
+        let causes = counts.entry(message).or_default();
+        if causes.len() >= MAX_CAUSES && !causes.contains_key(&cause) {
+            cause = Cause::Other;
+        }
+        if let Some(count) = causes.get_mut(&cause) {
+            count.unlogged += 1;
+            return false;
+        }
+        let excerpt: String = match cause {
+            Cause::Known(_) => text.chars().take(EXCERPT_CHARS).collect(),
+            Cause::Other => "various others".into(),
+        };
+        let task = runtime.spawn(log_each_period(Arc::downgrade(self), message, cause));
+        causes.insert(cause, Count { excerpt: excerpt.into(), unlogged: 0, _task: task.into() });
+        true
+    }
+
+    /// Logs the repetitions of a cause. If there were none, the incident is over: the cause is forgotten, which ends its task.
+    fn end_period(&self, message: &'static str, cause: Cause) {
+        let mut counts = lock(&self.counts);
+        let causes = counts.entry(message).or_default();
+        match causes.get_mut(&cause) {
+            Some(count) if count.unlogged > 0 => {
+                let unlogged = std::mem::take(&mut count.unlogged);
+                let excerpt = count.excerpt.clone();
+                drop(counts);
+                self.log(message, &excerpt, unlogged);
+            }
+            _ => drop(causes.remove(&cause)),
+        }
+    }
+
+    fn log(&self, message: &str, cause: &str, count: u64) {
+        catch_subscriber_panic(
+            || warn!(target: TARGET, group = %self.group, count, cause, "repeated: {message}"),
+        );
+    }
+}
+
+async fn log_each_period(repetitions: Weak<Repetitions>, message: &'static str, cause: Cause) {
+    loop {
+        sleep(PERIOD).await;
+        let Some(repetitions) = repetitions.upgrade() else { return };
+        repetitions.end_period(message, cause);
+    }
+}
+
+impl Drop for Repetitions {
+    fn drop(&mut self) {
+        let counts = std::mem::take(&mut *lock(&self.counts));
+        for (message, causes) in counts {
+            for count in causes.values().filter(|count| count.unlogged > 0) {
+                self.log(message, &count.excerpt, count.unlogged);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_group() -> (Incidents, Arc<Repetitions>) {
+        let incidents = Incidents::default();
+        let group = incidents.add_group(LeaseName::new("g").unwrap(), "g/partition/".into());
+        (incidents, group)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn causes_differ_by_more_than_their_ids_numbers_and_leases() {
+        let (incidents, _group) = with_group();
+        let is_first = |lease: &str, cause: &str| incidents.is_first("failed", lease, &cause);
+        assert!(is_first("g/partition/a", "order 17 of 3f2a-beef is 1.5 s late on g/partition/a"));
+        assert!(!is_first("g/partition/b", "order 204 of abcd-9c01 is 20 s late on g/partition/b"));
+        assert!(is_first("g/partition/a", "missing field `name`"));
+        assert!(is_first("g/partition/a", "missing field `price`"));
+        assert!(incidents.is_first("lost", "g/partition/a", &"missing field `price`"));
+        assert!(is_first("plain", "missing field `price`") && is_first("plain", "missing field `price`"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn causes_beyond_the_limit_are_counted_together_and_all_are_forgotten_after_a_quiet_period() {
+        let (incidents, group) = with_group();
+        let is_first = |length: usize| incidents.is_first("failed", "g/partition/a", &"x".repeat(length));
+        assert_eq!((1..=1000).filter(|length| is_first(*length)).count(), MAX_CAUSES + 1);
+        assert_eq!(lock(&group.counts)["failed"][&Cause::Other].unlogged, 999 - MAX_CAUSES as u64);
+        sleep(PERIOD * 5 / 2).await;
+        assert!(lock(&group.counts)["failed"].is_empty());
+        assert_eq!(Handle::current().metrics().num_alive_tasks(), 0);
+        assert!(is_first(1000));
+    }
+}

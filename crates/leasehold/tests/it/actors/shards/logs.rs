@@ -1,0 +1,106 @@
+//! The log has lines for incidents, and those of single shards only at level debug. All replicas write to one log here.
+
+use super::fleet::{DOWN, Fleet, SETTLED};
+use crate::actors::stage::{Lines, SECOND, Stage, TTL, leader_on, leads, obeys};
+use leasehold::Stopped;
+use leasehold_testkit::Fault;
+use std::time::Duration;
+use tokio::time::sleep;
+use tracing::Level;
+
+const CHANGED: &str = "the shards of this replica have changed";
+/// Longer than the time for which repetitions are counted.
+const COUNTED: Duration = Duration::from_secs(65);
+
+async fn restart_in_turn(fleet: &mut Fleet) {
+    for id in ["r0", "r1", "r2"] {
+        assert_eq!(fleet.exit(id).await, Stopped::Clean);
+        fleet.join(id).await;
+        sleep(5 * SECOND).await;
+    }
+    sleep(SETTLED).await;
+    fleet.assert_balanced();
+}
+
+/// The sum of a field over some lines.
+fn sum(lines: &[String], field: &str) -> usize {
+    let value =
+        |line: &String| line.split(' ').find_map(|word| word.strip_prefix(field)?.parse::<usize>().ok());
+    lines.iter().filter_map(value).sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_logs_one_line_for_each_replica_and_change() {
+    let mut fleet = Fleet::of(3, 64).await;
+    let (lines, _captured) = Lines::capture();
+    restart_in_turn(&mut fleet).await;
+    let all = lines.with("");
+    assert!(all.len() <= 12, "{} lines: {all:#?}", all.len());
+    assert_eq!(lines.with(CHANGED), all);
+    let terms = fleet.take_terms().len();
+    assert_eq!((sum(&all, "gained="), sum(&all, "given_up=")), (terms, terms));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_shard_has_its_lines_at_level_debug() {
+    let mut fleet = Fleet::of(3, 8).await;
+    let (lines, _captured) = Lines::capture_from(Level::DEBUG);
+    restart_in_turn(&mut fleet).await;
+    let acquired = lines.with(": acquired lease=g/shard/");
+    assert_eq!(acquired.len(), fleet.take_terms().len());
+    assert!(
+        acquired.iter().all(|line| line.contains("DEBUG") && line.contains(" predecessor=")),
+        "{acquired:#?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_survivor_names_a_crashed_replica_once() {
+    for is_witnessed in [true, false] {
+        let mut fleet = Fleet::of(3, 64).await;
+        fleet.kill(&["r1"], false).await;
+        let (lines, _captured) = Lines::capture();
+        if is_witnessed {
+            fleet.stage.memory.crash(&"r1".try_into().unwrap());
+        }
+        sleep(TTL + COUNTED).await;
+        fleet.assert_balanced();
+        let of_survivors = [lines.with(" replica=r0"), lines.with(" replica=r2")].concat();
+        assert_eq!(of_survivors.len(), 4, "{of_survivors:#?}");
+        assert_eq!(lines.with(CHANGED).len(), 2);
+        let warnings = lines.with(" crashed=r1");
+        assert!(warnings.len() == 2 && warnings.iter().all(|line| line.contains("WARN")), "{warnings:#?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plain_election_names_its_crashed_leader_each_time_but_not_one_that_has_left() {
+    let stage = Stage::new();
+    let (lines, _captured) = Lines::capture();
+    let survivor = stage.sound("b").await;
+    for crashes in 1..=2 {
+        let (node, faults, _) = stage.apart("a").await;
+        let _leader = leader_on(&node).await;
+        let next = survivor.election("l").lead(obeys).await.unwrap();
+        faults.everything(&Fault::Hang);
+        let _ = node.shutdown(Duration::ZERO).await;
+        leads(&next).await;
+        assert_eq!(lines.with(" crashed=a").len(), crashes);
+        let _ = next.stop(SECOND).await;
+        sleep(COUNTED).await;
+    }
+    assert_eq!(lines.with(" crashed=").len(), 2);
+    assert_eq!(lines.with(": acquired lease=l ").len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_of_the_store_warns_once_for_all_shards_and_then_counts() {
+    let fleet = Fleet::of(1, 64).await;
+    let (lines, _captured) = Lines::capture();
+    fleet.replicas["r0"].faults.everything(&DOWN);
+    sleep(TTL + COUNTED).await;
+    let all = lines.with("");
+    assert!(all.len() <= 15, "{} lines: {all:#?}", all.len());
+    assert_eq!(lines.with(": lost lease=g/shard/").len(), 1);
+    assert_eq!(sum(&lines.with("repeated: lost"), "count="), 63);
+}
