@@ -9,6 +9,8 @@ pub use crate::{
     transport::{Io, Sockets},
     wire::decode,
 };
+#[cfg(feature = "telemetry")]
+pub use leasehold_otel::Telemetry;
 
 use crate::{
     CallError, Event, Gap, Network, NetworkError, Protocol, Proxy, Reason, Sharded, Subscription, Transport,

@@ -21,17 +21,26 @@ impl Replica {
     /// # Errors
     /// Also if the database cannot be used, or if only one of `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
-        let database = match (variable("LEASEHOLD_STORE")?, variable("LEASEHOLD_DATABASE")?) {
-            (None, None) => format!("sqlite:{service}.db"),
-            (Some(_), Some(database)) => database,
-            _ => {
-                return Err(
-                    "set both LEASEHOLD_STORE and LEASEHOLD_DATABASE, or neither; they may be equal".into()
-                );
-            }
-        };
+        let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
         let (service, storage) = service::Replica::from_env_with(service, open).await?;
+        Ok(Self { storage, service })
+    }
+
+    /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, as
+    /// [for a service](service::Replica::from_env_with_subscriber). This needs the feature `telemetry`.
+    ///
+    /// # Errors
+    /// Also that of `install`.
+    #[cfg(feature = "telemetry")]
+    pub async fn from_env_with_subscriber<E: Into<BoxError>>(
+        service: &str,
+        install: impl FnOnce(&service::extension::Telemetry) -> Result<(), E>,
+    ) -> Result<Self, BoxError> {
+        let database = database_address(service)?;
+        let open = async { Ok(Storage::connect(&database).await?) };
+        let (service, storage) =
+            service::Replica::from_env_with_subscriber_and(service, install, open).await?;
         Ok(Self { storage, service })
     }
 
@@ -63,6 +72,14 @@ impl Replica {
         let entities = Entities::new(&self.network, shards.group(), shards.count().unwrap_or_default())?;
         self.keep(Box::pin(host.serve(&self.network, shards)).await?);
         Ok(entities)
+    }
+}
+
+fn database_address(service: &str) -> Result<String, BoxError> {
+    match (variable("LEASEHOLD_STORE")?, variable("LEASEHOLD_DATABASE")?) {
+        (None, None) => Ok(format!("sqlite:{service}.db")),
+        (Some(_), Some(database)) => Ok(database),
+        _ => Err("set both LEASEHOLD_STORE and LEASEHOLD_DATABASE, or neither; they may be equal".into()),
     }
 }
 

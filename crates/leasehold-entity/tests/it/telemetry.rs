@@ -6,7 +6,7 @@ use crate::{
     cluster::{Cluster, MINUTE, SECOND, add, group, items, network},
 };
 use leasehold::{BoxError, observe::Measurement};
-use leasehold_entity::{Entities, Entity, Host, Run, Task, Turn};
+use leasehold_entity::{Entities, Entity, Host, Replica, Run, Task, Turn};
 use leasehold_otel::Telemetry;
 use leasehold_service::{call, protocol};
 use leasehold_testkit::{
@@ -25,6 +25,7 @@ use tracing_subscriber::prelude::*;
 
 const ROLE: &str = "telemetry::role_of_traced";
 const CHAIN: &str = "telemetry::role_of_chain";
+const OWN_SUBSCRIBER: &str = "telemetry::role_of_own_subscriber";
 
 /// In a process of its own, because it needs the global subscriber.
 #[tokio::test]
@@ -243,4 +244,43 @@ async fn the_cache_keeps_the_latest_entities_within_its_limits_until_they_are_id
     sleep(2 * MINUTE).await;
     assert_eq!(cache.get(), (0, 0, 60));
     assert_eq!(items(&a.carts.key("40")).await, ["tea", "milk"]);
+}
+
+#[tokio::test]
+async fn a_service_with_its_own_subscriber_keeps_its_log_and_exports_its_spans_and_ours() {
+    let collector = Collector::start().unwrap();
+    let mut command = Process::role(OWN_SUBSCRIBER);
+    command.env("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url());
+    command.env("LEASEHOLD_STORE", "memory:").env("LEASEHOLD_DATABASE", "memory:");
+    let mut service = Process::spawn(&mut command).unwrap();
+    service.line("its own line", MINUTE).await;
+    assert!(service.exit(MINUTE).await.success(), "{}", service.report());
+    collector.wait_for("the spans of the service and of its lease", |spans| {
+        ["checkout", "lease.acquire"].iter().all(|name| spans.iter().any(|span| span.name == *name))
+    });
+}
+
+#[tokio::test]
+#[ignore = "a process that another test starts"]
+async fn role_of_own_subscriber() {
+    if !is_role(OWN_SUBSCRIBER) {
+        return;
+    }
+    let install = |telemetry: &Telemetry| {
+        // This log goes to standard output, and ours would go to standard error.
+        let log = tracing_subscriber::fmt::layer();
+        tracing_subscriber::registry().with(log).with(telemetry.layer()).try_init()
+    };
+    let replica = Replica::from_env_with_subscriber("shop", install).await.unwrap();
+    info_span!("checkout").in_scope(|| tracing::info!("its own line"));
+
+    let second = leasehold_service::Replica::from_env_with_subscriber("shop", install).await;
+    assert!(second.unwrap_err().to_string().contains("already been set"));
+
+    let election = replica.node.election("l").lead(|term| async move {
+        term.quiescing().await;
+    });
+    let election = election.await.unwrap();
+    eventually("it leads", async || election.leading().is_some()).await;
+    let _ = replica.run(|_| async {}).await.unwrap();
 }
