@@ -11,18 +11,20 @@ mod holding;
 mod output;
 mod schedule;
 mod scheduling;
+mod selection;
 mod sharding;
 mod ui;
 mod verbs;
 mod waiting;
 
 pub use crontab::Crontab;
-pub use entity::{Checkpoint, Database, DeadLetters, Entity, EntityVerb, Failed, StuckBy};
+pub use entity::{Checkpoint, Database, Entity, EntityVerb, OrderedRepair, StuckBy};
 pub use health::HealthOptions;
 pub use holding::Holding;
 pub use output::Output;
 pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};
 pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
+pub use selection::{Filter, Repair};
 pub use sharding::Sharding;
 pub use ui::{TraceUrl, Ui};
 pub use verbs::{
@@ -178,8 +180,8 @@ fn with_strict_durations(command: clap::Command) -> clap::Command {
 
 /// Refuses an address with a password in place of a path, a prefix, a zone or any other word that messages quote.
 fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
-    // The first six may have one, and are never shown. Names have their own check, and reasons are masked. The keys and values
-    // of entities may be any text.
+    // The first six may have one, and are never shown. Names have their own check, and reasons are masked. The keys, values
+    // and errors of entities may be any text.
     let others = [
         "store",
         "database",
@@ -196,6 +198,7 @@ fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(),
         "key",
         "after",
         "value",
+        "error",
     ];
     for argument in command.get_arguments().filter(|argument| !others.contains(&argument.get_id().as_str())) {
         let mut values = matches.get_raw(argument.get_id().as_str()).into_iter().flatten();

@@ -3,6 +3,7 @@
 //! Each shard and each checkpoint has an *owner row*: the fence token and the process of the term that has claimed it, and the
 //! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
 
+pub(crate) mod admin;
 pub(crate) mod checkpoints;
 pub(crate) mod columns;
 pub(crate) mod history;

@@ -18,11 +18,12 @@ use leasehold::{shards::Layout, store::WallClock};
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
+/// What a request does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
     Commit,
     Read,
-    /// Also for messages, timers and tasks.
+    /// A search for due alarms, messages, timers or tasks.
     SearchAlarms,
     Other,
 }
@@ -33,7 +34,7 @@ pub struct Request {
     pub verb: Verb,
     /// The entities whose states it writes or reads.
     pub keys: Vec<Arc<str>>,
-    /// Of the states that it writes.
+    /// The size of the states that it writes.
     pub bytes: usize,
     pub carries: Carries,
 }
@@ -54,7 +55,7 @@ pub struct Carries {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
     Unavailable,
-    /// By the server's time limit.
+    /// The server's time limit has ended the request.
     Cancelled,
     Rejected,
     Full,
@@ -104,19 +105,22 @@ impl Intercepted {
     }
 
     fn without_keys<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
-        meet(
-            (self.decide)(&Request { verb, keys: Vec::new(), bytes: 0, carries: Carries::default() }),
-            request,
-        )
+        let fate = (self.decide)(&Request { verb, keys: Vec::new(), bytes: 0, carries: Carries::default() });
+        meet(fate, request)
     }
 }
 
+/// Runs a request, delays it or fails it, as its fate says.
 fn meet<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a, T> {
     Box::pin(async move {
-        let (mut left, mut answer) = (fate.answers_after, None);
-        if let Some(delay) = fate.runs_after.filter(|delay| *delay <= left) {
+        let mut left = fate.answers_after;
+        let mut answer = None;
+        if let Some(delay) = fate.runs_after
+            && delay <= left
+        {
             sleep(delay).await;
-            (left, answer) = (left - delay, Some(request.await));
+            left -= delay;
+            answer = Some(request.await);
         }
         sleep(left).await;
         let (kind, why) = match (fate.failure, answer) {
@@ -177,13 +181,13 @@ impl Database for Intercepted {
             result: mail.any(|(_, mail)| matches!(mail.update, Some(Update::Result { .. }))),
             checkpoint: parts.iter().any(|part| &*part.kind == CHECKPOINT && !part.states.is_empty()),
         };
-        let (fate, database) =
-            ((self.decide)(&Request { verb: Verb::Commit, keys, bytes, carries }), self.inner().clone());
+        let fate = (self.decide)(&Request { verb: Verb::Commit, keys, bytes, carries });
+        let database = self.inner().clone();
         let commit = Box::pin(async move { database.commit(parts).await });
         let Some(delay) = fate.runs_after.filter(|delay| *delay > fate.answers_after) else {
             return meet(fate, commit);
         };
-        // It arrives even if its sender has crashed by then.
+        // The commit arrives even if its sender has crashed by then.
         self.storage.backend.health.runtime.spawn(async move {
             sleep(delay).await;
             commit.await

@@ -1,5 +1,6 @@
 //! The commands that look after entities and checkpoints.
 
+use super::selection::{Filter, Repair};
 use clap::{Args, Subcommand, ValueEnum};
 use leasehold::LeaseName;
 
@@ -57,6 +58,20 @@ pub enum EntityVerb {
     Backlog {
         /// The kind.
         kind: String,
+    },
+    /// Print the failing work and the dead letters of a kind in groups, one for each cause. The largest comes first.
+    ///
+    /// A group has one trigger, one variant or task, and errors that differ only in ids and numbers. The repairs take its id as
+    /// --group. The search stops after 100,000 rows of each sort.
+    Failures {
+        /// The kind.
+        kind: String,
+        /// Which work.
+        #[command(flatten)]
+        filter: Filter,
+        /// Print at most N groups.
+        #[arg(long, short = 'n', value_name = "N", default_value_t = 20)]
+        limit: usize,
     },
     /// Print the keys whose work fails, has waited longest, or is the most.
     ///
@@ -116,29 +131,38 @@ pub enum EntityVerb {
     DeadLetters {
         /// The kind.
         kind: String,
-        /// Only those of this key.
-        #[arg(long, allow_hyphen_values = true)]
-        key: Option<String>,
+        /// Which of them.
+        #[command(flatten)]
+        filter: Filter,
+        /// Print at most N dead letters [default: all].
+        #[arg(long, short = 'n', value_name = "N")]
+        limit: Option<usize>,
     },
     /// End the pause of messages, timers, tasks and alarms that have failed, and print them.
-    Retry(Failed),
-    /// Make waiting messages, timers or tasks dead letters, so that later messages go on, and print them.
+    ///
+    /// Run `revive` first, or the retried messages overtake the dead letters of their keys.
+    Retry(OrderedRepair),
+    /// Make messages, timers or tasks dead letters, so that later messages go on, and print them.
+    ///
+    /// It takes the selected work that has failed. An id can name any waiting work, and --key alone takes all waiting messages of
+    /// that key, but not its timers and tasks.
     ///
     /// A turn that is under way for one of them has no effect, and a running task is dropped within seconds.
     SetAside {
-        /// The kind.
-        kind: String,
-        /// The ids, as `show` prints them.
-        #[arg(value_name = "ID", required_unless_present = "key", conflicts_with = "key")]
-        ids: Vec<i64>,
-        /// All waiting messages of this key, but not its timers and tasks.
-        #[arg(long, allow_hyphen_values = true)]
-        key: Option<String>,
+        /// Which work.
+        #[command(flatten)]
+        repair: Repair,
+        /// Also take work that has not failed, such as timers that are not due yet. Without --key, this reads the work of all kinds.
+        #[arg(long, conflicts_with = "ids")]
+        waiting: bool,
     },
     /// Put dead letters back into their mailboxes, and print them. A revived timer is due at once.
-    Revive(DeadLetters),
-    /// Delete dead letters, and print them. An id may also be that of a waiting message, timer or task.
-    Drop(DeadLetters),
+    Revive(OrderedRepair),
+    /// Delete dead letters, and print them.
+    ///
+    /// An id also deletes a waiting message, timer or task, such as a dead letter that somebody has revived since you listed it.
+    /// All other selections delete only dead letters.
+    Drop(Repair),
     /// Remove the state, alarm, timers, tasks, messages, dead letters, history and stored replies of entities.
     ///
     /// The term of each key's shard ends with its next commit, so that nothing comes back from its memory, and a new term begins
@@ -182,36 +206,15 @@ pub enum StuckBy {
     Count,
 }
 
-/// `entity retry`
+/// `entity retry` and `entity revive`
 #[derive(Debug, Args)]
-pub struct Failed {
-    /// The kind.
-    pub kind: String,
-    /// The ids, as `show` prints them.
-    #[arg(value_name = "ID", required_unless_present_any = ["key", "all"], conflicts_with_all = ["key", "all"])]
-    pub ids: Vec<i64>,
-    /// All that has failed for this key, with its alarm.
-    #[arg(long, allow_hyphen_values = true, conflicts_with = "all")]
-    pub key: Option<String>,
-    /// All that has failed in the kind.
+pub struct OrderedRepair {
+    /// Which work.
+    #[command(flatten)]
+    pub repair: Repair,
+    /// Let messages overtake earlier dead letters of their keys. Otherwise only an id, --all, or --key alone does that.
     #[arg(long)]
-    pub all: bool,
-}
-
-/// `entity revive` and `entity drop`
-#[derive(Debug, Args)]
-pub struct DeadLetters {
-    /// The kind.
-    pub kind: String,
-    /// The ids, as `dead-letters` and `show` print them.
-    #[arg(value_name = "ID", required_unless_present_any = ["key", "all"], conflicts_with_all = ["key", "all"])]
-    pub ids: Vec<i64>,
-    /// All dead letters of this key.
-    #[arg(long, allow_hyphen_values = true, conflicts_with = "all")]
-    pub key: Option<String>,
-    /// All dead letters of the kind.
-    #[arg(long)]
-    pub all: bool,
+    pub overtake: bool,
 }
 
 /// `entity checkpoint`

@@ -97,7 +97,7 @@ pub enum Verb {
     /// Check a fence token before a script writes.
     #[command(subcommand)]
     Fence(Fence),
-    /// List, show, message and erase entities, look after dead letters, and show or reset checkpoints.
+    /// Show entities and their histories, find and repair stuck work, send messages, erase entities, and reset checkpoints.
     ///
     /// These commands work on the database, whether or not replicas run. None of them creates or upgrades its tables.
     #[command(after_help = super::entity::STATUSES)]

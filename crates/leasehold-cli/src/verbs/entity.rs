@@ -1,8 +1,10 @@
 //! `entity`: reads and changes entities and checkpoints in their database.
 
+mod failures;
 mod inspect;
 mod render;
 mod repair;
+mod selection;
 
 use super::status::table;
 use crate::{
@@ -13,7 +15,7 @@ use crate::{
     session::{self, Session},
 };
 use leasehold::{LeaseName, store::LeaseState};
-use leasehold_entity::extension::admin::{self, Action, Admin, Error, Stored};
+use leasehold_entity::extension::admin::{self, Action, Admin, Error, Options, Stored};
 use serde_json::{Value, json};
 use std::io::Read;
 
@@ -38,11 +40,7 @@ impl From<Error> for Exit {
 }
 
 pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) -> Result<Exit, Exit> {
-    use EntityVerb::{Drop, Erase, Reset, Retry, Revive, Send, SetAside};
-    let changes = matches!(
-        verb,
-        Send { .. } | Retry(_) | SetAside { .. } | Revive(_) | Drop(_) | Erase { .. } | Reset { .. }
-    );
+    let changes = changes(&verb);
     let missing = || usage("name the database of the entities with --database or LEASEHOLD_DATABASE");
     let url = at.database.filter(|url| !url.is_empty()).ok_or_else(missing)?;
     let url = if changes { url } else { session::allow_read_only(&url) };
@@ -54,6 +52,16 @@ pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) ->
         }
         _ => exit,
     })
+}
+
+/// Whether a command may write to the database.
+const fn changes(verb: &EntityVerb) -> bool {
+    match verb {
+        EntityVerb::Retry(of) | EntityVerb::Revive(of) => !of.repair.dry_run,
+        EntityVerb::SetAside { repair, .. } | EntityVerb::Drop(repair) => !repair.dry_run,
+        EntityVerb::Send { .. } | EntityVerb::Erase { .. } | EntityVerb::Reset { .. } => true,
+        _ => false,
+    }
 }
 
 struct Operator {
@@ -102,11 +110,12 @@ impl Operator {
                 let id = admin.send(&kind, &key, &input(value)?).await?;
                 report(&self.line(&json!({ "id": id }), &format!("sent message {id}")))
             }
-            EntityVerb::DeadLetters { kind, key } => self.rows(&kind, key, &[], Action::List).await,
-            EntityVerb::Revive(of) => self.rows(&of.kind, of.key, &of.ids, Action::Revive).await,
-            EntityVerb::Drop(of) => self.rows(&of.kind, of.key, &of.ids, Action::Drop).await,
-            EntityVerb::Retry(of) => self.retry(of).await,
-            EntityVerb::SetAside { kind, ids, key } => self.rows(&kind, key, &ids, Action::SetAside).await,
+            EntityVerb::Failures { kind, filter, limit } => self.failures(&kind, &filter, limit).await,
+            EntityVerb::DeadLetters { kind, filter, limit } => self.dead_letters(&kind, &filter, limit).await,
+            EntityVerb::Retry(of) => self.repair_in_order(Action::Retry, &of).await,
+            EntityVerb::Revive(of) => self.repair_in_order(Action::Revive, &of).await,
+            EntityVerb::SetAside { repair, waiting } => self.set_aside(&repair, waiting).await,
+            EntityVerb::Drop(repair) => self.repair(Action::Drop, &repair, Options::default()).await,
             EntityVerb::Erase { kind, key } => {
                 let line = |(key, had_state): (&String, bool)| {
                     let text = format!(
@@ -169,15 +178,20 @@ impl Operator {
         limit: Option<usize>,
         line: impl Fn(&str) -> String,
     ) -> Result<(), Exit> {
-        let (prefix, mut after, mut left) =
-            (prefix.unwrap_or_default(), after.unwrap_or_default(), limit.unwrap_or(usize::MAX));
-        loop {
+        let prefix = prefix.unwrap_or_default();
+        let mut after = after.unwrap_or_default();
+        let mut left = limit.unwrap_or(usize::MAX);
+        while left > 0 {
             let mut keys = self.admin.keys(kind, &prefix, &after, left.min(KEYS)).await?;
             print(&keys.iter().map(|key| line(key)).collect::<String>())?;
             left -= keys.len();
             let Some(last) = keys.pop() else { return Ok(()) };
             after = last;
         }
+        if !self.admin.keys(kind, &prefix, &after, 1).await?.is_empty() {
+            say::note("there are more keys: go on with --after and the last one, or raise --limit");
+        }
+        Ok(())
     }
 }
 

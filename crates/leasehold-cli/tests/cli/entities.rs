@@ -1,5 +1,7 @@
 //! `entity` and `doctor` beside a running service, and the runbook's backup.
 
+mod incident;
+
 use crate::{
     launch::{Store, block_on, eventually, in_shell, leasehold, output},
     pages::{Tools, backup_and_restore},
@@ -146,6 +148,14 @@ impl Site {
         out
     }
 
+    /// The output of a list that says that it is cut.
+    #[track_caller]
+    fn cut(&self, line: &str, note: &str) -> String {
+        let (code, out, err) = output(&mut self.command(line));
+        assert!(code == 0 && err.contains(note), "{line}: {code} {err}");
+        out
+    }
+
     #[track_caller]
     fn json(&self, line: &str) -> Vec<Value> {
         self.text(&format!("{line} --json")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -267,7 +277,8 @@ fn the_history_comes_in_pages(site: &Site, service: &Service) {
             .collect()
     };
     assert!(numbers("").into_iter().eq((1..=2500).rev()));
-    assert!(numbers(" --after 7 --limit 1001").into_iter().eq(8..=1008));
+    let page = site.cut("entity history cart long --after 7 --limit 1001", "go on with --after 1008");
+    assert!(page.lines().map(|line| line.split(' ').next().unwrap().parse::<i64>().unwrap()).eq(8..=1008));
     assert_eq!(numbers(" --before 3"), [2, 1]);
     site.text("entity erase cart long");
     assert_eq!(numbers(""), [0; 0]);
@@ -291,7 +302,8 @@ fn stuck_work_is_found_and_repaired(site: &Site, service: &Service) {
         json!([stuck.len(), stuck[0]["key"], stuck[0]["waiting"], stuck[0]["error"]]),
         json!([1, "eve", 3, "why"])
     );
-    assert!(site.text("entity stuck cart --by count -n 1").lines().nth(1).unwrap().starts_with("eve  3"));
+    let fullest = site.cut("entity stuck cart --by count -n 1", "only the first");
+    assert!(fullest.lines().nth(1).unwrap().starts_with("eve  3"));
     assert_eq!(site.json("entity stuck cart --by age").len(), 2);
     assert_eq!(site.json("entity backlog cart")[0]["failing"], 2);
 
@@ -319,7 +331,7 @@ fn keys_come_in_pages(site: &Site) {
     keys.sort();
     assert_eq!(site.text("entity list cart"), format!("ada\n{}", keys.concat()));
     assert_eq!(site.text("entity list cart --prefix key-250"), "key-250\nkey-2500\n");
-    assert_eq!(site.text("entity list cart --after key-1 --limit 1001"), keys[1..1002].concat());
+    assert_eq!(site.cut("entity list cart --after key-1 --limit 1001", "more keys"), keys[1..1002].concat());
 }
 
 fn dead_letters_are_revived_or_dropped(site: &Site, service: &Service) {

@@ -20,6 +20,13 @@ pub(crate) const MAX_WAITING_OF_KEY: u32 = 10_000;
 /// The count of a kind's messages stops here.
 pub(crate) const MAX_COUNTED: u32 = 2_000_000;
 
+/// The ids of the receipts that keep the errors of alarms begin with this.
+pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
+/// The id of the receipt that keeps when an alarm first failed. Its reply counts milliseconds from 1970. Earlier releases could not
+/// write to a table of alarms with a further column.
+#[cfg_attr(not(feature = "sqlite"), allow(dead_code, reason = "PostgreSQL has it in `commits.sql`"))]
+pub(crate) const FAILING_SINCE: &str = "\x7ffailing-since";
+
 /// What one change does to the table, in this order.
 #[derive(Default)]
 pub(crate) struct Mail {

@@ -13,7 +13,7 @@ use super::{
     Read, Record, Revision, State, Swept, Table,
     history::{count_erasures, share_of},
     leases,
-    messages::{Backlog, Found, MessageSearch, TaskSearch},
+    messages::{Backlog, FAILING_SINCE, Found, MessageSearch, TaskSearch},
     millis, no_tables,
     retention::{Corrected, ExpiryStep},
     revision::{check_layout, check_revision, explain_missing_object},
@@ -405,6 +405,9 @@ fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result
         };
     }
     for (key, alarm) in &part.alarms {
+        if alarm.is_some_and(|alarm| alarm.failures > 0) {
+            keep_first_failure(db, kind, key, now)?;
+        }
         let put = "INSERT OR REPLACE INTO leasehold_entity_alarm VALUES (?, ?, ?, ?, ?)";
         match alarm {
             Some(set) => {
@@ -426,6 +429,14 @@ fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result
         }
     }
     part.entries.iter().try_for_each(|(key, entry)| history::append(db, kind, key, entry, now))
+}
+
+/// Keeps when an alarm first failed, until an hour after its latest failure. The row of the alarm must still be the old one.
+fn keep_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rusqlite::Result<()> {
+    let put = "INSERT INTO leasehold_entity_receipt VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), ?4 + 3600000)
+        ON CONFLICT (call_id, kind, key) DO UPDATE SET expires_at = excluded.expires_at, reply = CASE
+            WHEN (SELECT failures FROM leasehold_entity_alarm WHERE kind = ?2 AND key = ?3) > 0 THEN reply ELSE excluded.reply END";
+    execute(db, put, params![FAILING_SINCE, kind, key, now]).map(drop)
 }
 
 fn read(

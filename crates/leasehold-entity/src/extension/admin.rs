@@ -1,17 +1,28 @@
 //! What `leasehold entity` and `leasehold doctor` do in a database. Each request is tried once, and nothing runs in the background.
 
+mod cause;
 mod diagnosis;
+mod failures;
+mod filter;
 mod repairs;
 mod retention;
-mod rows;
 mod stuck;
 mod versions;
 
-pub use crate::database::history::{Cursor, HistoryRow};
-pub use repairs::{Action, Pages, Selection};
+pub use crate::database::{
+    admin::{
+        backlog::{Backlog, MOST_COUNTED, Order, Stuck},
+        entities::{Alarm, Kind, Stored},
+        rows::{Message, TaskRun},
+        work::Work,
+    },
+    history::{Cursor, HistoryRow},
+};
+pub use failures::{Failures, Group};
+pub use filter::Filter;
+pub use repairs::{Action, Options, Page, Pages, Progress, Scope, Selection};
 pub use retention::{Retention, Shortening};
-pub use rows::{Message, TaskRun};
-pub use stuck::{Backlog, MOST_COUNTED, Order, Stuck, StuckKeys};
+pub use stuck::StuckKeys;
 
 use crate::{
     MAX_JSON_BYTES, Storage, StorageError,
@@ -22,15 +33,15 @@ use crate::{
     check_name,
     database::{
         self, CHECKPOINT, Database, Fault, FaultKind, Install, Part, State,
-        columns::Columns,
-        history::{self, ERASED_AT_ONCE},
+        admin::Tables,
+        history,
         messages::{Erasure, Mail},
         slot_of,
     },
-    key::receipt::{ALARM_ERROR, KEEP_RECEIPT},
+    key::receipt::KEEP_RECEIPT,
 };
 use leasehold::{LeaseName, shards::Layout};
-use serde::{Serialize, de::IgnoredAny};
+use serde::de::IgnoredAny;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -69,29 +80,6 @@ impl From<StorageError> for Error {
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// A kind, and the group that serves it.
-#[derive(Debug, Serialize)]
-pub struct Kind {
-    pub kind: String,
-    pub group: String,
-    pub shards: u32,
-}
-
-/// The state of an entity, or the value of a checkpoint. SQLite does not check that it is JSON.
-#[derive(Debug)]
-pub struct Stored {
-    pub version: u32,
-    pub json: String,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Alarm {
-    pub due_at_ms: Option<i64>,
-    pub failures: i64,
-    /// Of its latest failure, for an hour.
-    pub error: Option<String>,
-}
-
 /// All that is stored for a key. Its parts are read one after the other.
 #[derive(Debug)]
 pub struct Entity {
@@ -99,7 +87,7 @@ pub struct Entity {
     pub key: String,
     pub shard: u32,
     pub lease: LeaseName,
-    /// Of the last claim of its shard.
+    /// The fence token of the last claim of its shard.
     pub fence: Option<i64>,
     pub state: Option<Stored>,
     pub alarm: Option<Alarm>,
@@ -135,26 +123,18 @@ impl Admin {
         Ok(Self { database })
     }
 
-    /// Without user and password.
+    /// The address of the database, without user and password.
     #[must_use]
     pub fn address(&self) -> &str {
         self.database.address()
     }
 
-    async fn query<T>(
-        &self,
-        sql: &'static str,
-        values: &[&str],
-        read: impl Fn(&mut Columns) -> T,
-    ) -> Result<Vec<T>> {
-        let failed = |fault: Fault| if sql.starts_with("SELECT") { unchanged(fault) } else { fault.into() };
-        let rows = self.database.query(sql, values).await.map_err(failed)?;
-        Columns::read_all(rows, read).map_err(failed)
+    fn tables(&self) -> Tables<'_> {
+        Tables { database: &*self.database }
     }
 
     pub async fn kinds(&self) -> Result<Vec<Kind>> {
-        let read = |row: &mut Columns| Kind { kind: row.get(), group: row.get(), shards: row.get() };
-        self.query("SELECT kind, group_name, shards FROM @assignment ORDER BY kind", &[], read).await
+        Ok(self.tables().kinds().await?)
     }
 
     /// Fails for a kind that the database has never had.
@@ -170,43 +150,26 @@ impl Admin {
 
     /// The first keys behind `after` that have a state and begin with `prefix`, in the order of their bytes.
     pub async fn keys(&self, kind: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>> {
-        const KEYS: &str = "SELECT key FROM @state WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
-        // No key has a NUL, so this is the next text. With two bounds, SQLite could begin each page at the lower one.
-        let next = format!("{after}\u{1}");
-        let mut keys = self.query(KEYS, &[kind, prefix.max(&next), &limit.to_string()], Columns::get).await?;
-        keys.retain(|key: &String| key.starts_with(prefix));
-        Ok(keys)
+        Ok(self.tables().keys(kind, prefix, after, limit).await?)
     }
 
-    async fn stored(&self, kind: &str, key: &str) -> Result<Option<Stored>> {
-        const STATE: &str = "SELECT version, CAST(state AS text) FROM @state WHERE kind = $1 AND key = $2";
-        Ok(self.query(STATE, &[kind, key], |row| Stored { version: row.get(), json: row.get() }).await?.pop())
-    }
-
-    /// With at most `limit` rows of each sort.
+    /// Reads at most `limit` rows of each sort.
     pub async fn entity(&self, kind: &str, key: &str, limit: usize) -> Result<Entity> {
-        const FENCE: &str = "SELECT fence FROM @owner WHERE kind = $1 AND lease = $2 AND fence > 0";
         check_key(key)?;
         let layout = self.layout(kind).await?;
         let shard = layout.shard_of(key);
-        let (lease, state) = (layout.lease(shard), self.stored(kind, key).await?);
-        let fence = self.query(FENCE, &[kind, lease.as_str()], Columns::get).await?.pop();
-        let (alarm, rows) = (self.alarm(kind, key).await?, self.rows_of(kind, key, limit).await?);
+        let lease = layout.lease(shard);
+        let tables = self.tables();
+        let state = tables.state(kind, key).await?;
+        let fence = tables.fence(kind, lease.as_str()).await?;
+        let alarm = tables.alarm(kind, key).await?;
+        let rows = [
+            tables.timers(kind, key, limit).await?,
+            tables.tasks(kind, key, limit).await?,
+            tables.mailbox(kind, key, limit).await?,
+            self.act(&Selection { kind, key: Some(key), id: None }, Action::List, limit).await?,
+        ];
         Ok(Entity { kind: kind.into(), key: key.into(), shard, lease, fence, state, alarm, rows })
-    }
-
-    async fn alarm(&self, kind: &str, key: &str) -> Result<Option<Alarm>> {
-        const ALARM: &str = "SELECT CAST(@millis(due_at) AS bigint), failures, CASE WHEN failures > 0 THEN (
-                SELECT reply FROM @receipt @indexed_by(receipt_key)
-                WHERE key = $2 AND kind || '' = $1 AND substr(call_id, 1, length($3)) = $3
-                ORDER BY @millis(expires_at) + 0 DESC LIMIT 1) END
-            FROM @alarm WHERE kind = $1 AND key BETWEEN $2 AND $2 ORDER BY key";
-        let read = |row: &mut Columns| Alarm {
-            due_at_ms: row.optional(),
-            failures: row.get(),
-            error: serde_json::from_str(&row.get::<String>()).ok(),
-        };
-        Ok(self.query(ALARM, &[kind, key, ALARM_ERROR], read).await?.pop())
     }
 
     /// A page can be shorter than `limit` although more entries follow.
@@ -223,17 +186,16 @@ impl Admin {
 
     /// Returns the id of the message.
     pub async fn send(&self, kind: &str, key: &str, json: &str) -> Result<i64> {
-        const SEND: &str = "INSERT INTO @message (kind, key, slot, body, sent_at, due_at)
-            VALUES ($1, $2, CAST($3 AS bigint), $4, @now, @now) RETURNING id";
-        check_key(key).and_then(|()| check_json("message", json))?;
+        check_key(key)?;
+        check_json("message", json)?;
         self.layout(kind).await?;
-        let values = [kind, key, &slot_of(key).to_string(), json];
-        Ok(self.query(SEND, &values, Columns::get).await?.pop().unwrap_or_default())
+        Ok(self.tables().send(kind, key, json).await?)
     }
 
     /// The keys by the leases of their shards, for [`erase`](Self::erase).
     pub async fn by_shard(&self, kind: &str, keys: Vec<String>) -> Result<BTreeMap<LeaseName, Vec<String>>> {
-        let (layout, mut shards) = (self.layout(kind).await?, BTreeMap::<_, Vec<_>>::new());
+        let layout = self.layout(kind).await?;
+        let mut shards = BTreeMap::<_, Vec<_>>::new();
         for key in BTreeSet::from_iter(keys) {
             check_key(&key)?;
             shards.entry(layout.lease(layout.shard_of(&key))).or_default().push(key);
@@ -244,28 +206,12 @@ impl Admin {
     /// Does for keys of one shard what [`Turn::erase`](crate::Turn::erase) does, in one commit that outranks the shard's term.
     /// Returns for each whether it had a state just before.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
-        const EXISTS: &str = "SELECT version FROM @state WHERE kind = $1 AND key = $2";
-        const HAS_ENTRIES: &str =
-            "SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1";
-        // Deletes up to `$4` entries, but not the latest `$3`, or the one before these.
-        const OLDEST_ENTRIES: &str = "DELETE FROM @history @indexed_by(history_pkey)
-            WHERE kind = $1 AND key = $2 AND sequence <= (SELECT max(sequence) FROM (
-                SELECT sequence FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
-                    SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
-                ORDER BY sequence LIMIT (SELECT CAST($4 AS bigint))) oldest)
-            RETURNING sequence";
+        let tables = self.tables();
         let mut had_state = Vec::new();
-        let [share, step] = [history::share_of(keys.len()), ERASED_AT_ONCE].map(|count| count.to_string());
         for key in keys {
             // The commit would leave a long history to the sweep, and there may be no replica for that.
-            let values = [kind, key, &share, &step];
-            // A key without a history needs no right to delete entries.
-            let mut has_more = !self.query(HAS_ENTRIES, &[kind, key], |_| ()).await?.is_empty();
-            while has_more {
-                has_more =
-                    self.query(OLDEST_ENTRIES, &values, |_| ()).await?.len() == ERASED_AT_ONCE as usize;
-            }
-            had_state.push(!self.query(EXISTS, &[kind, key], |_| ()).await?.is_empty());
+            tables.shorten_history(kind, key, history::share_of(keys.len())).await?;
+            had_state.push(tables.has_state(kind, key).await?);
         }
         let mail = |key: &str| {
             let erasure = Some(Erasure { slot: slot_of(key), call_id: None, keep: KEEP_RECEIPT });
@@ -282,7 +228,8 @@ impl Admin {
     }
 
     pub async fn checkpoint(&self, lease: &LeaseName, name: Option<&str>) -> Result<Option<Stored>> {
-        self.stored(CHECKPOINT, &key_of(lease.as_str(), name)?).await
+        let key = key_of(lease.as_str(), name)?;
+        Ok(self.tables().state(CHECKPOINT, &key).await?)
     }
 
     /// Like [`StoredCheckpoint::reset`](crate::StoredCheckpoint::reset), but keeps the text as it is.
@@ -306,7 +253,8 @@ pub fn lease_and_name(key: &str) -> (&str, Option<&str>) {
 #[cfg(feature = "postgres")]
 #[must_use]
 pub fn grants_sql(schema: &leasehold_postgres::Schema, role: &str) -> String {
-    let (schema, role) = (crate::database::postgres::schema_of(schema), role.replace('"', "\"\""));
+    let schema = crate::database::postgres::schema_of(schema);
+    let role = role.replace('"', "\"\"");
     ["USAGE ON", "SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN", "EXECUTE ON ALL FUNCTIONS IN"]
         .map(|rights| format!("GRANT {rights} SCHEMA \"{schema}\" TO \"{role}\";\n"))
         .concat()

@@ -14,8 +14,6 @@ use std::time::Duration;
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept. It must outlast
 /// each repetition by a proxy.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
-/// The ids of the receipts that keep the errors of alarms begin with this.
-pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
 /// The suffix for a proxy's id. Owners of earlier releases take it for the hash of another variant, so they refuse a user's call with that id too.
 const PROXY_SUFFIX: &[u8] = b" ";
 /// The digits of a hash: the four characters that JSON counts as white space.

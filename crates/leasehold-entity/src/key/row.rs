@@ -3,12 +3,12 @@
 //!
 //! An alarm keeps its error in a receipt. The argument `new_id` names that receipt, and is not called for any other row.
 
-use super::{handler::Unreadable, receipt::ALARM_ERROR};
+use super::handler::Unreadable;
 use crate::{
     commit::Writes,
     database::{
         Alarm, Receipt,
-        messages::{Due, Mail, Message, NewMessage, Update},
+        messages::{ALARM_ERROR, Due, Mail, Message, NewMessage, Update},
         slot_of,
     },
     shard::{CrashCounts, MAX_CRASHES},

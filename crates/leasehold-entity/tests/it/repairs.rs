@@ -5,7 +5,9 @@ use crate::{
     cluster::{Cluster, MINUTE, SECOND, network, on_both},
 };
 use leasehold::observe::Measurement;
-use leasehold_entity::extension::admin::{Action, Admin, Message, Order, Selection};
+use leasehold_entity::extension::admin::{
+    Action, Admin, Failures, Filter, Group, Message, Order, Page, Pages, Selection,
+};
 use leasehold_service::{CallError, Reason};
 use leasehold_testkit::steps::eventually;
 use std::{
@@ -27,6 +29,16 @@ const fn by_id(id: i64) -> Selection<'static> {
 
 async fn rows(admin: &Admin, key: &str) -> [Vec<Message>; 4] {
     admin.entity("agent", key, 100).await.unwrap().rows
+}
+
+/// All pages as one.
+async fn go_through(mut pages: Pages<'_>) -> Page {
+    let mut all = Page::default();
+    while let Some(page) = pages.next().await.unwrap() {
+        all.rows.extend(page.rows);
+        all.alarms.extend(page.alarms);
+    }
+    all
 }
 
 async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Cluster) {
@@ -74,15 +86,21 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     );
 
     assert_eq!(stuck(Order::Oldest, 9).await.len(), wanted.len());
+    assert!(admin.stuck("agent", Order::Failures, 3).await.unwrap().has_more);
+    let filtered = admin.stuck_with_prefix("agent", "the", Order::Oldest, 1).await.unwrap();
+    assert!(filtered.keys[0].key == "the fullest" && !filtered.has_more, "{filtered:?}");
+    let some = admin.failures("agent", None, &Filter::default(), 1).await.unwrap();
+    let whole = admin.failures("agent", None, &Filter::default(), 3).await.unwrap();
+    let count = |failures: &Failures| failures.groups.iter().map(Group::count).sum::<u64>();
+    assert_eq!([(count(&some), some.is_partial), (count(&whole), whole.is_partial)], [(2, true), (4, false)]);
 
     // A timer that has not failed is never early.
     let later = rows(&admin, "x").await[0][0].id;
     assert!(admin.act(&by_id(later), Action::Retry, 1).await.unwrap().is_empty());
     let all = Selection { kind: "agent", key: None, id: None };
-    assert_eq!(admin.act(&all, Action::Retry, 9).await.unwrap().len(), 3);
+    let retried = go_through(admin.pages(&all, Action::Retry, 9)).await;
+    assert_eq!((retried.rows.len(), retried.alarms), (3, vec!["alarm".to_owned()]));
     agents.until("task", &["result"]).await;
-    assert_eq!(admin.retry_alarms("agent", None, "", 9).await.unwrap(), ["alarm"]);
-    assert_eq!(admin.retry_alarms("agent", None, "alarm", 9).await.unwrap(), [""; 0]);
 
     let first = rows(&admin, "the fullest").await[2][0].id;
     assert!(
@@ -260,7 +278,7 @@ async fn a_repair_goes_on_behind_the_rows_that_others_take_away_meanwhile() {
             let mut pages = admin.pages(&Selection { kind: "agent", key: Some("x"), id: None }, action, 10);
             let mut changed = Vec::new();
             while let Some(page) = pages.next().await.unwrap() {
-                changed.extend(page.iter().map(|row| row.id));
+                changed.extend(page.rows.iter().map(|row| row.id));
                 // A sender that never stops must not keep the repair going.
                 cluster.sql("SELECT @send('agent', 'x', '1')");
             }
@@ -275,9 +293,10 @@ async fn a_repair_goes_on_behind_the_rows_that_others_take_away_meanwhile() {
 
     cluster.sql("INSERT INTO @alarm SELECT 'agent', key, 0, now(), 1 FROM unnest('{a,b,c}'::text[]) key");
     other.sql("BEGIN; DELETE FROM @alarm WHERE key < 'c'").await;
-    let (retried, _) = tokio::join!(admin.retry_alarms("agent", None, "", 2), async {
+    let all = Selection { kind: "agent", key: None, id: None };
+    let (retried, _) = tokio::join!(go_through(admin.pages(&all, Action::Retry, 2)), async {
         cluster.until(BLOCKED, "1").await;
         other.sql("COMMIT").await
     });
-    assert_eq!(retried.unwrap(), ["c"]);
+    assert_eq!(retried.alarms, ["c"]);
 }

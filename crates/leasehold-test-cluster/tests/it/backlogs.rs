@@ -134,6 +134,22 @@ impl Clinic {
         Ok(())
     }
 
+    /// Returns the key and the trigger of all work that it has changed.
+    async fn repair(
+        &self,
+        which: &Selection<'_>,
+        action: Action,
+        page: usize,
+    ) -> Result<Vec<(String, String)>, BoxError> {
+        let mut changed = Vec::new();
+        let mut pages = self.admin.pages(which, action, page);
+        while let Some(page) = pages.next().await? {
+            changed.extend(page.rows.into_iter().map(|row| (row.key, row.trigger)));
+            changed.extend(page.alarms.into_iter().map(|key| (key, "alarm".to_owned())));
+        }
+        Ok(changed)
+    }
+
     /// What `leasehold entity retry` does. It must report exactly the selected work, and end the pauses of no other.
     async fn retry(&self, side: usize, key: Option<&str>) -> Result<(), BoxError> {
         let is_selected = |entity: Address| entity.side == side && key.is_none_or(|key| key == entity.key);
@@ -142,16 +158,8 @@ impl Clinic {
             let paused = plan.works().into_iter().filter(|work| work.pauses(side));
             expected.extend(paused.map(|work| (entity.key.to_owned(), work.trigger().to_owned())));
         }
-        let mut reported = Vec::new();
-        let mut pages = self.admin.pages(&Selection { kind: KINDS[side], key, id: None }, Action::Retry, 2);
-        while let Some(page) = pages.next().await? {
-            reported.extend(page.into_iter().map(|row| (row.key, row.trigger)));
-        }
-        let mut after = String::new();
-        while let [key] = &self.admin.retry_alarms(KINDS[side], key, &after, 1).await?[..] {
-            reported.push((key.clone(), "alarm".into()));
-            after.clone_from(key);
-        }
+        let which = Selection { kind: KINDS[side], key, id: None };
+        let mut reported = self.repair(&which, Action::Retry, 2).await?;
         expected.sort();
         reported.sort();
         assert_eq!(reported, expected, "the retry of {key:?} in {}", KINDS[side]);
@@ -166,9 +174,8 @@ impl Clinic {
         for kind in KINDS {
             let all = Selection { kind, key: None, id: None };
             for action in [Action::Revive, Action::Retry] {
-                until_ok("I19", async || self.admin.act(&all, action, 100).await).await;
+                until_ok("I19", async || self.repair(&all, action, 100).await).await;
             }
-            until_ok("I19", async || self.admin.retry_alarms(kind, None, "", 100).await).await;
         }
     }
 

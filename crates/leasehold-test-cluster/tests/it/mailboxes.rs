@@ -10,7 +10,7 @@ use crate::{
     },
 };
 use leasehold_entity::{
-    extension::admin::{Action, Admin, Error, Message, Selection},
+    extension::admin::{Action, Admin, Error, Message, Page, Selection},
     prelude::*,
 };
 use leasehold_test_cluster::{Cluster, extension::keep_commits_open};
@@ -191,7 +191,7 @@ impl Operator {
         let which = Selection { kind: entity.kind(), key: Some(entity.key), id: None };
         let mut pages = self.admin.pages(&which, action, self.page);
         let mut rows = Vec::new();
-        while let Some(mut page) = pages.next().await? {
+        while let Some(Page { rows: mut page, .. }) = pages.next().await? {
             assert!(page.len() <= self.page, "a page has {} rows", page.len());
             rows.append(&mut page);
         }

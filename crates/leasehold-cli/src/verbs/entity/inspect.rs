@@ -35,12 +35,17 @@ impl Operator {
             StuckBy::Count => Order::Most,
         };
         self.admin.layout(kind).await?;
-        let StuckKeys { keys, is_partial } = self.admin.stuck(kind, order, limit).await?;
+        let StuckKeys { keys, is_partial, has_more } = self.admin.stuck(kind, order, limit).await?;
         if is_partial {
             say::note("the search has stopped after 1,000,000 rows, so other keys may be worse");
         }
+        if has_more {
+            say::note(
+                "these are only the first keys: raise --limit, or see all causes with `leasehold entity failures`",
+            );
+        }
         if self.json {
-            return print(&keys.iter().map(|key| format!("{}\n", json!(key))).collect::<String>());
+            return print(&keys.iter().map(stuck_json).collect::<String>());
         }
         let row = |Stuck { key, waiting, failures, since_ms, error }| {
             let error = error.as_deref().map_or_else(none, escape::line);
@@ -62,15 +67,26 @@ impl Operator {
         self.admin.layout(kind).await?;
         let render = if self.json { render::entry_json } else { render::entry_text };
         let cursor = if after.is_some() { Cursor::After } else { Cursor::Before };
-        let (mut last, mut left) = (
-            after.or(before).and_then(|number| number.try_into().ok()).unwrap_or(i64::MAX),
-            limit.unwrap_or(usize::MAX),
-        );
-        loop {
+        let mut last = after.or(before).and_then(|number| number.try_into().ok()).unwrap_or(i64::MAX);
+        let mut left = limit.unwrap_or(usize::MAX);
+        while left > 0 {
             let page = self.admin.history(kind, key, cursor(last), left.min(KEYS)).await?;
             print(&page.iter().map(|entry| render(entry) + "\n").collect::<String>())?;
             let Some(entry) = page.last() else { return Ok(()) };
-            (last, left) = (entry.sequence, left - page.len());
+            last = entry.sequence;
+            left -= page.len();
         }
+        if !self.admin.history(kind, key, cursor(last), 1).await?.is_empty() {
+            let flag = if after.is_some() { "--after" } else { "--before" };
+            say::note(format!("there are more entries: go on with {flag} {last}, or raise --limit"));
+        }
+        Ok(())
     }
+}
+
+fn stuck_json(stuck: &Stuck) -> String {
+    let mut object = json!(stuck);
+    // `since_ms` is released, so it stays beside the name that other instants have.
+    object["since_at_ms"] = json!(stuck.since_ms);
+    format!("{object}\n")
 }

@@ -98,9 +98,10 @@ pub(super) fn entity_json(entity: &Entity, owner: Option<&str>, limit: usize) ->
 
 pub(super) fn entity_text(entity: &Entity, owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
-    let alarm = alarm.as_ref().map(|Alarm { due_at_ms, failures, error }| {
+    let alarm = alarm.as_ref().map(|Alarm { due_at_ms, failures, error, failing_since_at_ms, .. }| {
+        let since = failing_since_at_ms.map(|at| format!(" since {}", time(Some(at)))).unwrap_or_default();
         let error = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-        format!("due {}, failures {failures}{error}", time(*due_at_ms))
+        format!("due {}, failures {failures}{since}{error}", time(*due_at_ms))
     });
     let mut lines = vec![
         ("entity", format!("{kind} {}", self::key(key))),

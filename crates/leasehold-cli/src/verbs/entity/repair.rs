@@ -1,11 +1,24 @@
-//! The commands that list or change messages, timers and tasks by id, key or kind.
+//! The commands that change the selected messages, timers, tasks and alarms.
 
-use super::{KEYS, LARGE_ROWS, Operator, print, render, report, usage};
-use crate::{cli::Failed, exit::Exit, say};
-use leasehold_entity::extension::admin::{Action, Selection};
+use super::{LARGE_ROWS, Operator, print, render, report, selection::filter_of, usage};
+use crate::{
+    cli::{OrderedRepair, Repair},
+    exit::Exit,
+    say,
+};
+use leasehold_entity::extension::admin::{
+    Action, MOST_COUNTED, Message, Options, Page, Progress, Scope, Selection,
+};
 use serde_json::json;
+use std::time::Duration;
+use tokio::time::Instant;
 
-const NOTHING: &str = "nothing was changed, because this command applies to none of the work; `leasehold entity show` lists that of a key, with the ids";
+const NOTHING: &str = "nothing was changed, because this command applies to none of the selected work; `leasehold entity failures` lists what has failed, and `show` the work of a key";
+
+/// A repair that examines so many rows is long. Shorter ones take under a second, and stay silent for scripts.
+const LONG_REPAIR: u64 = 1000;
+/// A person can read the progress at this pace.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// What an id must name.
 const fn needs(action: Action) -> &'static str {
@@ -19,66 +32,149 @@ const fn needs(action: Action) -> &'static str {
 }
 
 impl Operator {
-    pub(super) async fn rows(
-        &self,
-        kind: &str,
-        key: Option<String>,
-        ids: &[i64],
-        action: Action,
-    ) -> Result<(), Exit> {
-        if !self.page_through(kind, key, ids, action).await? && action != Action::List {
+    /// `retry` or `revive`.
+    pub(super) async fn repair_in_order(&self, action: Action, ordered: &OrderedRepair) -> Result<(), Exit> {
+        // The forms without a filter are released, and take all that they select.
+        let keeps_order = !ordered.overtake && !filter_of(&ordered.repair.filter).is_empty();
+        self.repair(action, &ordered.repair, Options { keeps_order, ..Options::default() }).await
+    }
+
+    pub(super) async fn set_aside(&self, repair: &Repair, takes_waiting: bool) -> Result<(), Exit> {
+        let has_only_key = repair.filter.key.is_some() && filter_of(&repair.filter).is_empty();
+        let scope = if takes_waiting {
+            Scope::Waiting
+        } else if has_only_key {
+            Scope::Mailbox
+        } else {
+            Scope::Failing
+        };
+        self.repair(Action::SetAside, repair, Options { scope, ..Options::default() }).await
+    }
+
+    pub(super) async fn repair(&self, action: Action, repair: &Repair, options: Options) -> Result<(), Exit> {
+        let kind = &*repair.kind;
+        self.admin.layout(kind).await?;
+        let options = Options { filter: filter_of(&repair.filter), is_dry_run: repair.dry_run, ..options };
+        if !repair.ids.is_empty() {
+            return self.repair_by_ids(action, repair, &options).await;
+        }
+        let which = Selection { kind, key: repair.filter.key.as_deref(), id: None };
+        let progress = self.go_through(&which, action, &options).await?;
+        self.sum_up(&progress, &options)?;
+        if repair.dry_run {
+            return Ok(());
+        }
+        if progress.changed == 0 && progress.held_back == 0 {
             say::note(NOTHING);
+        } else if progress.examined >= LONG_REPAIR {
+            self.say_what_is_left(kind, &progress).await;
         }
         Ok(())
     }
 
-    /// Returns whether there was any row.
-    async fn page_through(
-        &self,
-        kind: &str,
-        key: Option<String>,
-        ids: &[i64],
-        action: Action,
-    ) -> Result<bool, Exit> {
-        self.admin.layout(kind).await?;
-        let render = if self.json { render::message_json } else { render::message_text };
-        let (write, mut result) = (if action == Action::List { print } else { report }, Ok(false));
-        for id in ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None)) {
-            let mut pages =
-                self.admin.pages(&Selection { kind, key: key.as_deref(), id }, action, LARGE_ROWS);
-            let mut has_any = false;
-            while let Some(page) = pages.next().await? {
-                write(&page.iter().map(|message| render(message) + "\n").collect::<String>())?;
-                has_any = true;
+    /// An id that names nothing fails the command, but not the other ids.
+    async fn repair_by_ids(&self, action: Action, repair: &Repair, options: &Options) -> Result<(), Exit> {
+        let kind = &*repair.kind;
+        let mut sum = Progress::default();
+        let mut result = Ok(());
+        for &id in &repair.ids {
+            let which = Selection { kind, key: None, id: Some(id) };
+            let progress = self.go_through(&which, action, options).await?;
+            sum.changed += progress.changed;
+            sum.overtaking += progress.overtaking;
+            if progress.changed > 0 {
+                continue;
             }
-            if has_any {
-                result = result.map(|_| true);
-            } else if let Some(id) = id {
-                result = Err(usage(&format!("the kind `{kind}` has no {} {id}", needs(action))));
-            }
+            let is_dead =
+                action == Action::Retry && !self.admin.act(&which, Action::List, 1).await?.is_empty();
+            let hint = if is_dead { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
+            result = Err(usage(&format!("the kind `{kind}` has no {} {id}{hint}", needs(action))));
         }
+        self.sum_up(&sum, options)?;
         result
     }
 
-    pub(super) async fn retry(&self, Failed { kind, ids, key, .. }: Failed) -> Result<(), Exit> {
-        let mut has_any = self.page_through(&kind, key.clone(), &ids, Action::Retry).await?;
-        let line = |key: &String| {
-            self.line(
-                &json!({ "key": key, "trigger": "alarm" }),
-                &format!("the alarm of {}", render::key(key)),
-            )
-        };
-        // An alarm has no id.
-        let mut after = ids.is_empty().then(String::new);
-        while let Some(last) = &after {
-            let mut keys = self.admin.retry_alarms(&kind, key.as_deref(), last, KEYS).await?;
-            report(&keys.iter().map(line).collect::<String>())?;
-            after = keys.pop();
-            has_any |= after.is_some();
+    /// Prints each row that it changes.
+    async fn go_through(
+        &self,
+        which: &Selection<'_>,
+        action: Action,
+        options: &Options,
+    ) -> Result<Progress, Exit> {
+        let mut pages = self.admin.pages_with(which, action, options.clone(), LARGE_ROWS);
+        let mut next_note = Instant::now();
+        loop {
+            let page = pages.next().await;
+            let progress = pages.progress();
+            let Progress { examined, changed, .. } = progress;
+            match page {
+                Ok(Some(page)) => report(&self.page_lines(&page))?,
+                Ok(None) => return Ok(progress),
+                Err(error) => {
+                    if changed > 0 && !options.is_dry_run {
+                        say::note(format!(
+                            "stopped after {changed} changes; repeat the command for the rest"
+                        ));
+                    }
+                    return Err(error.into());
+                }
+            }
+            if examined >= LONG_REPAIR && Instant::now() >= next_note {
+                let what = if options.is_dry_run { "selected" } else { "changed" };
+                say::note(format!("{examined} examined and {changed} {what} so far"));
+                next_note = Instant::now() + PROGRESS_EVERY;
+            }
         }
-        if !has_any {
-            say::note(NOTHING);
+    }
+
+    /// Prints the counts of a dry run, and says what the repair has left out or reordered.
+    fn sum_up(&self, progress: &Progress, options: &Options) -> Result<(), Exit> {
+        let Progress { changed, held_back, overtaking, is_partial, .. } = *progress;
+        if options.is_dry_run {
+            let counts = json!({ "would_change": changed, "held_back": held_back, "overtaking": overtaking });
+            print(&self.line(&counts, &format!("would change {changed}")))?;
+        }
+        if held_back > 0 {
+            say::note(format!(
+                "messages that are left out, because they would overtake a dead letter of their key: {held_back}; revive or drop those dead letters and repeat this, or add --overtake"
+            ));
+        }
+        if overtaking > 0 {
+            say::note(format!(
+                "messages that overtake a dead letter of their key: {overtaking}; to keep the order, run `leasehold entity revive` first"
+            ));
+        }
+        if is_partial {
+            say::note(
+                "only the first 100,000 tasks in a pause were searched for those that no program can read",
+            );
         }
         Ok(())
+    }
+
+    async fn say_what_is_left(&self, kind: &str, progress: &Progress) {
+        let Progress { examined, changed, .. } = progress;
+        let done = format!("done: {examined} examined and {changed} changed");
+        // The repair has succeeded, even if this count fails.
+        let Ok(backlog) = self.admin.backlog(kind).await else { return say::note(done) };
+        let [failing, dead] = [backlog.failing, backlog.dead_letters]
+            .map(|count| if count >= MOST_COUNTED { format!("at least {count}") } else { count.to_string() });
+        say::note(format!(
+            "{done}; the kind has {dead} dead letters, and {failing} whose latest attempt has failed: see `leasehold entity failures`"
+        ));
+    }
+
+    pub(super) fn message_lines(&self, rows: &[Message]) -> String {
+        let render = if self.json { render::message_json } else { render::message_text };
+        rows.iter().map(|row| render(row) + "\n").collect()
+    }
+
+    fn page_lines(&self, page: &Page) -> String {
+        let mut lines = self.message_lines(&page.rows);
+        for key in &page.alarms {
+            let object = json!({ "key": key, "trigger": "alarm" });
+            lines += &self.line(&object, &format!("the alarm of {}", render::key(key)));
+        }
+        lines
     }
 }

@@ -34,12 +34,14 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
     // An operator may have set a row aside since it was read.
     match &mail.update {
         Some(Update::Failure { id, failures, error, pause }) => {
-            let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ? WHERE id = ? AND due_at IS NOT NULL";
-            execute(db, sql, params![pause.map(|pause| now + millis(pause)), failures, error, id])?;
+            let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ?,
+                failing_since = coalesce(failing_since, ?) WHERE id = ? AND due_at IS NOT NULL";
+            execute(db, sql, params![pause.map(|pause| now + millis(pause)), failures, error, now, id])?;
         }
         Some(Update::Result { id, version, body }) => {
             let sql = "UPDATE leasehold_entity_message
-                SET due_at = ?, failures = 0, error = NULL, task = NULL, body = CAST(? AS TEXT), version = ?, trace = ?
+                SET due_at = ?, failures = 0, error = NULL, failing_since = NULL, task = NULL,
+                    body = CAST(? AS TEXT), version = ?, trace = ?
                 WHERE id = ? AND due_at IS NOT NULL";
             execute(db, sql, params![now - 1, &**body, version, mail.trace, id])?;
         }

@@ -3,15 +3,15 @@
 use super::{Admin, Error, Result, unchanged};
 use crate::{
     StorageError,
-    database::{self, columns::Columns, waits},
+    database::{self, waits},
 };
 use leasehold::store::{
     Finding,
-    Severity::{Danger, Warning},
+    Severity::{self, Danger, Warning},
 };
 use std::time::Duration;
 
-/// It is longer than the retries of a message take by default.
+/// Work is reported after this wait, which is longer than the retries of a message take by default.
 const LONG_WAIT: Duration = Duration::from_mins(10);
 
 impl Admin {
@@ -34,93 +34,86 @@ impl Admin {
     }
 
     async fn has_current_tables(&self) -> Result<bool> {
-        Ok(self.database.revision().await.map_err(unchanged)?.is_current())
-    }
-
-    #[cfg(feature = "postgres")]
-    async fn tables_with_hidden_rows(&self) -> Result<Vec<String>> {
-        static HIDDEN: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
-            format!(
-                "SELECT t::text FROM (SELECT to_regclass('@' || name) FROM unnest('{{message,suspect,history,history_floor}}'::text[]) name) tables(t)
-                WHERE {} ORDER BY 1",
-                leasehold_postgres::extension::may_hide_rows("t::oid")
-            )
-        });
-        self.query(&HIDDEN, &[], Columns::get).await
+        Ok(self.tables().revision().await?.is_current())
     }
 
     /// What is wrong with the tables, beyond what keeps them from being opened.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
-        const DENIED: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
-            FROM unnest('{state,alarm,receipt,assignment,owner,lease_store,message,suspect,history,history_floor,task_run}'::text[]) t,
-                unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
-            WHERE NOT has_table_privilege(to_regclass('@' || t), p) GROUP BY t
-            UNION SELECT concat('EXECUTE on ', proname) FROM pg_proc
-            WHERE pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout'))
-                AND proname ~ '^(assign|(commit|append|read|due|count|sweep|mark)_.*)$' AND NOT has_function_privilege(oid, 'EXECUTE')
-            ORDER BY 1";
-        const INVALID: &str = "SELECT indexrelid::regclass::text FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
-            WHERE NOT indisvalid AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout')) ORDER BY 1";
+        let mut findings = self.diagnose_tables().await?;
+        if self.database.is_postgres() {
+            findings.extend(self.diagnose_postgres().await?);
+        }
+        findings.extend(self.diagnose_waits().await);
+        Ok(findings)
+    }
+
+    async fn diagnose_tables(&self) -> Result<Vec<Finding>> {
         let mut findings = Vec::new();
-        let mut add =
-            |severity, code, text: &str| findings.push(Finding { severity, code, text: text.into() });
         if !self.has_current_tables().await? {
             let text = "The tables are those of an earlier release, so newer features are refused, and outdated statistics can slow \
                 reads down. Run `leasehold doctor --migrate --database URL` as their owner.";
-            add(Warning, "old-tables", text);
+            findings.push(finding(Warning, "old-tables", text));
         }
         if !database::has_receipt_index(&*self.database).await.map_err(unchanged)? {
-            let text = "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
-                --migrate` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON";
-            add(Warning, "no-receipt-index", &format!("{text} {} (key)", self.database.table("receipt")));
-        }
-        if self.database.is_postgres() {
-            for index in self.query(INVALID, &[], Columns::get::<String>).await? {
-                let remedy = format!(
-                    "Unless it is still being built, run this as its owner: REINDEX INDEX CONCURRENTLY {index}"
-                );
-                add(
-                    Warning,
-                    "invalid-index",
-                    &format!("The index {index} cannot be used, as after a build that has failed. {remedy}"),
-                );
-            }
-            let denied = self.query(DENIED, &[], Columns::get::<String>).await?.join("; ");
-            if !denied.is_empty() {
-                let remedy = "`leasehold doctor --print-sql --role ROLE` prints the grants.";
-                add(
-                    Danger,
-                    "rights-missing",
-                    &format!("To serve entities, this role lacks {denied}. {remedy}"),
-                );
-            }
-            #[cfg(feature = "postgres")]
-            for table in self.tables_with_hidden_rows().await? {
-                let remedy = "Give the role a policy with `USING (true)`, and no restrictive one.";
-                let text = format!(
-                    "Row security may hide rows of {table} from this role, so the work that needs them fails. {remedy}"
-                );
-                add(Danger, "row-security", &text);
-            }
-            if self.query("SELECT current_setting('fsync')", &[], Columns::get::<String>).await? == ["off"] {
-                add(Danger, "fsync-off", "A crash of the machine may lose confirmed turns. Turn fsync on.");
-            }
-        }
-        // A role without the rights has its finding already.
-        for wait in waits::of_all_kinds(&*self.database).await.unwrap_or_default() {
-            let (kind, minutes) = (&wait.kind, wait.of_turn.as_secs() / 60);
-            if wait.of_turn > LONG_WAIT {
-                let remedy = format!(
-                    "Check that a replica serves it, in the group `{}`. `leasehold entity stuck` lists its keys.",
-                    wait.group
-                );
-                add(
-                    Warning,
-                    "work-waits",
-                    &format!("Work of the kind `{kind}` has waited for {minutes} minutes. {remedy}"),
-                );
-            }
+            let table = self.database.table("receipt");
+            let text = format!(
+                "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
+                --migrate` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON {table} (key)"
+            );
+            findings.push(finding(Warning, "no-receipt-index", &text));
         }
         Ok(findings)
     }
+
+    async fn diagnose_postgres(&self) -> Result<Vec<Finding>> {
+        let tables = self.tables();
+        let mut findings = Vec::new();
+        for index in tables.invalid_indexes().await? {
+            let text = format!(
+                "The index {index} cannot be used, as after a build that has failed. Unless it is still being built, run this as \
+                its owner: REINDEX INDEX CONCURRENTLY {index}"
+            );
+            findings.push(finding(Warning, "invalid-index", &text));
+        }
+        let missing = tables.missing_rights().await?.join("; ");
+        if !missing.is_empty() {
+            let text = format!(
+                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE` prints the grants."
+            );
+            findings.push(finding(Danger, "rights-missing", &text));
+        }
+        #[cfg(feature = "postgres")]
+        for table in tables.with_hidden_rows().await? {
+            let text = format!(
+                "Row security may hide rows of {table} from this role, so the work that needs them fails. Give the role a policy \
+                with `USING (true)`, and no restrictive one."
+            );
+            findings.push(finding(Danger, "row-security", &text));
+        }
+        if tables.is_fsync_off().await? {
+            let text = "A crash of the machine may lose confirmed turns. Turn fsync on.";
+            findings.push(finding(Danger, "fsync-off", text));
+        }
+        Ok(findings)
+    }
+
+    async fn diagnose_waits(&self) -> Vec<Finding> {
+        // A role without the rights has its finding already.
+        let waits = waits::of_all_kinds(&*self.database).await.unwrap_or_default();
+        let mut findings = Vec::new();
+        for wait in waits.iter().filter(|wait| wait.of_turn > LONG_WAIT) {
+            let waits::Wait { kind, group, .. } = wait;
+            let minutes = wait.of_turn.as_secs() / 60;
+            let text = format!(
+                "Work of the kind `{kind}` has waited for {minutes} minutes. Check that a replica serves it, in the group \
+                `{group}`. `leasehold entity stuck` lists its keys."
+            );
+            findings.push(finding(Warning, "work-waits", &text));
+        }
+        findings
+    }
+}
+
+fn finding(severity: Severity, code: &'static str, text: &str) -> Finding {
+    Finding { severity, code, text: text.into() }
 }

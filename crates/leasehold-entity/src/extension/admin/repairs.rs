@@ -1,51 +1,20 @@
-//! Lists and repairs the rows of the table `message`, beside their owners.
+//! Lists and repairs the selected work, beside its owners.
 //!
 //! An owner may have read a row before. But its commit cannot handle or change one that is gone or set aside, and it drops the run
 //! of such a task within seconds.
-//!
-//! A page is found first, and then changed by its ids. An owner or another operator can take any of its rows away meanwhile. So only
-//! what was found tells whether there is more, and never what was changed.
 
-use super::{Admin, Message, Result, check_key, rows::messages};
-use crate::database::{columns::Columns, slot_of};
-use serde_json::json;
+use super::{Admin, Filter, Message, Result, Work, check_key};
+use crate::database::admin::{
+    Tables,
+    rows::Operation,
+    work::{KeyRange, Search, Source},
+};
+use std::collections::VecDeque;
 
-/// Finds the first `$5` rows with a condition, behind the key `$2` and the id `$3`, and up to the key `$4`. The index on PostgreSQL has
-/// no ids, so the rows are sorted. The subquery finds the last key that the page can need, so that no later one is read.
-macro_rules! page {
-    ($condition:literal) => {
-        concat!(
-            "SELECT key, id FROM @message WHERE kind = $1 AND ",
-            $condition,
-            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= coalesce((SELECT key FROM @message WHERE kind = $1 AND ",
-            $condition,
-            " AND key > $2 AND key <= $4 ORDER BY key LIMIT 1 OFFSET CAST($5 AS bigint)), $4) ORDER BY key, id LIMIT CAST($5 AS bigint)"
-        )
-    };
-}
+/// A search with a filter reads so many rows at once. They come without their bodies, so each has under 2 KiB.
+pub(super) const SEARCHED_AT_ONCE: usize = 1000;
 
-/// The messages of the key `$2`, which has the slot `$3`.
-macro_rules! mailbox {
-    () => {
-        " FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 AND name IS NULL AND due_at IS NOT NULL"
-    };
-}
-
-/// The rows with the ids `$2` that meet a condition. No index but that of the ids fits this form.
-macro_rules! by_ids {
-    ($condition:literal) => {
-        concat!(" WHERE id = @each($2) AND kind || '' = $1 AND (", $condition, ") IS TRUE")
-    };
-}
-
-/// Changes those rows. The condition is checked under their locks.
-macro_rules! change {
-    ($verb:literal, $condition:literal) => {
-        messages!(concat!($verb, by_ids!($condition), " RETURNING"), "")
-    };
-}
-
-/// The rows of a kind, or those with this key or id.
+/// The work of a kind, or that with this key or id.
 #[derive(Debug, Clone, Copy)]
 pub struct Selection<'a> {
     pub kind: &'a str,
@@ -53,160 +22,270 @@ pub struct Selection<'a> {
     pub id: Option<i64>,
 }
 
-/// What is done with the selected rows.
+/// What is done with the selected work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Only dead letters.
+    /// Reads dead letters.
     List,
-    /// Dead letters, or by its id a waiting row that has failed.
+    /// Makes dead letters due, or by its id a waiting row that has failed.
     Revive,
-    /// Dead letters, or by its id any row.
+    /// Deletes dead letters, or by its id any row.
     Drop,
-    /// Ends the pause of waiting rows that have failed.
+    /// Ends the pause of waiting rows and alarms that have failed.
     Retry,
-    /// Makes waiting rows dead letters. Without an id, these are the messages of the key, and not its timers and tasks.
+    /// Makes the waiting rows of a [`Scope`] dead letters, or by its id any waiting row.
     SetAside,
 }
 
-/// An action that goes through its rows, by key and id. It only advances, so a message that fails again is not met twice.
+/// Which rows [`Action::SetAside`] looks at.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Scope {
+    /// The messages of the key, and not its timers and tasks. Without a key, there are none.
+    #[default]
+    Mailbox,
+    /// The waiting rows that have failed.
+    Failing,
+    /// All waiting rows.
+    Waiting,
+}
+
+/// How an action goes through its selection.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    pub filter: Filter,
+    pub scope: Scope,
+    /// Whether a message is left out if it would overtake a dead letter of its key.
+    pub keeps_order: bool,
+    /// Whether it only counts. Its pages are then empty.
+    pub is_dry_run: bool,
+}
+
+/// What one step has acted on, as it is afterwards.
+#[derive(Debug, Default)]
+pub struct Page {
+    pub rows: Vec<Message>,
+    /// The keys of the alarms.
+    pub alarms: Vec<String>,
+}
+
+/// What an action has done so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Progress {
+    /// The rows and alarms that it has looked at.
+    pub examined: u64,
+    /// Those that it has acted on, or would have in a dry run.
+    pub changed: u64,
+    /// The messages that [`Options::keeps_order`] has left out.
+    pub held_back: u64,
+    /// The messages that it has selected although they overtake a dead letter of their key.
+    pub overtaking: u64,
+    /// Whether there were too many tasks in a pause to look at all of them.
+    pub is_partial: bool,
+}
+
+/// An action that goes through its selection in steps. After an error, begin a new one.
 #[allow(missing_debug_implementations, reason = "only the program has one")]
 pub struct Pages<'a> {
-    admin: &'a Admin,
+    tables: Tables<'a>,
     which: Selection<'a>,
     action: Action,
+    options: Options,
     limit: usize,
-    /// The key and the id of the last row that was found.
-    after: Option<(String, i64)>,
-    /// The last message that was waiting when a mailbox began to be set aside. Its senders may never stop.
-    last_id: Option<i64>,
+    /// The first one is under way.
+    searches: VecDeque<Search<'a>>,
+    /// The rows that are selected, and not yet acted on.
+    ids: VecDeque<i64>,
+    /// The alarms likewise. The keys of one run are neighbours among the failing alarms, so one statement can retry them.
+    alarm_runs: VecDeque<Vec<String>>,
+    /// The latest key of which a dead message was not selected.
+    key_with_dead_letter: Option<String>,
+    progress: Progress,
 }
 
 impl Pages<'_> {
-    /// Acts on the next rows, and returns them as they are then. `None` when no row is left.
-    pub async fn next(&mut self) -> Result<Option<Vec<Message>>> {
-        self.which.key.map_or(Ok(()), check_key)?;
-        loop {
-            let mut found = self.find().await?;
-            let ids: Vec<_> = found.iter().map(|(_, id)| *id).collect();
-            let Some(last) = found.pop() else { return Ok(None) };
-            let values = [self.which.kind, &json!(ids).to_string()];
-            let mut page = self.admin.messages(self.statement(), &values).await?;
-            self.after = Some(last);
-            if !page.is_empty() {
-                // `RETURNING` promises no order.
-                page.sort_by(|a, b| (&a.key, a.id).cmp(&(&b.key, b.id)));
-                return Ok(Some(page));
+    /// Takes the next step, or returns `None` at the end. A page can be empty although more follow.
+    pub async fn next(&mut self) -> Result<Option<Page>> {
+        if let Some(key) = self.which.key {
+            check_key(key)?;
+        }
+        if self.ids.is_empty() && self.alarm_runs.is_empty() {
+            let Some(found) = self.search().await? else { return Ok(None) };
+            self.select(found);
+        }
+        let mut page = Page::default();
+        if self.options.is_dry_run {
+            let alarms: usize = self.alarm_runs.drain(..).map(|run| run.len()).sum();
+            self.progress.changed += (self.ids.len() + alarms) as u64;
+            self.ids.clear();
+        } else if !self.ids.is_empty() {
+            let ids: Vec<_> = self.ids.drain(..self.limit.min(self.ids.len())).collect();
+            page.rows = self.tables.apply(self.operation(), self.which.kind, &ids).await?;
+        } else if let Some(run) = self.alarm_runs.pop_front() {
+            page.alarms = self.tables.retry_alarms(self.which.kind, &run[0], &run[run.len() - 1]).await?;
+        }
+        self.progress.changed += (page.rows.len() + page.alarms.len()) as u64;
+        Ok(Some(page))
+    }
+
+    #[must_use]
+    pub const fn progress(&self) -> Progress {
+        self.progress
+    }
+
+    async fn search(&mut self) -> Result<Option<Vec<Work>>> {
+        // A filter may select few of many rows.
+        let limit = if self.options.filter.is_empty() { self.limit } else { SEARCHED_AT_ONCE };
+        while let Some(search) = self.searches.front_mut() {
+            let examined_before = search.examined;
+            let found = search.next(limit).await?;
+            self.progress.examined += search.examined - examined_before;
+            self.progress.is_partial |= search.is_partial;
+            if found.is_some() {
+                return Ok(found);
+            }
+            self.searches.pop_front();
+        }
+        Ok(None)
+    }
+
+    fn select(&mut self, found: Vec<Work>) {
+        let mut run = Vec::new();
+        for work in found {
+            let is_selected = self.decide(&work);
+            match work.id {
+                Some(id) if is_selected => self.ids.push_back(id),
+                None if is_selected => run.push(work.key),
+                None if !run.is_empty() => self.alarm_runs.push_back(std::mem::take(&mut run)),
+                _ => {}
             }
         }
-    }
-
-    /// The keys and the ids of the next page.
-    async fn find(&mut self) -> Result<Vec<(String, i64)>> {
-        let Selection { kind, key, id } = self.which;
-        let sql = match (id, self.action, key) {
-            (Some(id), ..) if self.after.is_none() => return Ok(vec![(String::new(), id)]),
-            (Some(_), ..) | (None, Action::SetAside, None) => return Ok(Vec::new()),
-            (None, Action::SetAside, Some(key)) => return self.find_in_mailbox(key).await,
-            (None, Action::List | Action::Revive | Action::Drop, _) => page!("due_at IS NULL"),
-            (None, Action::Retry, _) => page!("failures > 0 AND due_at IS NOT NULL"),
-        };
-        let (after_key, after_id) = match &self.after {
-            Some((key, id)) => (key.as_str(), *id),
-            None => (key.unwrap_or_default(), 0),
-        };
-        let values = [kind, after_key, &after_id.to_string(), &last_key(key), &self.limit.to_string()];
-        self.admin.query(sql, &values, key_and_id).await
-    }
-
-    async fn find_in_mailbox(&mut self, key: &str) -> Result<Vec<(String, i64)>> {
-        const LAST: &str = concat!("SELECT id", mailbox!(), " ORDER BY key DESC, id DESC LIMIT 1");
-        const PAGE: &str = concat!(
-            "SELECT key, id",
-            mailbox!(),
-            " AND id > CAST($4 AS bigint) ORDER BY key, id LIMIT CAST($5 AS bigint)"
-        );
-        let kind = self.which.kind;
-        let slot = slot_of(key).to_string();
-        if self.last_id.is_none() {
-            self.last_id = self.admin.query(LAST, &[kind, key, &slot], Columns::get).await?.pop();
+        if !run.is_empty() {
+            self.alarm_runs.push_back(run);
         }
-        let Some(last_id) = self.last_id else { return Ok(Vec::new()) };
-        let after_id = self.after.as_ref().map_or(0, |(_, id)| *id);
-        let values = [kind, key, &slot, &after_id.to_string(), &self.limit.to_string()];
-        let mut found = self.admin.query(PAGE, &values, key_and_id).await?;
-        found.retain(|(_, id)| *id <= last_id);
-        Ok(found)
     }
 
-    const fn statement(&self) -> &'static str {
+    /// Whether the action takes this work. The dead letters of a key must come in their order.
+    fn decide(&mut self, work: &Work) -> bool {
+        if !self.applies_to(work) {
+            return false;
+        }
+        let is_dead_message = work.is_dead && work.trigger == "message";
+        if !self.options.filter.selects(work) {
+            if is_dead_message {
+                self.key_with_dead_letter = Some(work.key.clone());
+            }
+            return false;
+        }
+        let overtakes = match self.action {
+            Action::Retry => work.follows_dead_letter,
+            Action::Revive => is_dead_message && self.key_with_dead_letter.as_ref() == Some(&work.key),
+            Action::List | Action::Drop | Action::SetAside => false,
+        };
+        if overtakes && self.options.keeps_order {
+            self.progress.held_back += 1;
+            return false;
+        }
+        self.progress.overtaking += u64::from(overtakes);
+        true
+    }
+
+    /// The statement of the operation checks this again, under the lock of the row.
+    const fn applies_to(&self, work: &Work) -> bool {
+        let has_id = self.which.id.is_some();
         match self.action {
-            Action::List => messages!("SELECT", concat!("FROM @message", by_ids!("due_at IS NULL"))),
-            Action::Revive => {
-                change!("UPDATE @message SET due_at = @now, failures = 0", "due_at IS NULL OR failures > 0")
-            }
-            Action::Drop if self.which.id.is_some() => change!("DELETE FROM @message", "1 = 1"),
-            Action::Drop => change!("DELETE FROM @message", "due_at IS NULL"),
-            Action::Retry => change!(
-                "UPDATE @message SET due_at = @now",
-                "due_at IS NOT NULL AND (failures > 0 OR error IS NOT NULL)"
-            ),
-            Action::SetAside => change!(
-                "UPDATE @message SET due_at = NULL, error = coalesce(error, 'an operator has set it aside')",
-                "due_at IS NOT NULL"
-            ),
+            Action::List => work.is_dead,
+            Action::Revive => work.is_dead || has_id && work.failures > 0,
+            Action::Drop => work.is_dead || has_id,
+            Action::Retry => !work.is_dead && work.has_failed(),
+            Action::SetAside => !work.is_dead,
+        }
+    }
+
+    const fn operation(&self) -> Operation {
+        match self.action {
+            Action::List => Operation::ReadDeadLetters,
+            Action::Revive => Operation::Revive,
+            Action::Drop if self.which.id.is_some() => Operation::DeleteAny,
+            Action::Drop => Operation::DeleteDeadLetters,
+            Action::Retry => Operation::Retry,
+            Action::SetAside => Operation::SetAside,
         }
     }
 }
 
-fn key_and_id(row: &mut Columns) -> (String, i64) {
-    (row.get(), row.get())
-}
-
-/// The bound of a page without a key is beyond all keys, which have at most 200 bytes.
-fn last_key(key: Option<&str>) -> String {
-    key.map_or_else(|| char::MAX.to_string().repeat(51), str::to_owned)
+/// Where an action finds its work.
+fn sources(which: &Selection<'_>, action: Action, scope: Scope) -> Vec<Source> {
+    if let Some(id) = which.id {
+        return vec![Source::Id(id)];
+    }
+    let has_key = which.key.is_some();
+    match (action, scope) {
+        (Action::List | Action::Revive | Action::Drop, _) => vec![Source::DeadLetters],
+        (Action::Retry, _) => vec![Source::Failing, Source::PutOffTasks, Source::FailingAlarms],
+        (Action::SetAside, Scope::Failing) => vec![Source::Failing, Source::PutOffTasks],
+        (Action::SetAside, Scope::Mailbox) if has_key => vec![Source::Mailbox],
+        (Action::SetAside, Scope::Mailbox) => Vec::new(),
+        (Action::SetAside, Scope::Waiting) if has_key => vec![Source::Mailbox, Source::Named],
+        (Action::SetAside, Scope::Waiting) => vec![Source::AllRows],
+    }
 }
 
 impl Admin {
-    /// Acts on all selected rows, in pages of up to `limit`.
+    /// Acts on all selected work, in pages of up to `limit` rows.
     #[must_use]
-    pub const fn pages<'a>(&'a self, which: &Selection<'a>, action: Action, limit: usize) -> Pages<'a> {
-        Pages { admin: self, which: *which, action, limit, after: None, last_id: None }
+    pub fn pages<'a>(&'a self, which: &Selection<'a>, action: Action, limit: usize) -> Pages<'a> {
+        self.pages_with(which, action, Options::default(), limit)
     }
 
-    /// Acts on the first page only.
-    pub async fn act(&self, which: &Selection<'_>, action: Action, limit: usize) -> Result<Vec<Message>> {
-        Ok(self.pages(which, action, limit).next().await?.unwrap_or_default())
-    }
-
-    /// Ends the pause of the first alarms behind the key `after` that have failed. Returns their keys, in their order. There are none
-    /// only if no such alarm is left.
-    pub async fn retry_alarms(
-        &self,
-        kind: &str,
-        key: Option<&str>,
-        after: &str,
+    /// Like [`pages`](Self::pages), with a filter or other options.
+    #[must_use]
+    pub fn pages_with<'a>(
+        &'a self,
+        which: &Selection<'a>,
+        action: Action,
+        options: Options,
         limit: usize,
-    ) -> Result<Vec<String>> {
-        const FIND: &str = "SELECT key FROM @alarm @indexed_by(alarm_failing)
-            WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 ORDER BY key LIMIT CAST($4 AS bigint)";
-        const RETRY: &str = "UPDATE @alarm @indexed_by(alarm_failing) SET due_at = @now
-            WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 RETURNING key";
-        let mut after = after.to_owned();
-        loop {
-            // No key has a NUL, so this is the next text.
-            let next = format!("{after}\u{1}");
-            let first = key.unwrap_or_default().max(&next);
-            let values = [kind, first, &last_key(key), &limit.to_string()];
-            let Some(last) = self.query(FIND, &values, Columns::get::<String>).await?.pop() else {
-                return Ok(Vec::new());
-            };
-            let mut keys = self.query(RETRY, &[kind, first, &last], Columns::get::<String>).await?;
-            if !keys.is_empty() {
-                keys.sort();
-                return Ok(keys);
-            }
-            after = last;
+    ) -> Pages<'a> {
+        let tables = self.tables();
+        let keys = KeyRange::new(which.key, options.filter.prefix.as_deref());
+        let search = |source| Search::new(tables, which.kind, keys.clone(), source);
+        Pages {
+            tables,
+            which: *which,
+            action,
+            searches: sources(which, action, options.scope).into_iter().map(search).collect(),
+            options,
+            limit: limit.max(1),
+            ids: VecDeque::new(),
+            alarm_runs: VecDeque::new(),
+            key_with_dead_letter: None,
+            progress: Progress::default(),
         }
+    }
+
+    /// Acts on the first page that is not empty, and returns its rows.
+    pub async fn act(&self, which: &Selection<'_>, action: Action, limit: usize) -> Result<Vec<Message>> {
+        let mut pages = self.pages(which, action, limit);
+        while let Some(page) = pages.next().await? {
+            if pages.progress().changed > 0 {
+                return Ok(page.rows);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// The first `limit` dead letters that the filter selects, by key and id.
+    pub async fn dead_letters(&self, kind: &str, filter: &Filter, limit: usize) -> Result<Vec<Message>> {
+        let options = Options { filter: filter.clone(), ..Options::default() };
+        let mut pages =
+            self.pages_with(&Selection { kind, key: None, id: None }, Action::List, options, limit);
+        let mut rows = Vec::new();
+        while rows.len() < limit
+            && let Some(page) = pages.next().await?
+        {
+            rows.extend(page.rows);
+        }
+        rows.truncate(limit);
+        Ok(rows)
     }
 }

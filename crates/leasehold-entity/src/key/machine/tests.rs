@@ -7,10 +7,10 @@ mod world;
 
 use super::{Fate, SMALL_RECEIPT, Sequel};
 use crate::{
-    database::{FaultKind, State},
+    database::{FaultKind, State, messages::ALARM_ERROR},
     key::{
         CallId,
-        receipt::{self, ALARM_ERROR, KEEP_RECEIPT},
+        receipt::{self, KEEP_RECEIPT},
         repetitions::Repetitions,
     },
     shard::{FIRST_ALLOWANCE, MAX_CRASHES, weight},

@@ -144,9 +144,20 @@ impl Clinic {
         let counts = [found.messages, found.dead_letters, found.timers, found.tasks, found.failing];
         assert!(counts == expected && !found.is_partial, "{found:?} is not {expected:?}");
         let waiting = self.plans_of(side).filter(|(_, plan)| side == 1 && plan.messages > 0);
-        let is_oldest_right = match waiting.map(|(entity, _)| self.arranged_at[&entity]).min() {
+        let sent: Vec<_> = waiting.map(|(entity, _)| self.arranged_at[&entity]).collect();
+        let first_failures = self.plans_of(side).flat_map(|(entity, plan)| {
+            let failing = plan.works().into_iter().filter(move |work| work.pauses(side));
+            failing.map(move |work| self.shared.attempts(entity, work)[0])
+        });
+        let is_oldest = |oldest: Option<i64>| match oldest {
             Some(oldest) => is_about(found.oldest_due_at_ms, oldest),
             None => found.oldest_due_at_ms.is_none(),
+        };
+        // The tables of the last release keep no first failures.
+        let is_oldest_right = if self.admin.need_current_tables().await.is_ok() {
+            is_oldest(first_failures.chain(sent).min())
+        } else {
+            is_oldest(sent.into_iter().min())
         };
         assert!(is_oldest_right, "{found:?} for {:?}", self.arranged_at);
         Ok(())

@@ -104,6 +104,16 @@ BEGIN
 
       -- Write the alarms.
       IF cardinality(a_part) > 0 THEN
+        -- A receipt keeps when an alarm first failed, until an hour after its latest failure. The row of the alarm is still the old one.
+        IF 0 < ANY (a_failures) THEN
+          INSERT INTO @schema@.receipt AS r
+            SELECT chr(127) || 'failing-since', kinds[a.part], a.key, (1000 * extract(epoch FROM moment))::bigint, moment + interval '1 hour'
+            FROM unnest(a_part, a_key, a_failures) a(part, key, failures)
+            WHERE a.part = ANY (written) AND a.failures > 0
+            ON CONFLICT (call_id, kind, key) DO UPDATE SET expires_at = excluded.expires_at, reply = CASE
+              WHEN (SELECT failures FROM @schema@.alarm WHERE kind = r.kind AND key BETWEEN r.key AND r.key ORDER BY key) > 0 THEN r.reply
+              ELSE excluded.reply END;
+        END IF;
         INSERT INTO @schema@.alarm
           SELECT kinds[a.part], a.key, a.slot, moment + a.millis * interval '1 ms', a.failures
           FROM unnest(a_part, a_key, a_slot, a_millis, a_failures) a(part, key, slot, millis, failures)
@@ -238,7 +248,8 @@ BEGIN
       UPDATE @schema@.message t
         SET due_at = moment + u.millis * interval '1 ms', failures = u.failures, error = u.error,
           body = coalesce(u.body, t.body), version = coalesce(u.version, t.version), trace = coalesce(u.trace, t.trace),
-          task = CASE WHEN u.body IS NULL THEN t.task END
+          task = CASE WHEN u.body IS NULL THEN t.task END,
+          failing_since = CASE WHEN u.body IS NULL THEN coalesce(t.failing_since, moment) END
         FROM json_to_recordset(updates::json)
           u(part bigint, key text, id bigint, millis bigint, failures bigint, error text, body text, version bigint, trace text)
         WHERE u.part <> ALL (unwritten) AND t.id = ANY (ARRAY[u.id]) AND t.key = u.key AND t.due_at IS NOT NULL;

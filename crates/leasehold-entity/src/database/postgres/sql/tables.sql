@@ -115,6 +115,11 @@ IF to_regclass('@schema@.message') IS NULL THEN
   CREATE INDEX message_due_of_key ON @schema@.message (kind, (task IS NULL), key, due_at) WHERE name IS NOT NULL;
 END IF;
 
+-- When a row first failed, or was first put off. The pauses move `due_at`, so that tells no age.
+IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = '@schema@.message'::regclass AND attname = 'failing_since') THEN
+  ALTER TABLE @schema@.message ADD failing_since timestamptz;
+END IF;
+
 -- Work that has been under way at a crash. It is empty while no process crashes.
 IF to_regclass('@schema@.suspect') IS NULL THEN
   CREATE TABLE @schema@.suspect (

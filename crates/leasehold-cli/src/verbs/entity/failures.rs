@@ -1,0 +1,78 @@
+//! The commands that list what has failed.
+
+use super::{LARGE_ROWS, Operator, print, render, selection::filter_of};
+use crate::{
+    cli,
+    exit::Exit,
+    say,
+    verbs::status::table::{self, none},
+};
+use leasehold_entity::extension::admin::{Action, Group, MOST_COUNTED, Options, Selection};
+use serde_json::json;
+
+impl Operator {
+    pub(super) async fn failures(&self, kind: &str, filter: &cli::Filter, limit: usize) -> Result<(), Exit> {
+        self.admin.layout(kind).await?;
+        let failures =
+            self.admin.failures(kind, filter.key.as_deref(), &filter_of(filter), MOST_COUNTED).await?;
+        let (shown, others) = failures.groups.split_at(limit.min(failures.groups.len()));
+        if self.json {
+            print(&shown.iter().map(|group| format!("{}\n", json!(group))).collect::<String>())?;
+        } else {
+            let headings =
+                ["GROUP", "TRIGGER", "VARIANT", "FAILING", "DEAD LETTERS", "SINCE", "OLDEST KEY", "ERROR"];
+            print(&table::render(headings, shown.iter().map(cells)))?;
+        }
+        if !others.is_empty() {
+            let count: u64 = others.iter().map(Group::count).sum();
+            say::note(format!(
+                "smaller groups are not shown: {}, with {count} failures; raise --limit",
+                others.len()
+            ));
+        }
+        if failures.is_partial {
+            say::note(
+                "the search has stopped after 100,000 rows of one sort, so there may be more: narrow it with --prefix",
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) async fn dead_letters(
+        &self,
+        kind: &str,
+        filter: &cli::Filter,
+        limit: Option<usize>,
+    ) -> Result<(), Exit> {
+        self.admin.layout(kind).await?;
+        let which = Selection { kind, key: filter.key.as_deref(), id: None };
+        let options = Options { filter: filter_of(filter), ..Options::default() };
+        let mut pages = self.admin.pages_with(&which, Action::List, options, LARGE_ROWS);
+        let mut left = limit.unwrap_or(usize::MAX);
+        while let Some(page) = pages.next().await? {
+            let (shown, others) = page.rows.split_at(left.min(page.rows.len()));
+            print(&self.message_lines(shown))?;
+            left -= shown.len();
+            if !others.is_empty() {
+                say::note(
+                    "there are more dead letters: raise --limit, or see all causes with `leasehold entity failures`",
+                );
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn cells(group: &Group) -> [String; 8] {
+    [
+        group.id.clone(),
+        group.trigger.clone(),
+        group.variant.clone().unwrap_or_else(none),
+        group.failing.to_string(),
+        group.dead_letters.to_string(),
+        render::time(group.since_at_ms),
+        group.examples.first().map_or_else(none, |work| render::key(&work.key)),
+        if group.error.is_empty() { none() } else { group.error.clone() },
+    ]
+}

@@ -1,0 +1,18 @@
+//! Turns the options that select work into those of [`Admin`](leasehold_entity::extension::admin::Admin).
+
+use crate::cli;
+use leasehold_entity::extension::admin::Filter;
+
+/// The key is not a part of it.
+pub(super) fn filter_of(options: &cli::Filter) -> Filter {
+    Filter {
+        prefix: options.prefix.clone(),
+        trigger: options.trigger.clone(),
+        variant: options.variant.clone(),
+        name: options.name.clone(),
+        error: options.error.clone(),
+        older_than: options.older_than,
+        newer_than: options.newer_than,
+        group: options.group.clone(),
+    }
+}

@@ -1,0 +1,71 @@
+//! The statements of operators. Each follows one index, up to a bound. [`Database::query`] explains their dialect.
+//!
+//! * `entities`: kinds, keys, states and alarms.
+//! * `rows`: whole rows of the table `message`, and their changes.
+//! * `work`: searches that go through the work of a kind, page by page.
+//! * `backlog`: the counts of a kind, and its worst keys.
+//! * `catalog`: what PostgreSQL says about the tables and the role.
+
+#![allow(
+    missing_docs,
+    reason = "only `extension` exports these types, and most fields are named like their columns"
+)]
+
+pub(crate) mod backlog;
+mod catalog;
+pub(crate) mod entities;
+pub(crate) mod rows;
+pub(crate) mod work;
+
+use super::{Database, Fault, FaultKind, Revision, columns::Columns};
+
+/// The tables of a database, as an operator uses them.
+#[derive(Clone, Copy)]
+pub(crate) struct Tables<'a> {
+    pub(crate) database: &'a dyn Database,
+}
+
+impl Tables<'_> {
+    async fn query<T>(
+        &self,
+        sql: &'static str,
+        values: &[&str],
+        read: impl Fn(&mut Columns) -> T,
+    ) -> Result<Vec<T>, Fault> {
+        let rows = self.database.query(sql, values).await;
+        let values = rows.and_then(|rows| Columns::read_all(rows, read));
+        if sql.starts_with("SELECT") { values.map_err(unchanged) } else { values }
+    }
+
+    /// The number of rows that a statement returns.
+    async fn count(&self, sql: &'static str, values: &[&str]) -> Result<usize, Fault> {
+        Ok(self.query(sql, values, |_| ()).await?.len())
+    }
+
+    pub(crate) async fn revision(&self) -> Result<Revision, Fault> {
+        self.database.revision().await.map_err(unchanged)
+    }
+}
+
+/// A read changes nothing, even if its answer is lost.
+fn unchanged(fault: Fault) -> Fault {
+    Fault { kind: FaultKind::Unavailable, ..fault }
+}
+
+/// Gives a macro, which makes a statement, the column `failing_since`. The tables of release 0.1.6 lack it, and get NULL.
+macro_rules! by_revision {
+    ($revision:expr, $statement:ident) => {
+        // `nullif` makes a NULL that has the type of a time.
+        if $revision.is_current() {
+            $statement!("failing_since")
+        } else {
+            $statement!("nullif(sent_at, sent_at)")
+        }
+    };
+}
+use by_revision;
+
+/// The first text behind a key, since no key has a NUL.
+fn next_text(key: &str) -> String {
+    format!("{key}\u{1}")
+}

@@ -1,0 +1,275 @@
+//! The counts of a kind, and its worst keys.
+
+use super::{Tables, by_revision, entities::alarm_failing_since};
+use crate::database::{Fault, Revision, columns::Columns, slot_of};
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// Each count of a backlog stops here, so that it takes well under a second.
+pub const MOST_COUNTED: u64 = 100_000;
+/// How many rows of each sort a search for keys reads. With so many messages, a kind is full.
+const MOST_SEARCHED: u64 = 1_000_000;
+
+/// A subquery for up to `$2` rows of one sort. Its parts are the columns, the table, the condition and the order of an index.
+#[rustfmt::skip]
+macro_rules! bounded {
+    (messages) => { bounded!("slot, key, id", "@message", "name IS NULL AND due_at IS NOT NULL", "slot, key, id") };
+    (dead_letters) => { bounded!("key", "@message", "due_at IS NULL", "key") };
+    (due_timers) => { bounded!("key, due_at", "@message", "(task IS NULL) = (SELECT 1 = 1) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at") };
+    (tasks) => { bounded!("key", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at IS NOT NULL", "due_at") };
+    (due_tasks) => { bounded!("key, due_at", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at") };
+    (paused_tasks) => { bounded!("key, id, failures", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now)", "due_at") };
+    // A task pauses without a failure while no program can read it, and after crashes.
+    (put_off_tasks) => { concat!(bounded!(paused_tasks), " WHERE failures = 0") };
+    (failing, $columns:expr) => { bounded!($columns, "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
+    (due_alarms) => { bounded!("key, due_at", "@alarm", "due_at <= (SELECT @now)", "due_at") };
+    (failing_alarms, $columns:expr) => { bounded!($columns, "@alarm alarm @indexed_by(alarm_failing)", "failures > 0", "key") };
+    ($columns:expr, $table:literal, $condition:literal, $order:literal) => {
+        concat!(
+            "(SELECT ", $columns, " FROM ", $table, " WHERE kind = $1 AND ", $condition, " ORDER BY ", $order,
+            " LIMIT (SELECT CAST($2 AS bigint))) found"
+        )
+    };
+}
+pub(super) use bounded;
+
+/// The first `$3` keys of such rows by a measure, each with the number of all rows. Keys with the prefix `$4` come first.
+macro_rules! worst_keys {
+    ($rows:expr, $group:literal, $measure:literal) => {
+        concat!(
+            "SELECT key, CAST(sum(count(*)) OVER () AS bigint) FROM ",
+            $rows,
+            " GROUP BY ",
+            $group,
+            " ORDER BY substr(key, 1, length($4)) = $4 DESC, ",
+            $measure,
+            ", key LIMIT CAST($3 AS bigint)"
+        )
+    };
+}
+
+macro_rules! count_of_failing {
+    ($failing_since:literal) => {
+        concat!(
+            "SELECT count(*), CAST(@millis(min(since)) AS bigint) FROM ",
+            bounded!(failing, concat!($failing_since, " AS since"))
+        )
+    };
+}
+
+macro_rules! oldest_failing_keys {
+    ($failing_since:literal) => {
+        worst_keys!(
+            bounded!(failing, concat!("key, coalesce(", $failing_since, ", sent_at) AS since")),
+            "key",
+            "min(since)"
+        )
+    };
+}
+
+/// Sums up the rows of the key `$2`, which has the slot `$3`: their number, the most failures, the oldest time, and that error.
+///
+/// Only the first message of a mailbox can have failed, unless dead letters were revived before it. So 100 messages are enough.
+macro_rules! work_of_key {
+    ($failing_since:literal) => {
+        concat!(
+            "SELECT (SELECT count(*) FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key = $2
+                    AND name IS NULL AND due_at IS NOT NULL) + count(name) OVER (),
+                failures, CAST(@millis(min(since) OVER ()) AS bigint), CASE WHEN failures > 0 OR is_put_off THEN error END
+            FROM (
+                SELECT * FROM (
+                    SELECT name, failures, sent_at AS since, error, 1 = 0 AS is_put_off FROM @message
+                    WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 AND name IS NULL AND due_at IS NOT NULL
+                    ORDER BY key, id LIMIT 100) mailbox
+                UNION ALL
+                SELECT name, failures, CASE WHEN task IS NOT NULL THEN sent_at ELSE coalesce(",
+            $failing_since,
+            ", CASE WHEN due_at <= @now THEN due_at END) END, error, due_at > @now
+                FROM (
+                    SELECT * FROM @message WHERE kind = $1 AND key BETWEEN $2 AND $2 AND name IS NOT NULL
+                        AND (due_at <= @now OR (failures > 0 OR task IS NOT NULL) AND due_at IS NOT NULL) IS TRUE
+                    ORDER BY key, name) named
+            ) work ORDER BY failures DESC, is_put_off DESC LIMIT 1"
+        )
+    };
+}
+
+/// The work of a kind.
+#[derive(Debug, Default, Serialize)]
+pub struct Backlog {
+    pub messages: u64,
+    /// The timers that are due, with the results of tasks and the due alarms.
+    pub timers: u64,
+    /// The tasks that run, wait or pause.
+    pub tasks: u64,
+    pub dead_letters: u64,
+    /// The messages, timers, tasks and alarms whose latest attempt has failed.
+    pub failing: u64,
+    /// The earliest time at which a message was sent, a timer or alarm was due, or failing work first failed. It counts from 1970.
+    pub oldest_due_at_ms: Option<i64>,
+    /// Whether a count has stopped at its bound.
+    pub is_partial: bool,
+}
+
+/// Which keys come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    /// The keys whose work has failed most often in a row. Other keys are left out.
+    Failures,
+    Oldest,
+    Most,
+}
+
+/// A key with messages, or with timers, tasks or an alarm that are due or have failed. A running task counts too.
+#[derive(Debug, Default, Serialize)]
+pub struct Stuck {
+    pub key: String,
+    /// How many of these it has.
+    pub waiting: u64,
+    /// The failures of the work that has failed most often.
+    pub failures: i64,
+    /// When its oldest work was sent, was due, or first failed, counted from 1970.
+    pub since_ms: Option<i64>,
+    pub error: Option<String>,
+}
+
+/// The keys that are the worst in at least one sort of rows.
+#[derive(Default)]
+pub(crate) struct Candidates {
+    pub(crate) keys: BTreeSet<String>,
+    /// Whether a search has stopped at its bound.
+    pub(crate) is_partial: bool,
+}
+
+impl Tables<'_> {
+    pub(crate) async fn backlog(&self, kind: &str) -> Result<Backlog, Fault> {
+        // Each statement returns a count, and the oldest time or NULL.
+        const MESSAGES: &str = concat!(
+            "SELECT count, (SELECT CAST(@millis(sent_at) AS bigint) FROM @message WHERE id = first_id)
+            FROM (SELECT count(*) AS count, min(id) AS first_id FROM ",
+            bounded!(messages),
+            ") counted"
+        );
+        const TIMERS: &str =
+            concat!("SELECT count(*), CAST(@millis(min(due_at)) AS bigint) FROM ", bounded!(due_timers));
+        const ALARMS: &str =
+            concat!("SELECT count(*), CAST(@millis(min(due_at)) AS bigint) FROM ", bounded!(due_alarms));
+        const TASKS: &str = concat!("SELECT count(*), NULL FROM ", bounded!(tasks));
+        const DEAD_LETTERS: &str = concat!("SELECT count(*), NULL FROM ", bounded!(dead_letters));
+        const PUT_OFF_TASKS: &str = concat!("SELECT count(*), NULL FROM ", bounded!(put_off_tasks));
+        const FAILING_ALARMS: &str = concat!(
+            "SELECT count(*), min(since) FROM ",
+            bounded!(failing_alarms, concat!(alarm_failing_since!(), " AS since"))
+        );
+        let failing = by_revision!(self.revision().await?, count_of_failing);
+
+        let mut backlog = Backlog::default();
+        backlog.messages = self.count_sort(MESSAGES, kind, &mut backlog).await?;
+        for sql in [TIMERS, ALARMS] {
+            backlog.timers += self.count_sort(sql, kind, &mut backlog).await?;
+        }
+        backlog.tasks = self.count_sort(TASKS, kind, &mut backlog).await?;
+        backlog.dead_letters = self.count_sort(DEAD_LETTERS, kind, &mut backlog).await?;
+        for sql in [failing, FAILING_ALARMS, PUT_OFF_TASKS] {
+            backlog.failing += self.count_sort(sql, kind, &mut backlog).await?;
+        }
+        Ok(backlog)
+    }
+
+    /// Returns the count of one sort. Its oldest time, and whether it was cut, go into the backlog.
+    async fn count_sort(&self, sql: &'static str, kind: &str, backlog: &mut Backlog) -> Result<u64, Fault> {
+        let read = |row: &mut Columns| (row.get::<u64>(), row.optional::<i64>());
+        let counted = self.query(sql, &[kind, &MOST_COUNTED.to_string()], read).await?.pop();
+        let (count, oldest) = counted.unwrap_or_default();
+        backlog.oldest_due_at_ms = earlier(backlog.oldest_due_at_ms, oldest);
+        backlog.is_partial |= count >= MOST_COUNTED;
+        Ok(count)
+    }
+
+    /// Up to `limit` keys with the prefix, for each sort of rows that the order concerns.
+    pub(crate) async fn worst_keys(
+        &self,
+        revision: Revision,
+        kind: &str,
+        prefix: &str,
+        order: Order,
+        limit: usize,
+    ) -> Result<Candidates, Fault> {
+        let statements: &[&str] = match order {
+            Order::Failures => &[
+                worst_keys!(bounded!(failing, "key, failures"), "key", "max(failures) DESC"),
+                worst_keys!(bounded!(failing_alarms, "key, failures"), "key", "max(failures) DESC"),
+                worst_keys!(bounded!(put_off_tasks), "key", "min(id)"),
+            ],
+            Order::Oldest => &[
+                worst_keys!(bounded!(messages), "slot, key", "min(id)"),
+                worst_keys!(bounded!(due_timers), "key", "min(due_at)"),
+                worst_keys!(bounded!(due_tasks), "key", "min(due_at)"),
+                worst_keys!(bounded!(due_alarms), "key", "min(due_at)"),
+                by_revision!(revision, oldest_failing_keys),
+                worst_keys!(bounded!(put_off_tasks), "key", "min(id)"),
+                worst_keys!(
+                    bounded!(failing_alarms, concat!("key, ", alarm_failing_since!(), " AS since")),
+                    "key",
+                    "min(since) NULLS LAST"
+                ),
+            ],
+            Order::Most => &[
+                worst_keys!(bounded!(messages), "slot, key", "count(*) DESC"),
+                worst_keys!(bounded!(due_timers), "key", "count(*) DESC"),
+                worst_keys!(bounded!(due_tasks), "key", "count(*) DESC"),
+                worst_keys!(bounded!(failing, "key, failures"), "key", "count(*) DESC"),
+            ],
+        };
+        let values = [kind, &MOST_SEARCHED.to_string(), &limit.to_string(), prefix];
+        let read = |row: &mut Columns| (row.get::<String>(), row.get::<u64>());
+        let mut candidates = Candidates::default();
+        for sql in statements {
+            for (key, searched) in self.query(sql, &values, read).await? {
+                candidates.is_partial |= searched >= MOST_SEARCHED;
+                if key.starts_with(prefix) {
+                    candidates.keys.insert(key);
+                }
+            }
+        }
+        Ok(candidates)
+    }
+
+    /// `None` if the key has no such work.
+    pub(crate) async fn stuck(
+        &self,
+        revision: Revision,
+        kind: &str,
+        key: &str,
+    ) -> Result<Option<Stuck>, Fault> {
+        let read = |row: &mut Columns| Stuck {
+            key: String::new(),
+            waiting: row.get(),
+            failures: row.get(),
+            since_ms: row.optional(),
+            error: row.optional(),
+        };
+        let sql = by_revision!(revision, work_of_key);
+        let of_rows = self.query(sql, &[kind, key, &slot_of(key).to_string()], read).await?.pop();
+        let mut stuck = Stuck { key: key.to_owned(), ..of_rows.unwrap_or_default() };
+        if let Some(alarm) = self.alarm(kind, key).await? {
+            if alarm.is_due || alarm.failures > 0 {
+                stuck.waiting += 1;
+            }
+            if alarm.is_due {
+                stuck.since_ms = earlier(stuck.since_ms, alarm.due_at_ms);
+            }
+            stuck.since_ms = earlier(stuck.since_ms, alarm.failing_since_at_ms);
+            if alarm.failures > stuck.failures {
+                stuck.failures = alarm.failures;
+                stuck.error = alarm.error;
+            }
+        }
+        Ok((stuck.waiting > 0).then_some(stuck))
+    }
+}
+
+/// The earlier of two times, each of which may be unknown.
+pub(crate) fn earlier(a: Option<i64>, b: Option<i64>) -> Option<i64> {
+    a.into_iter().chain(b).min()
+}

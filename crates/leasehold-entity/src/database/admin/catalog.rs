@@ -1,0 +1,43 @@
+//! What PostgreSQL says about the tables and the role.
+
+use super::Tables;
+use crate::database::{Fault, columns::Columns};
+
+impl Tables<'_> {
+    /// The rights that the role needs to serve entities and does not have, such as `DELETE on message`.
+    pub(crate) async fn missing_rights(&self) -> Result<Vec<String>, Fault> {
+        const DENIED: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
+            FROM unnest('{state,alarm,receipt,assignment,owner,lease_store,message,suspect,history,history_floor,task_run}'::text[]) t,
+                unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
+            WHERE NOT has_table_privilege(to_regclass('@' || t), p) GROUP BY t
+            UNION SELECT concat('EXECUTE on ', proname) FROM pg_proc
+            WHERE pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout'))
+                AND proname ~ '^(assign|(commit|append|read|due|count|sweep|mark)_.*)$' AND NOT has_function_privilege(oid, 'EXECUTE')
+            ORDER BY 1";
+        self.query(DENIED, &[], Columns::get).await
+    }
+
+    pub(crate) async fn invalid_indexes(&self) -> Result<Vec<String>, Fault> {
+        const INVALID: &str = "SELECT indexrelid::regclass::text FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
+            WHERE NOT indisvalid AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout')) ORDER BY 1";
+        self.query(INVALID, &[], Columns::get).await
+    }
+
+    /// The tables whose row security may hide rows from the role.
+    #[cfg(feature = "postgres")]
+    pub(crate) async fn with_hidden_rows(&self) -> Result<Vec<String>, Fault> {
+        static HIDDEN: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+            format!(
+                "SELECT t::text FROM (SELECT to_regclass('@' || name) FROM unnest('{{message,suspect,history,history_floor}}'::text[]) name) tables(t)
+                WHERE {} ORDER BY 1",
+                leasehold_postgres::extension::may_hide_rows("t::oid")
+            )
+        });
+        self.query(&HIDDEN, &[], Columns::get).await
+    }
+
+    pub(crate) async fn is_fsync_off(&self) -> Result<bool, Fault> {
+        let setting: Vec<String> = self.query("SELECT current_setting('fsync')", &[], Columns::get).await?;
+        Ok(setting == ["off"])
+    }
+}

@@ -1,0 +1,385 @@
+//! Searches that go through the work of a kind, page by page.
+//!
+//! A page is found in an index, and then read by its ids. An owner or another operator can take any of its rows away meanwhile. So
+//! only what was found tells whether there is more, and never what was read or changed.
+
+use super::{
+    Tables,
+    backlog::{MOST_COUNTED, bounded},
+    by_revision,
+    entities::{alarm_error, alarm_failing_since, read_alarm_error},
+    next_text,
+    rows::{by_ids, error_of_row, trigger},
+};
+use crate::database::{Fault, Revision, columns::Columns, messages::ALARM_ERROR, slot_of};
+use serde::Serialize;
+use serde_json::json;
+use std::time::Duration;
+
+/// A message, a timer, a task or an alarm, without its body.
+#[derive(Debug, Clone, Serialize)]
+pub struct Work {
+    pub key: String,
+    /// An alarm has no id, unless it is a dead letter.
+    pub id: Option<i64>,
+    /// `message`, `timer`, `task`, `result` or `alarm`.
+    pub trigger: String,
+    /// The variant of the protocol, or the kind of a task.
+    pub variant: Option<String>,
+    pub name: Option<String>,
+    pub failures: i64,
+    pub error: Option<String>,
+    /// When it first failed, counted from 1970. Without that time, a message or a task has the time when it was sent.
+    pub since_at_ms: Option<i64>,
+    pub is_dead: bool,
+    /// The time of the database when this was read.
+    #[serde(skip)]
+    pub(crate) read_at_ms: i64,
+    /// Whether it is a message that has failed and waits, while an earlier message of its key is a dead letter.
+    #[serde(skip)]
+    pub(crate) follows_dead_letter: bool,
+}
+
+impl Work {
+    /// A task that is put off has an error, but no failure.
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.is_dead || self.failures > 0 || self.error.is_some()
+    }
+
+    pub(crate) fn age(&self) -> Option<Duration> {
+        let millis = self.read_at_ms.saturating_sub(self.since_at_ms?);
+        Some(Duration::from_millis(millis.try_into().unwrap_or(0)))
+    }
+
+    fn from_row(row: &mut Columns) -> Self {
+        let key = row.get();
+        let id = row.get();
+        let trigger: String = row.get();
+        let task: Option<String> = row.optional();
+        let start_of_body: String = row.get();
+        let variant = match &*trigger {
+            "task" => task,
+            "alarm" => None,
+            _ => variant_in(&start_of_body).map(str::to_owned),
+        };
+        Self {
+            key,
+            id: Some(id),
+            trigger,
+            variant,
+            name: row.optional(),
+            failures: row.get(),
+            error: row.optional(),
+            since_at_ms: row.optional(),
+            is_dead: row.get(),
+            read_at_ms: row.get(),
+            follows_dead_letter: row.optional().unwrap_or(false),
+        }
+    }
+
+    fn from_alarm(row: &mut Columns) -> Self {
+        Self {
+            key: row.get(),
+            id: None,
+            trigger: "alarm".into(),
+            variant: None,
+            name: None,
+            failures: row.get(),
+            error: read_alarm_error(row),
+            since_at_ms: row.optional(),
+            is_dead: false,
+            read_at_ms: row.get(),
+            follows_dead_letter: false,
+        }
+    }
+}
+
+/// The variant with which the JSON of an enum begins, in serde's default form: `"Name"` or `{"Name":…`.
+fn variant_in(json: &str) -> Option<&str> {
+    let json = json.trim_start();
+    let json = json.strip_prefix('{').unwrap_or(json);
+    let (name, _) = json.trim_start().strip_prefix('"')?.split_once('"')?;
+    let is_name = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_-.:/".contains(c));
+    is_name.then_some(name)
+}
+
+/// Where a search looks.
+#[derive(Clone, Copy)]
+pub(crate) enum Source {
+    Id(i64),
+    /// These come by key and id.
+    DeadLetters,
+    /// The waiting rows that have failed, by key and id.
+    Failing,
+    /// The tasks that pause without a failure, as while no program can read them, and after crashes.
+    PutOffTasks,
+    /// These come by key.
+    FailingAlarms,
+    /// The waiting messages of the one key.
+    Mailbox,
+    /// The timers and tasks of the one key, with their dead letters.
+    Named,
+    /// The whole table, by id.
+    AllRows,
+}
+
+/// The keys from `first` to `last`.
+#[derive(Clone)]
+pub(crate) struct KeyRange {
+    first: String,
+    last: String,
+}
+
+impl KeyRange {
+    /// The one key if there is one, and else all that have the prefix.
+    pub(crate) fn new(key: Option<&str>, prefix: Option<&str>) -> Self {
+        if let Some(key) = key {
+            return Self { first: key.to_owned(), last: key.to_owned() };
+        }
+        let prefix = prefix.unwrap_or_default();
+        // These characters have 204 bytes, and a key has at most 200.
+        let beyond_all_keys = char::MAX.to_string().repeat(51);
+        Self { first: prefix.to_owned(), last: format!("{prefix}{beyond_all_keys}") }
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        (&*self.first..=&*self.last).contains(&key)
+    }
+}
+
+/// A place in an index. Its text is a key or a name, and is empty if the ids alone give the order.
+struct Position {
+    text: String,
+    id: i64,
+}
+
+impl Position {
+    fn from_row(row: &mut Columns) -> Self {
+        Self { text: row.get(), id: row.get() }
+    }
+
+    const fn of_id(id: i64) -> Self {
+        Self { text: String::new(), id }
+    }
+}
+
+/// Finds the first `$5` rows with a condition, behind the key `$2` and the id `$3`, and up to the key `$4`. The index on PostgreSQL has
+/// no ids, so the rows are sorted. The subquery finds the last key that the page can need, so that no later one is read.
+macro_rules! page_by_key {
+    ($condition:literal) => {
+        concat!(
+            "SELECT key, id FROM @message WHERE kind = $1 AND ",
+            $condition,
+            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= coalesce((SELECT key FROM @message WHERE kind = $1 AND ",
+            $condition,
+            " AND key > $2 AND key <= $4 ORDER BY key LIMIT 1 OFFSET CAST($5 AS bigint)), $4) ORDER BY key, id LIMIT CAST($5 AS bigint)"
+        )
+    };
+}
+
+/// The columns of a [`Work`], for the ids `$2`. The first 128 characters of a body have room for the name of its variant.
+macro_rules! work_by_ids {
+    ($failing_since:literal) => {
+        concat!(
+            "SELECT key, id, ",
+            trigger!(),
+            ", task, substr(body, 1, 128), name, failures, ",
+            error_of_row!(),
+            ", CAST(@millis(coalesce(",
+            $failing_since,
+            ", CASE WHEN name IS NULL OR name = '' OR task IS NOT NULL THEN sent_at END)) AS bigint),
+            CASE WHEN due_at IS NULL THEN 'true' ELSE 'false' END, CAST(@millis(@now) AS bigint),
+            CASE WHEN name IS NULL AND due_at IS NOT NULL AND failures > 0 THEN (
+                SELECT 'true' FROM @message @indexed_by(message_dead)
+                WHERE kind = $1 AND key BETWEEN work.key AND work.key AND due_at IS NULL AND (name IS NULL AND id < work.id) IS TRUE
+                ORDER BY key LIMIT 1) END
+            FROM @message work",
+            by_ids!("1 = 1")
+        )
+    };
+}
+
+/// One pass through a source. It only advances, so work that fails again is not met twice. After an error, it must not be used again.
+pub(crate) struct Search<'a> {
+    tables: Tables<'a>,
+    kind: &'a str,
+    keys: KeyRange,
+    source: Source,
+    revision: Option<Revision>,
+    /// The last row that was found.
+    after: Option<Position>,
+    /// The highest id when the search began. Senders may never stop, so later rows are left out.
+    last_id: Option<i64>,
+    /// The tasks that were put off when the search began, in the order of their ids.
+    put_off: Option<Vec<i64>>,
+    has_ended: bool,
+    /// How many rows the pages so far were chosen from.
+    pub(crate) examined: u64,
+    /// Whether a bound has hidden some of the source.
+    pub(crate) is_partial: bool,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) const fn new(tables: Tables<'a>, kind: &'a str, keys: KeyRange, source: Source) -> Self {
+        Self {
+            tables,
+            kind,
+            keys,
+            source,
+            revision: None,
+            after: None,
+            last_id: None,
+            put_off: None,
+            has_ended: false,
+            examined: 0,
+            is_partial: false,
+        }
+    }
+
+    /// Up to `limit` rows, or `None` at the end. A page can be empty although more follow.
+    pub(crate) async fn next(&mut self, limit: usize) -> Result<Option<Vec<Work>>, Fault> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        if matches!(self.source, Source::FailingAlarms) {
+            let alarms = self.find_alarms(limit).await?;
+            let found = alarms.iter().map(|alarm| Position { text: alarm.key.clone(), id: 0 }).collect();
+            self.advance(found, limit);
+            return Ok((!alarms.is_empty()).then_some(alarms));
+        }
+        let found = self.find_rows(limit).await?;
+        let ids: Vec<_> = found.iter().map(|position| position.id).collect();
+        self.advance(found, limit);
+        if ids.is_empty() {
+            return Ok(None);
+        }
+        let sql = by_revision!(self.revision().await?, work_by_ids);
+        let mut page = self.tables.query(sql, &[self.kind, &json!(ids).to_string()], Work::from_row).await?;
+        page.retain(|work| self.keys.contains(&work.key));
+        page.sort_by(|a, b| (&a.key, a.id).cmp(&(&b.key, b.id)));
+        Ok(Some(page))
+    }
+
+    async fn revision(&mut self) -> Result<Revision, Fault> {
+        if let Some(revision) = self.revision {
+            return Ok(revision);
+        }
+        let revision = self.tables.revision().await?;
+        self.revision = Some(revision);
+        Ok(revision)
+    }
+
+    fn advance(&mut self, mut found: Vec<Position>, limit: usize) {
+        self.examined += found.len() as u64;
+        self.has_ended = found.is_empty() || found.len() < limit;
+        self.after = found.pop();
+    }
+
+    async fn find_alarms(&self, limit: usize) -> Result<Vec<Work>, Fault> {
+        const ALARMS: &str = concat!(
+            "SELECT key, failures, ",
+            alarm_error!(),
+            ", ",
+            alarm_failing_since!(),
+            ", CAST(@millis(@now) AS bigint) FROM (SELECT key, failures FROM @alarm @indexed_by(alarm_failing)
+            WHERE kind = $1 AND failures > 0 AND key >= $3 AND key <= $4 ORDER BY key LIMIT CAST($5 AS bigint)) alarm ORDER BY key"
+        );
+        let first = match &self.after {
+            Some(after) => next_text(&after.text),
+            None => self.keys.first.clone(),
+        };
+        let values = [self.kind, ALARM_ERROR, &first, &self.keys.last, &limit.to_string()];
+        self.tables.query(ALARMS, &values, Work::from_alarm).await
+    }
+
+    async fn find_rows(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
+        match self.source {
+            Source::Id(id) if self.after.is_none() => Ok(vec![Position::of_id(id)]),
+            Source::Id(_) | Source::FailingAlarms => Ok(Vec::new()),
+            Source::DeadLetters => self.find_by_key(page_by_key!("due_at IS NULL"), limit).await,
+            Source::Failing => {
+                self.find_by_key(page_by_key!("failures > 0 AND due_at IS NOT NULL"), limit).await
+            }
+            Source::PutOffTasks => self.find_put_off_tasks(limit).await,
+            Source::Mailbox => self.find_in_mailbox(limit).await,
+            Source::Named => self.find_named(limit).await,
+            Source::AllRows => self.find_by_id(limit).await,
+        }
+    }
+
+    fn after_id(&self) -> i64 {
+        self.after.as_ref().map_or(0, |after| after.id)
+    }
+
+    async fn find_by_key(&self, sql: &'static str, limit: usize) -> Result<Vec<Position>, Fault> {
+        let after_key = self.after.as_ref().map_or(&self.keys.first, |after| &after.text);
+        let values =
+            [self.kind, after_key, &self.after_id().to_string(), &self.keys.last, &limit.to_string()];
+        self.tables.query(sql, &values, Position::from_row).await
+    }
+
+    async fn find_named(&self, limit: usize) -> Result<Vec<Position>, Fault> {
+        const NAMED: &str = "SELECT name, id FROM @message @indexed_by(message_name)
+            WHERE kind = $1 AND key = $2 AND name > $3 ORDER BY name LIMIT (SELECT CAST($4 AS bigint))";
+        let after_name = self.after.as_ref().map_or("", |after| &after.text);
+        let values = [self.kind, &self.keys.first, after_name, &limit.to_string()];
+        self.tables.query(NAMED, &values, Position::from_row).await
+    }
+
+    async fn find_in_mailbox(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
+        const MAILBOX: &str = "SELECT key, id FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2
+            AND name IS NULL AND due_at IS NOT NULL AND id > CAST($4 AS bigint) ORDER BY key, id LIMIT CAST($5 AS bigint)";
+        let last_id = self.last_id().await?;
+        let key = &self.keys.first;
+        let slot = slot_of(key).to_string();
+        let values = [self.kind, key, &slot, &self.after_id().to_string(), &limit.to_string()];
+        let mut found = self.tables.query(MAILBOX, &values, Position::from_row).await?;
+        found.retain(|position| position.id <= last_id);
+        Ok(found)
+    }
+
+    /// Rows of other kinds are among them, so that no statement passes over many.
+    async fn find_by_id(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
+        const IDS: &str = "SELECT id FROM @message WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
+        let last_id = self.last_id().await?;
+        let values = [&*self.after_id().to_string(), &limit.to_string()];
+        let ids: Vec<i64> = self.tables.query(IDS, &values, Columns::get).await?;
+        Ok(ids.into_iter().filter(|id| *id <= last_id).map(Position::of_id).collect())
+    }
+
+    async fn last_id(&mut self) -> Result<i64, Fault> {
+        const LAST: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
+        if self.last_id.is_none() {
+            self.last_id = self.tables.query(LAST, &[], Columns::get).await?.pop();
+        }
+        Ok(self.last_id.unwrap_or(0))
+    }
+
+    /// No index has these tasks in a stable order, so their ids are read at once.
+    async fn find_put_off_tasks(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
+        const PAUSED: &str = concat!(
+            "SELECT CASE WHEN failures = 0 AND key >= $3 AND key <= $4 THEN id END FROM ",
+            bounded!(paused_tasks)
+        );
+        if self.put_off.is_none() {
+            let values = [self.kind, &MOST_COUNTED.to_string(), &self.keys.first, &self.keys.last];
+            let paused: Vec<Option<i64>> = self.tables.query(PAUSED, &values, Columns::optional).await?;
+            self.is_partial = paused.len() as u64 >= MOST_COUNTED;
+            let mut ids: Vec<_> = paused.into_iter().flatten().collect();
+            ids.sort_unstable();
+            self.put_off = Some(ids);
+        }
+        let ids = self.put_off.as_deref().unwrap_or_default();
+        let start = ids.partition_point(|id| *id <= self.after_id());
+        Ok(ids[start..].iter().take(limit).copied().map(Position::of_id).collect())
+    }
+}
+
+#[test]
+fn a_variant_is_found_at_the_start_of_a_body() {
+    assert_eq!(variant_in(r#""Plan""#), Some("Plan"));
+    assert_eq!(variant_in(" {\n \"add_item\": [\"cut off"), Some("add_item"));
+    for other in ["", "7", "[\"a\"]", "{}", "\"\"", "\"two words\"", "\"cut off"] {
+        assert_eq!(variant_in(other), None, "{other}");
+    }
+}

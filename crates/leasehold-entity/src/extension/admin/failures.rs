@@ -1,0 +1,110 @@
+//! Groups the failures of a kind by their causes.
+
+use super::{Admin, Filter, Result, Work, cause::Cause, check_key, repairs::SEARCHED_AT_ONCE};
+use crate::database::admin::{
+    backlog::earlier,
+    work::{KeyRange, Search, Source},
+};
+use serde::Serialize;
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// So many examples fit on a screen.
+const EXAMPLES: usize = 20;
+
+/// The failing work and the dead letters of a kind.
+#[derive(Debug, Serialize)]
+pub struct Failures {
+    /// The largest comes first.
+    pub groups: Vec<Group>,
+    /// Whether the search has stopped at its bound, so that the counts are too low, and groups may be missing.
+    pub is_partial: bool,
+}
+
+/// The work that has one trigger, one variant, and errors that differ only in ids and numbers.
+#[derive(Debug, Serialize)]
+pub struct Group {
+    /// Eight hexadecimal digits. They stay the same when failing work becomes a dead letter.
+    #[serde(rename = "group")]
+    pub id: String,
+    pub trigger: String,
+    /// The variant of the protocol, or the kind of a task.
+    pub variant: Option<String>,
+    /// The beginning of the error, with `#` for ids and numbers.
+    pub error: String,
+    /// How much of it waits for its next attempt.
+    pub failing: u64,
+    pub dead_letters: u64,
+    /// The earliest first failure, counted from 1970.
+    pub since_at_ms: Option<i64>,
+    /// Up to 20 of its rows, the oldest first.
+    pub examples: Vec<Work>,
+}
+
+impl Group {
+    fn new(cause: Cause, work: &Work) -> Self {
+        Self {
+            id: cause.id,
+            trigger: work.trigger.clone(),
+            variant: work.variant.clone(),
+            error: cause.error,
+            failing: 0,
+            dead_letters: 0,
+            since_at_ms: None,
+            examples: Vec::new(),
+        }
+    }
+
+    /// Its failing work and its dead letters.
+    #[must_use]
+    pub const fn count(&self) -> u64 {
+        self.failing + self.dead_letters
+    }
+
+    fn add(&mut self, work: Work) {
+        if work.is_dead {
+            self.dead_letters += 1;
+        } else {
+            self.failing += 1;
+        }
+        self.since_at_ms = earlier(self.since_at_ms, work.since_at_ms);
+        let since = |work: &Work| work.since_at_ms.unwrap_or(i64::MAX);
+        let place = self.examples.partition_point(|example| since(example) <= since(&work));
+        self.examples.insert(place, work);
+        self.examples.truncate(EXAMPLES);
+    }
+}
+
+impl Admin {
+    /// Reads up to `most_rows` dead letters, and as many failing rows, failing alarms and tasks that are put off. It reads them one
+    /// after the other, so work that changes meanwhile can be missed or counted twice.
+    pub async fn failures(
+        &self,
+        kind: &str,
+        key: Option<&str>,
+        filter: &Filter,
+        most_rows: u64,
+    ) -> Result<Failures> {
+        if let Some(key) = key {
+            check_key(key)?;
+        }
+        let keys = KeyRange::new(key, filter.prefix.as_deref());
+        let mut groups = BTreeMap::new();
+        let mut is_partial = false;
+        for source in [Source::Failing, Source::PutOffTasks, Source::FailingAlarms, Source::DeadLetters] {
+            let mut search = Search::new(self.tables(), kind, keys.clone(), source);
+            while search.examined < most_rows {
+                let limit = (most_rows - search.examined).min(SEARCHED_AT_ONCE as u64) as usize;
+                let Some(page) = search.next(limit).await? else { break };
+                for work in page.into_iter().filter(|work| work.has_failed() && filter.selects(work)) {
+                    let cause = Cause::of(&work);
+                    groups.entry(cause.id.clone()).or_insert_with(|| Group::new(cause, &work)).add(work);
+                }
+            }
+            let has_more = search.next(1).await?.is_some();
+            is_partial |= has_more || search.is_partial;
+        }
+        let mut groups: Vec<_> = groups.into_values().collect();
+        groups.sort_by_key(|group| (Reverse(group.count()), group.since_at_ms));
+        Ok(Failures { groups, is_partial })
+    }
+}
