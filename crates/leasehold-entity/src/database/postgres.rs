@@ -10,6 +10,7 @@
 
 mod clock;
 mod commits;
+mod counts;
 mod functions;
 mod history;
 mod messages;
@@ -22,7 +23,7 @@ pub(crate) use functions::{install_sql, schema_of};
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, Revision,
     Swept, has_receipt_index, leases,
-    messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
+    messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
     retention::{Corrected, Direction, ExpiryStep},
     revision::{MIGRATE, check_layout, check_revision, explain_missing_object},
@@ -445,12 +446,7 @@ impl Database for Postgres {
     }
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
-        Box::pin(async move {
-            let values: [&(dyn ToSql + Sync); 3] =
-                [&&*kind, &i64::from(MAX_WAITING_OF_KEY), &i64::from(MAX_COUNTED)];
-            let rows = self.call(&self.background, &self.functions.count_messages, &values).await?;
-            messages::backlog(rows.first().ok_or_else(|| schema_fault("no row"))?)
-        })
+        Box::pin(async move { self.count_backlog(&kind).await })
     }
 
     fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {

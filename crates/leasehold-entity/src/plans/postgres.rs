@@ -136,6 +136,9 @@ async fn connect(url: &str) -> Arc<dyn Database> {
 async fn run_rare_statements(requests: &mut Requests<'_, Log>) {
     requests.query("send from SQL", LOOKUP, "SELECT CAST(@send('k', 'a', '0') AS text)", &[]).await;
 
+    let part = sources::constant("database/postgres/counts.rs", "PART");
+    requests.query("count a part of a large backlog", LOOKUP, part, &["k", "10", "100", "1", "4"]).await;
+
     const WITH_PACK: &str = "SELECT at_position FROM @commit_batch('p', '{checkpoint}', '{5 packs}', ARRAY[$1::bigint], '{NULL}', '{1}',
         '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', ARRAY[$1], '{;010}')";
     requests

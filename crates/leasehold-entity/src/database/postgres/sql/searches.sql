@@ -58,9 +58,10 @@ BEGIN
     ORDER BY due_at LIMIT most;
 END $$;
 
--- Counts up to `most` waiting messages of a kind, and as many dead letters. `admitted` counts at most `most_of_key` for each key, and
--- `full_keys` have that many. `oldest_millis` is how long the first message, or the first due timer, has waited.
-CREATE OR REPLACE FUNCTION @schema@.count_messages(of_kind text, most_of_key bigint, most bigint)
+-- Counts up to `most` waiting messages of a kind in a range of slots. `admitted` counts at most `most_of_key` for each key, and
+-- `full_keys` have that many. `oldest_millis` is how long the first message, or the first due timer, has waited. The range that
+-- begins with slot 0 also counts up to `most` dead letters of the whole kind.
+CREATE OR REPLACE FUNCTION @schema@.count_slots(of_kind text, most_of_key bigint, most bigint, first_slot bigint, last_slot bigint)
 RETURNS TABLE (waiting bigint, admitted bigint, dead bigint, oldest_millis bigint, full_keys text[])
 LANGUAGE plpgsql @settings@ AS $$
 DECLARE
@@ -70,15 +71,27 @@ BEGIN
   SELECT coalesce(sum(n), 0), coalesce(sum(least(n, most_of_key)), 0), min(id), coalesce(array_agg(key) FILTER (WHERE n >= most_of_key), '{}')
     INTO waiting, admitted, first_id, full_keys FROM (
       SELECT key, count(*) AS n, min(id) AS id FROM (
-        SELECT slot, key, id FROM @schema@.message WHERE kind = of_kind AND name IS NULL AND due_at IS NOT NULL
+        SELECT slot, key, id FROM @schema@.message
+        WHERE kind = of_kind AND slot BETWEEN first_slot AND last_slot AND name IS NULL AND due_at IS NOT NULL
         ORDER BY slot, key LIMIT most) counted
       GROUP BY slot, key) mailboxes;
-  dead := (SELECT count(*) FROM (SELECT FROM @schema@.message WHERE kind = of_kind AND due_at IS NULL LIMIT most) counted);
+  dead := 0;
+  IF first_slot = 0 THEN
+    dead := (SELECT count(*) FROM (SELECT FROM @schema@.message WHERE kind = of_kind AND due_at IS NULL LIMIT most) counted);
+  END IF;
   oldest_millis := 1000 * date_part('epoch', now() - least(
     now(),
     (SELECT sent_at FROM @schema@.message WHERE id = first_id),
     (SELECT due_at FROM @schema@.message WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL ORDER BY due_at LIMIT 1)));
   RETURN NEXT;
+END $$;
+
+-- `count_slots` for all slots.
+CREATE OR REPLACE FUNCTION @schema@.count_messages(of_kind text, most_of_key bigint, most bigint)
+RETURNS TABLE (waiting bigint, admitted bigint, dead bigint, oldest_millis bigint, full_keys text[])
+LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN QUERY SELECT * FROM @schema@.count_slots(of_kind, most_of_key, most, first_slot => 0, last_slot => 4095);
 END $$;
 
 -- Runs one of the rare statements of a replica or of the program `leasehold`, with the rights of its caller, and returns each row as

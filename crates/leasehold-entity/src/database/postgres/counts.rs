@@ -1,0 +1,75 @@
+//! Counts the messages of a kind. A million take seconds, and the searches share the session. So a large backlog is counted in parts,
+//! between which they go on.
+
+#[cfg(test)]
+#[cfg(feature = "_all-tests")]
+mod tests;
+
+use super::{Postgres, messages, schema_fault};
+use crate::database::{
+    Database, Fault, SLOTS,
+    columns::Columns,
+    messages::{Backlog, MAX_COUNTED, MAX_WAITING_OF_KEY},
+};
+use std::time::Duration;
+use tokio_postgres::types::ToSql;
+
+/// One statement counts so many messages in about a tenth of a second.
+const AT_ONCE: i64 = 50_000;
+/// A part has so many slots. The largest backlog that is counted then has fewer than [`AT_ONCE`] messages in each.
+const SLOTS_OF_PART: u32 = 64;
+
+impl Postgres {
+    pub(super) async fn count_backlog(&self, kind: &str) -> Result<Backlog, Fault> {
+        if !self.has_current_tables() {
+            return self.count_up_to(kind, MAX_COUNTED.into()).await;
+        }
+        let backlog = self.count_up_to(kind, AT_ONCE).await?;
+        if backlog.waiting < AT_ONCE && backlog.dead < AT_ONCE {
+            return Ok(backlog);
+        }
+        let mut total = Backlog::default();
+        for first_slot in (0..SLOTS).step_by(SLOTS_OF_PART as usize) {
+            let part = self.count_part(kind, first_slot, i64::from(MAX_COUNTED) - total.waiting).await?;
+            total.waiting += part.waiting;
+            total.admitted += part.admitted;
+            total.dead += part.dead;
+            total.oldest = total.oldest.max(part.oldest);
+            total.full_keys.extend(part.full_keys);
+        }
+        Ok(total)
+    }
+
+    async fn count_up_to(&self, kind: &str, most: i64) -> Result<Backlog, Fault> {
+        let values: [&(dyn ToSql + Sync); 3] = [&kind, &i64::from(MAX_WAITING_OF_KEY), &most];
+        let rows = self.call(&self.background, &self.functions.count_messages, &values).await?;
+        messages::backlog(rows.first().ok_or_else(|| schema_fault("no row"))?)
+    }
+
+    async fn count_part(&self, kind: &str, first_slot: u32, most: i64) -> Result<Backlog, Fault> {
+        const PART: &str = "SELECT waiting, admitted, dead, oldest_millis, to_json(full_keys)::text
+            FROM @count_slots($1, $2::bigint, $3::bigint, $4::bigint, $5::bigint)";
+        let last_slot = first_slot + SLOTS_OF_PART - 1;
+        let values: [&str; 5] = [
+            kind,
+            &MAX_WAITING_OF_KEY.to_string(),
+            &most.to_string(),
+            &first_slot.to_string(),
+            &last_slot.to_string(),
+        ];
+        let read = |row: &mut Columns| {
+            let counts = Backlog {
+                waiting: row.get(),
+                admitted: row.get(),
+                dead: row.get(),
+                oldest: Duration::from_millis(row.get()),
+                full_keys: Vec::new(),
+            };
+            (counts, row.get::<String>())
+        };
+        let rows = self.query(PART, &values).await?;
+        let (counts, full_keys) =
+            Columns::read_all(rows, read)?.pop().ok_or_else(|| schema_fault("no row"))?;
+        Ok(Backlog { full_keys: serde_json::from_str(&full_keys).map_err(schema_fault)?, ..counts })
+    }
+}
