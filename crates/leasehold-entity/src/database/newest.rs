@@ -26,10 +26,14 @@ pub(crate) async fn highest_id(database: &dyn Database) -> Result<i64, Fault> {
 pub(crate) async fn keys(database: &dyn Database, search: NewestSearch<'_>) -> Result<Vec<String>, Fault> {
     // A message is left out if the one that is `$5` places newer has the same transaction. That passes over the rows of a large
     // transaction, and finds those that others have sent between them. The window yields its rows in order, so the limit ends the scan.
+    // A limit bounds the rows that are read, because SQLite ignores a range of ids in a table that was small at its last analysis.
     const NEWEST: &str = "SELECT key FROM (
-            SELECT key, @transaction AS own, lag(@transaction, CAST($5 AS integer)) OVER (ORDER BY id DESC) AS of_newer FROM @message
-            WHERE id > CAST($4 AS bigint) AND (kind || '' = $1 AND name || '' IS NULL AND due_at IS NOT NULL AND failures = 0
-                AND slot % CAST($2 AS bigint) IN (@numbers($3))) IS TRUE) newest
+            SELECT key, own, lag(own, CAST($5 AS integer)) OVER () AS of_newer FROM (
+                SELECT id, kind, key, slot, name, due_at, failures, @transaction AS own FROM @message ORDER BY id DESC
+                LIMIT coalesce((SELECT abs(id - CAST($4 AS bigint)) FROM @message ORDER BY id DESC LIMIT 1), 0)
+            ) newest
+            WHERE id > CAST($4 AS bigint) AND kind = $1 AND name IS NULL AND due_at IS NOT NULL AND failures = 0
+                AND (slot % CAST($2 AS bigint) IN (@numbers($3))) IS TRUE) of_kind
         WHERE of_newer IS NULL OR of_newer <> own LIMIT (SELECT CAST($6 AS bigint))";
     let values: [&str; 6] = [
         search.kind,
