@@ -9,6 +9,9 @@ pub const MAX_SPAN: Duration = Duration::from_hours(24 * 366);
 /// The longest drain of `elect`. A handoff takes at most a day, and may need half of that to find a successor.
 const MAX_DRAIN: Duration = Duration::from_hours(12);
 
+/// The longest `keep_history`. A year has 365.25 days here, as it has in `100y`.
+const MAX_RETENTION: Duration = Duration::from_hours(36_525 * 24);
+
 /// Why a duration was refused.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
@@ -93,6 +96,14 @@ pub fn of_job(text: &str) -> Result<Duration, DurationError> {
 /// [`DurationError`] names the bound.
 pub fn drain(text: &str) -> Result<Duration, DurationError> {
     between(text, Duration::from_millis(1), MAX_DRAIN)
+}
+
+/// How long histories are kept: 1 s to 100 years, as for `keep_history`.
+///
+/// # Errors
+/// [`DurationError`] names the bound.
+pub fn retention(text: &str) -> Result<Duration, DurationError> {
+    between(text, Duration::from_secs(1), MAX_RETENTION)
 }
 
 fn between(text: &str, least: Duration, most: Duration) -> Result<Duration, DurationError> {

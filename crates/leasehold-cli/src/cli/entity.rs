@@ -1,8 +1,12 @@
 //! The commands that look after entities and checkpoints.
 
-use super::selection::{Filter, Repair};
+use super::{
+    duration,
+    selection::{Filter, Repair},
+};
 use clap::{Args, Subcommand, ValueEnum};
 use leasehold::LeaseName;
+use std::time::Duration;
 
 pub(super) const STATUSES: &str = "\
 Exit status:
@@ -173,6 +177,25 @@ pub enum EntityVerb {
         /// The keys.
         #[arg(value_name = "KEY", required = true)]
         key: Vec<String>,
+    },
+    /// Count the states of a kind by their versions. This reads all keys.
+    Versions {
+        /// The kind.
+        kind: String,
+    },
+    /// Set how long the stored entries of a kind's histories are kept, and print how many were changed.
+    ///
+    /// Deploy the same time with `keep_history`, which concerns only new entries. The command works beside running replicas, and may
+    /// be interrupted and repeated. Entries that have expired do not come back.
+    KeepHistory {
+        /// The kind.
+        kind: String,
+        /// How long after its commit an entry expires, such as 90d or 10y. From 1 s to 100 years.
+        #[arg(value_parser = duration::retention)]
+        time: Duration,
+        /// Also let entries expire sooner. This deletes all that are older than TIME.
+        #[arg(long)]
+        shorten: bool,
     },
     /// Print the lease and the name of each checkpoint that has a value.
     Checkpoints {

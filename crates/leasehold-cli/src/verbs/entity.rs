@@ -1,5 +1,6 @@
 //! `entity`: reads and changes entities and checkpoints in their database.
 
+mod all_keys;
 mod failures;
 mod inspect;
 mod render;
@@ -15,7 +16,7 @@ use crate::{
     session::{self, Session},
 };
 use leasehold::{LeaseName, store::LeaseState};
-use leasehold_entity::extension::admin::{self, Action, Admin, Error, Options, Stored};
+use leasehold_entity::extension::admin::{self, Action, Admin, Error, Options, Shortening, Stored};
 use serde_json::{Value, json};
 use std::io::Read;
 
@@ -60,6 +61,7 @@ const fn changes(verb: &EntityVerb) -> bool {
         EntityVerb::Retry(of) | EntityVerb::Revive(of) => !of.repair.dry_run,
         EntityVerb::SetAside { repair, .. } | EntityVerb::Drop(repair) => !repair.dry_run,
         EntityVerb::Send { .. } | EntityVerb::Erase { .. } | EntityVerb::Reset { .. } => true,
+        EntityVerb::KeepHistory { .. } => true,
         _ => false,
     }
 }
@@ -132,6 +134,11 @@ impl Operator {
                     }
                 }
                 Ok(())
+            }
+            EntityVerb::Versions { kind } => self.versions(&kind).await,
+            EntityVerb::KeepHistory { kind, time, shorten } => {
+                let shortening = if shorten { Shortening::Allowed } else { Shortening::Forbidden };
+                self.keep_history(&kind, time, shortening).await
             }
             EntityVerb::Checkpoints { prefix } => {
                 let line = |key: &str| {

@@ -227,6 +227,7 @@ fn operate(site: &Site) {
     let service = Service::start(site);
     assert_eq!(site.json("entity kinds"), [json!({ "kind": "cart", "group": "carts", "shards": 2 })]);
     messages_arrive_and_all_is_shown(site, &service);
+    versions_are_counted_and_the_retention_is_corrected(site);
     the_history_comes_in_pages(site, &service);
     stuck_work_is_found_and_repaired(site, &service);
     keys_come_in_pages(site);
@@ -253,6 +254,21 @@ fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {
     assert_eq!(timer["due_at_ms"].as_i64().unwrap() - timer["sent_at_ms"].as_i64().unwrap(), 3_600_000);
     assert!(site.text(&format!("{show} --json")).contains(&format!("\"body\":{}", u128::MAX)));
     assert!(site.text(&show).contains("task         payment (charge), due 2"));
+}
+
+/// There is one entity, with two entries that are kept for an hour.
+fn versions_are_counted_and_the_retention_is_corrected(site: &Site) {
+    assert_eq!(site.json("entity versions cart"), [json!({ "version": 1, "states": 1 })]);
+    site.fails("entity versions carts", 64, "never had entities");
+
+    let extended = site.json("entity keep-history cart 10y");
+    assert_eq!(extended, [json!({ "extended": 2, "shortened": 0, "kept_longer": 0 })]);
+    assert!(
+        site.text("entity keep-history cart 1h").contains("2 expire later than that, which only --shorten")
+    );
+    assert_eq!(site.text("entity keep-history cart 1h --shorten"), "extended 0 entries, and shortened 2\n");
+    site.fails("entity keep-history cart 90", 64, "the unit is missing");
+    site.fails("entity keep-history cart 101y", 64, "too long");
 }
 
 fn the_history_comes_in_pages(site: &Site, service: &Service) {

@@ -1,0 +1,51 @@
+//! The commands that go through all keys of a kind.
+
+use super::{Operator, print, report};
+use crate::{exit::Exit, say, verbs::status::table};
+use leasehold_entity::extension::admin::{Retention, Shortening};
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often a correction says how far it has come. One that ends sooner says nothing but its result.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+
+impl Operator {
+    pub(super) async fn versions(&self, kind: &str) -> Result<(), Exit> {
+        let counts = self.admin.versions(kind).await?.into_iter();
+        if self.json {
+            let line = |(version, states)| format!("{}\n", json!({ "version": version, "states": states }));
+            return print(&counts.map(line).collect::<String>());
+        }
+        let rows = counts.map(|(version, states)| [version.to_string(), states.to_string()]);
+        print(&table::render(["VERSION", "STATES"], rows))
+    }
+
+    pub(super) async fn keep_history(
+        &self,
+        kind: &str,
+        time: Duration,
+        shortening: Shortening,
+    ) -> Result<(), Exit> {
+        let mut told_at = Instant::now();
+        let tell = |so_far| {
+            if told_at.elapsed() >= PROGRESS_EVERY {
+                say::note(format_args!("so far: {}", summary(so_far)));
+                told_at = Instant::now();
+            }
+        };
+        let retention = self.admin.keep_history(kind, time, shortening, tell).await?;
+        let mut text = summary(retention);
+        if retention.kept_longer > 0 {
+            text = format!(
+                "{text}; {} expire later than that, which only --shorten changes",
+                retention.kept_longer
+            );
+        }
+        report(&self.line(&json!(retention), &text))
+    }
+}
+
+fn summary(retention: Retention) -> String {
+    format!("extended {} entries, and shortened {}", retention.extended, retention.shortened)
+}
