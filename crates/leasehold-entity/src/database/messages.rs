@@ -36,10 +36,10 @@ pub(crate) struct Mail {
     pub(crate) erasure: Option<Erasure>,
     /// Whether all timers and tasks of the key go.
     pub(crate) cancels_all: bool,
-    /// Includes the names of the new rows.
+    /// The names of the timers and tasks that go. They include those of the new rows.
     pub(crate) cancelled: Vec<Arc<str>>,
     pub(crate) sent: Vec<NewMessage>,
-    /// Of the new rows, or of the result.
+    /// The trace context of the new rows, or of the result.
     pub(crate) trace: Option<String>,
     /// The length of the chain of messages that the new rows continue.
     pub(crate) hops: i64,
@@ -102,7 +102,7 @@ pub(crate) struct NewMessage {
     pub(crate) key: Arc<str>,
     pub(crate) slot: u32,
     pub(crate) name: Option<Arc<str>>,
-    /// Its kind, and its idempotency key.
+    /// The kind of a task, and its idempotency key.
     pub(crate) task: Option<(&'static str, String)>,
     pub(crate) version: i64,
     pub(crate) body: Bytes,
@@ -111,10 +111,10 @@ pub(crate) struct NewMessage {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Due {
-    /// Counted from the commit.
+    /// The delay is counted from the commit.
     After(Duration),
     At(SystemTime),
-    /// It is a dead letter.
+    /// The row is a dead letter.
     Never,
 }
 
@@ -164,16 +164,16 @@ pub(crate) struct Message {
     /// The kind of a task that has no result yet.
     pub(crate) task: Option<String>,
     pub(crate) task_id: Option<String>,
-    /// Its kind and key.
+    /// The kind and the key of the sender.
     pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
-    /// Of the protocol. Messages from SQL have none.
+    /// The version of the protocol. Messages from SQL have none.
     pub(crate) version: Option<i64>,
     pub(crate) body: Bytes,
     pub(crate) trace: Option<String>,
     pub(crate) hops: i64,
     pub(crate) failures: i64,
     pub(crate) late: Duration,
-    /// The functions of release 0.1.5 do not read it.
+    /// A set alarm has no such time.
     pub(crate) sent_at: Option<SystemTime>,
 }
 
@@ -219,7 +219,7 @@ pub(crate) fn trace_text(trace: &TraceContext) -> Option<String> {
 #[derive(Clone)]
 pub(crate) struct PageRead {
     pub(crate) slot: u32,
-    /// How many tasks of each type can start. The empty text stands for any type.
+    /// How many tasks of each type can start.
     pub(crate) tasks: Vec<(Arc<str>, u32)>,
     pub(crate) running: Vec<i64>,
 }
@@ -235,7 +235,7 @@ pub(crate) struct MessageSearch {
     pub(crate) after: Position,
     /// The keys whose timers are of no interest.
     pub(crate) except: Vec<String>,
-    /// For the mailboxes and the timers, each.
+    /// The search finds up to so many mailboxes, and as many timers.
     pub(crate) limit: u32,
 }
 
@@ -252,13 +252,13 @@ pub(crate) struct TaskSearch {
 pub(crate) struct KnownTasks {
     pub(crate) running: Vec<i64>,
     pub(crate) types: Vec<String>,
-    /// Those of a type that belong to a key.
+    /// Each pair of a type and a key leaves out the tasks of that type which belong to that key.
     pub(crate) of_keys: Vec<(String, String)>,
 }
 
 #[derive(Default)]
 pub(crate) struct Found {
-    /// In their order, and whether their first message is due.
+    /// The mailboxes in their order, each with whether its first message is due.
     pub(crate) mailboxes: Vec<(Position, bool)>,
     /// The key of each due timer.
     pub(crate) timers: Vec<String>,
@@ -268,7 +268,7 @@ pub(crate) struct Found {
 #[derive(Default)]
 pub(crate) struct Backlog {
     pub(crate) waiting: i64,
-    /// Without those beyond the limit of their key.
+    /// The waiting messages without those beyond the limit of their key.
     pub(crate) admitted: i64,
     pub(crate) dead: i64,
     pub(crate) oldest: Duration,

@@ -59,10 +59,9 @@ impl Sqlite {
     /// Its time begins at `start`, and follows tokio's clock, so that tests need not wait for alarms.
     pub(crate) async fn in_memory(start: SystemTime) -> Result<Self, StorageError> {
         let connection = Connection::open_in_memory().map_err(|error| fault("memory:", &error))?;
-        let (writer, clock) = (Arc::new(Mutex::new(connection)), TestWallClock::starting_at(start));
-        Self { address: "memory:".into(), reader: writer.clone(), writer, clock: Arc::new(clock) }
-            .install()
-            .await
+        let writer = Arc::new(Mutex::new(connection));
+        let clock = Arc::new(TestWallClock::starting_at(start));
+        Self { address: "memory:".into(), reader: writer.clone(), writer, clock }.install().await
     }
 
     pub(crate) async fn open(url: &str, install: Install) -> Result<Self, StorageError> {
@@ -119,8 +118,12 @@ impl Sqlite {
     /// Runs statements at once, as another program would. Returns the number that the last one selects, if it selects one.
     pub(crate) fn execute(&self, statements: &[&str]) -> Result<Option<i64>, StorageError> {
         let db = lock(&self.writer);
-        let run = |_, sql: &&str| first(&db, &sql.replace('@', &self.table("")), (), |row| row.get(0));
-        Ok(statements.iter().try_fold(None, run).map_err(|error| fault(&self.address, &error))?)
+        let mut number = None;
+        for sql in statements {
+            let selected = first(&db, &sql.replace('@', PREFIX), (), |row| row.get(0));
+            number = selected.map_err(|error| fault(&self.address, &error))?;
+        }
+        Ok(number)
     }
 
     #[cfg(test)]
@@ -128,16 +131,15 @@ impl Sqlite {
         &self.writer
     }
 
-    /// `work` is given the time.
+    /// Runs `work` in one transaction, and gives it the time in milliseconds since 1970.
     fn transaction<T: Send + 'static>(
         &self,
         writes: bool,
         work: impl FnOnce(&Connection, i64) -> rusqlite::Result<T> + Send + 'static,
     ) -> Answer<'_, T> {
-        let (connection, behavior) = match writes {
-            true => (self.writer.clone(), TransactionBehavior::Immediate),
-            false => (self.reader.clone(), TransactionBehavior::Deferred),
-        };
+        let connection = if writes { self.writer.clone() } else { self.reader.clone() };
+        // A transaction that writes takes the lock first, because it could not wait for it after a read.
+        let behavior = if writes { TransactionBehavior::Immediate } else { TransactionBehavior::Deferred };
         let now = millis(self.clock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
         let run = move || {
             let mut connection = lock(&connection);
@@ -263,7 +265,9 @@ impl Database for Sqlite {
         to: &'a Layout,
         replacing: Option<&'a str>,
     ) -> Answer<'a, (String, i64)> {
-        let (kind, to, replacing) = (kind.to_owned(), to.clone(), replacing.map(str::to_owned));
+        let kind = kind.to_owned();
+        let to = to.clone();
+        let replacing = replacing.map(str::to_owned);
         self.transaction(true, move |db, _| {
             let assign = "INSERT INTO leasehold_entity_assignment VALUES (?1, ?2, ?3)
                 ON CONFLICT DO UPDATE SET group_name = ?2, shards = ?3 WHERE group_name = ?4";
@@ -280,7 +284,8 @@ impl Database for Sqlite {
 
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
         self.transaction(parts.iter().any(Part::writes), move |db, now| {
-            let (mut unwritten, share) = (Vec::new(), share_of(count_erasures(&parts)));
+            let share = share_of(count_erasures(&parts));
+            let mut unwritten = Vec::new();
             for (index, part) in parts.iter().enumerate() {
                 if part.writes() && advance_owner(db, part)? {
                     write(db, part, share, now)?;
@@ -301,8 +306,8 @@ impl Database for Sqlite {
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
         self.transaction(false, move |db, now| {
             let AlarmSearch { kind, count, shards, except, limit } = search;
-            let (shards, except): (HashSet<_>, HashSet<_>) =
-                (shards.into_iter().collect(), except.into_iter().collect());
+            let shards: HashSet<_> = shards.into_iter().collect();
+            let except: HashSet<_> = except.into_iter().collect();
             let sql =
                 "SELECT key, slot FROM leasehold_entity_alarm WHERE kind = ? AND due_at <= ? ORDER BY due_at";
             let mut due = prepare(db, sql)?;

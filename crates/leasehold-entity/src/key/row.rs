@@ -119,7 +119,7 @@ pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
     }
 }
 
-/// The time since a row was sent. The functions of release 0.1.5 do not tell it.
+/// The time since a row was sent. A set alarm has none.
 fn age(row: &Message, now: SystemTime) -> Option<Duration> {
     row.sent_at.map(|sent_at| now.duration_since(sent_at).unwrap_or_default())
 }

@@ -30,7 +30,7 @@ pub(crate) struct TaskPlaces {
 
 /// The right to run one task. It is kept for its key until a task occupies it, and is free when it is dropped.
 pub(crate) struct TaskPlace {
-    /// The type of the task. The empty text stands for any.
+    /// The type of the task.
     pub(crate) task: Arc<str>,
     key: Arc<str>,
     /// The row of the task that occupies the place.

@@ -4,6 +4,7 @@
 
 use super::{execute, first, prepare};
 use crate::database::{
+    duration_of,
     messages::{
         Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
         PageRead, ROW_BYTES, Rows, TaskSearch, Update,
@@ -81,13 +82,45 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
             (false, delay) => delay.map(|delay| now + delay),
         };
         let (task, task_id) = new.task.as_ref().map(|(task, id)| (task, id)).unzip();
-        let (to, name) = (&*new.key, new.name.as_deref());
+        let to = &*new.key;
+        let name = new.name.as_deref();
         #[rustfmt::skip]
         execute(db, sql, params![
             new.kind, to, new.slot, name, task, task_id, kind, key, new.version, &*new.body, mail.trace, mail.hops, now, due_at,
         ])?;
     }
     Ok(())
+}
+
+/// One sort of the rows of a page: the messages, the timers, or the tasks of one type.
+struct Sort<'a> {
+    sql: &'static str,
+    /// The second value of the statement. It is the slot for a mailbox, and otherwise says whether timers are wanted.
+    selector: u32,
+    /// The empty text stands for any type.
+    task_type: &'a str,
+    max_rows: u32,
+}
+
+fn sorts_of(page: &PageRead) -> Vec<Sort<'_>> {
+    let mailbox = sql!(
+        "SELECT *",
+        "mailbox",
+        "kind = ? AND slot = ? AND key = ? AND name IS NULL AND due_at IS NOT NULL ORDER BY id"
+    );
+    let named = sql!(
+        "SELECT *",
+        "due_of_key",
+        "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at"
+    );
+    let mut sorts = vec![
+        Sort { sql: mailbox, selector: page.slot, task_type: "", max_rows: PAGE_ROWS },
+        Sort { sql: named, selector: 1, task_type: "", max_rows: PAGE_ROWS },
+    ];
+    for (task_type, max_rows) in &page.tasks {
+        sorts.push(Sort { sql: named, selector: 0, task_type, max_rows: *max_rows });
+    }
+    sorts
 }
 
 pub(super) fn read(
@@ -98,39 +131,29 @@ pub(super) fn read(
     allowance: usize,
     now: i64,
 ) -> Result<Rows> {
-    let (mailbox, named) = (
-        sql!(
-            "SELECT *",
-            "mailbox",
-            "kind = ? AND slot = ? AND key = ? AND name IS NULL AND due_at IS NOT NULL ORDER BY id"
-        ),
-        sql!(
-            "SELECT *",
-            "due_of_key",
-            "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at"
-        ),
-    );
-    let (mut found, tasks) =
-        (Rows::default(), page.tasks.iter().map(|(task, most)| (named, 0, &**task, *most)));
-    for (sql, second, task, most) in
-        [(mailbox, page.slot, "", PAGE_ROWS), (named, 1, "", PAGE_ROWS)].into_iter().chain(tasks)
-    {
-        let mut statement = prepare(db, sql)?;
-        let (mut rows, mut count, mut bytes) = (statement.query(params![kind, second, key])?, 0, 0);
-        while count < most as usize
+    let mut found = Rows::default();
+    for sort in sorts_of(page) {
+        let mut statement = prepare(db, sort.sql)?;
+        let mut rows = statement.query(params![kind, sort.selector, key])?;
+        let mut count = 0;
+        let mut bytes = 0;
+        while count < sort.max_rows as usize
             && bytes < PAGE_BYTES as usize
             && let Some(row) = rows.next()?
         {
             let due_at: i64 = row.get("due_at")?;
-            let message = message(row, Duration::from_millis((now - 1 - due_at).try_into().unwrap_or(0)))?;
-            if due_at >= now && (message.name.is_some() || message.failures != 0) {
+            let message = message(row, duration_of(now - 1 - due_at))?;
+            // A message that has never failed is due, even if the clock has stepped back.
+            let is_due = due_at < now || message.name.is_none() && message.failures == 0;
+            if !is_due {
                 break;
             }
-            if page.running.contains(&message.id) || !task.is_empty() && message.task.as_deref() != Some(task)
-            {
+            let is_of_type = sort.task_type.is_empty() || message.task.as_deref() == Some(sort.task_type);
+            if !is_of_type || page.running.contains(&message.id) {
                 continue;
             }
-            (count, bytes) = (count + 1, bytes + message.body.len());
+            count += 1;
+            bytes += message.body.len();
             if bytes + count * ROW_BYTES > allowance {
                 found.withhold(message.body.len(), message.task.is_some());
                 break;
@@ -156,14 +179,14 @@ fn message(row: &Row<'_>, late: Duration) -> Result<Message> {
         hops: row.get("hops")?,
         failures: row.get("failures")?,
         late,
-        sent_at: UNIX_EPOCH
-            .checked_add(Duration::from_millis(row.get::<_, i64>("sent_at")?.try_into().unwrap_or(0))),
+        sent_at: UNIX_EPOCH.checked_add(duration_of(row.get("sent_at")?)),
     })
 }
 
 pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result<Found> {
     let MessageSearch { kind, count, shards, mut after, except, limit } = search;
-    let (shards, mut found): (HashSet<_>, _) = (shards.into_iter().collect(), Found::default());
+    let shards: HashSet<_> = shards.into_iter().collect();
+    let mut found = Found::default();
     let is_own = |slot: u32| shards.contains(&i64::from(slot % count));
     // No key has a NUL, so this is the first text behind `after`. SQLite would step through a mailbox to find a greater key.
     let next = sql!(
@@ -176,8 +199,13 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
             <(u32, String, bool)>::try_from(row)
         })?
     {
-        after = if is_own(slot) { (slot, key) } else { (slot + 1, String::new()) };
-        found.mailboxes.extend(is_own(slot).then(|| (after.clone(), is_due)));
+        if is_own(slot) {
+            after = (slot, key);
+            found.mailboxes.push((after.clone(), is_due));
+        } else {
+            // The whole slot belongs to another replica.
+            after = (slot + 1, String::new());
+        }
     }
     let except: HashSet<_> = except.iter().collect();
     let timers = due(db, &kind, true, now, limit, |row| is_own(row.slot) && !except.contains(&row.key))?;
@@ -187,8 +215,8 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
 
 pub(super) fn due_tasks(db: &Connection, search: &TaskSearch, now: i64) -> Result<Vec<(String, String)>> {
     let TaskSearch { kind, count, shards, except, limit } = search;
-    let (shards, running): (HashSet<_>, HashSet<_>) =
-        (shards.iter().collect(), except.running.iter().collect());
+    let shards: HashSet<_> = shards.iter().collect();
+    let running: HashSet<_> = except.running.iter().collect();
     let of_keys: HashSet<_> = except.of_keys.iter().map(|(task, key)| (task, key)).collect();
     let is_wanted = |DueRow { key, slot, id, task }: &DueRow| {
         let is_known = running.contains(id) || except.types.contains(task) || of_keys.contains(&(task, key));
@@ -227,7 +255,8 @@ fn due(
 }
 
 pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
-    let (mut backlog, mut first_id) = (Backlog::default(), i64::MAX);
+    let mut backlog = Backlog::default();
+    let mut first_id = i64::MAX;
     let mut statement = prepare(
         db,
         sql!(
@@ -243,7 +272,9 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
         let (key, count, id): (String, i64, i64) = row.try_into()?;
         backlog.waiting += count;
         backlog.admitted += count.min(MAX_WAITING_OF_KEY.into());
-        backlog.full_keys.extend((count >= MAX_WAITING_OF_KEY.into()).then_some(key));
+        if count >= MAX_WAITING_OF_KEY.into() {
+            backlog.full_keys.push(key);
+        }
         first_id = first_id.min(id);
     }
     backlog.dead =
@@ -257,7 +288,8 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
         number(db, "SELECT sent_at FROM leasehold_entity_message WHERE id = ?", [first_id])?,
         number(db, timer, [kind])?,
     ];
-    backlog.oldest = Duration::from_millis(now.abs_diff(times.into_iter().flatten().fold(now, i64::min)));
+    let earliest = times.into_iter().flatten().fold(now, i64::min);
+    backlog.oldest = Duration::from_millis(now.abs_diff(earliest));
     Ok(backlog)
 }
 

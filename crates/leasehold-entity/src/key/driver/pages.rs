@@ -55,12 +55,8 @@ impl OpenPage {
     }
 
     fn take_place(&mut self, task: &Message) -> Option<TaskPlace> {
-        let of_its_type = self.places.iter().position(|place| task.task.as_deref() == Some(&place.task));
-        match of_its_type {
-            Some(index) => Some(self.places.swap_remove(index)),
-            // The functions of release 0.1.5 do not read by type.
-            None => self.places.pop(),
-        }
+        let index = self.places.iter().position(|place| task.task.as_deref() == Some(&place.task))?;
+        Some(self.places.swap_remove(index))
     }
 }
 
