@@ -1,14 +1,18 @@
 //! What users see. Only this layer knows their types: [`runner`] turns them into JSON for the others.
 
 pub(crate) mod bulk;
+pub(crate) mod check;
 pub(crate) mod checkpoint;
+mod dropped;
 pub(crate) mod entity;
 pub(crate) mod history;
 pub(crate) mod host;
+mod inspect;
 mod json;
-mod null_options;
+mod mismatch;
 mod outbox;
 pub(crate) mod proxy;
+mod reading;
 pub(crate) mod replica;
 mod runner;
 pub(crate) mod storage;

@@ -72,26 +72,29 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    /// Starts the tasks on the current runtime.
+    /// Starts the tasks that serve commits and reads, on the current runtime.
     pub(crate) fn start(database: Arc<dyn Database>) -> Arc<Self> {
         let health = Health::start();
-        let backend = Arc::new(Self {
+        Arc::new(Self {
             readings: reader::start(database.clone(), &health),
             changes: batcher::start(database.clone(), &health),
             uncommitted: Room::new(UNCOMMITTED_BYTES),
             destinations: Destinations::default(),
             database,
             health,
-        });
+        })
+    }
+
+    /// Starts the jobs that send requests of their own accord.
+    pub(crate) fn start_upkeep(self: &Arc<Self>) {
         let sweeps =
             [("the sweep of receipts", Swept::Receipts), ("the sweep of histories", Swept::Histories)];
         for (name, swept) in sweeps {
-            let weak = Arc::downgrade(&backend);
-            backend.health.supervise(name, move |check| upkeep::sweep(weak.clone(), swept, check));
+            let weak = Arc::downgrade(self);
+            self.health.supervise(name, move |check| upkeep::sweep(weak.clone(), swept, check));
         }
-        let weak = Arc::downgrade(&backend);
-        backend.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
-        backend
+        let weak = Arc::downgrade(self);
+        self.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
     }
 
     /// Takes all room, for the test cluster. Each party can then have only one small change uncommitted.

@@ -1,8 +1,12 @@
 //! The errors of this crate. Those of calls are [`CallError`](leasehold_service::CallError)s.
 
-use leasehold::{Lost, shards::ShardsError, store::Stale};
+use leasehold::{
+    Lost,
+    shards::ShardsError,
+    store::{Stale, causes},
+};
 use leasehold_service::{NetworkError, Reason};
-use std::fmt::Display;
+use std::{error::Error, fmt::Display};
 
 /// An error travels in a header of HTTP/2.
 const MAX_ERROR_BYTES: usize = 500;
@@ -46,7 +50,7 @@ impl StorageError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// A setting cannot work, the database has failed, or the kind belongs to another group.
+    /// A setting cannot work, the database has failed, the kind belongs to another group, or a strict program does not fit the rows.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The network cannot serve, or the group was not joined.
@@ -62,6 +66,12 @@ impl From<ShardsError> for ServeError {
 
 pub(crate) fn turn_error(why: impl Display) -> Reason {
     Reason::Turn(truncate_error(why.to_string()))
+}
+
+pub(crate) fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let text = error.to_string();
+    let causes = error.source().map(|source| causes(&text, source));
+    text + &causes.unwrap_or_default()
 }
 
 pub(crate) fn truncate_error(mut why: String) -> String {

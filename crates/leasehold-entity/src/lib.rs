@@ -43,6 +43,7 @@
 //! * [`Storage`]: the database. [`Host`] serves one kind of entity from it.
 //! * [`Entities`], [`EntityRef`] and [`Watch`]: the side of the callers.
 //! * [`History`]: what has happened to a key.
+//! * [`Check`]: compares a program with what is stored, before a deploy.
 //! * [`TestEntity`]: runs the handlers of one entity in your tests.
 //! * [`Storage::send_to_many`] and [`Storage::send_to_all`]: imports, and other work on all keys.
 //! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from outside.
@@ -69,6 +70,7 @@ mod shard;
 
 pub use api::{
     bulk::BulkSend,
+    check::{Check, CheckReport, Mismatch},
     checkpoint::Checkpoint,
     entity::{Entity, Turn},
     history::{History, HistoryEntry},

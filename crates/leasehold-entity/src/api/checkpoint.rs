@@ -2,7 +2,9 @@
 
 use super::{
     json::{encode, parse},
+    mismatch::Mismatches,
     outbox::Outbox,
+    reading::dropped_of_checkpoint,
 };
 use crate::{
     Entity, MAX_JSON_BYTES, Storage, StorageError, TARGET, check_name,
@@ -54,6 +56,9 @@ pub struct Checkpoint {
     storage: Storage,
     owner: Arc<Owner>,
     saved: Option<State>,
+    /// Whether `saved` was written through this handle. Any other value may be that of another program.
+    has_saved: bool,
+    mismatches: Mismatches,
     outbox: Outbox,
     /// All saves from the first message on share this lineage. Once a save with messages is rejected, a later value must not pass
     /// over them.
@@ -95,6 +100,7 @@ impl Storage {
     }
 
     async fn claim_checkpoint(&self, term: &Term, key: Arc<str>) -> Result<Checkpoint, StorageError> {
+        self.require_writable()?;
         extension::needs(term, self.backend.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let claimed = async {
@@ -130,6 +136,8 @@ impl Storage {
             storage: self.clone(),
             owner,
             saved,
+            has_saved: false,
+            mismatches: Mismatches::new(CHECKPOINT),
             outbox: Outbox::default(),
             lineage: None,
             _lease_store: lease_store,
@@ -223,6 +231,14 @@ async fn keep_confirming(owner: Weak<Owner>) {
 }
 
 impl Checkpoint {
+    /// Whether a [save](Self::save) fails if the value of an earlier term has the same version, and has a field that the type would
+    /// drop. Default: it only logs a warning. To remove a field on purpose, save with another version.
+    #[must_use]
+    pub const fn strict(mut self, is_strict: bool) -> Self {
+        self.mismatches.is_strict = is_strict;
+        self
+    }
+
     /// The version of the saved value, if there is one. With it, you can load an older value as its own type.
     #[must_use]
     pub fn version(&self) -> Option<u32> {
@@ -263,15 +279,29 @@ impl Checkpoint {
     /// # Errors
     /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and for messages
     /// beyond the limits; after the latter, all saves fail. [`StorageError::Config`] for a message to a kind that the database has never
-    /// had. After any other error, the value may have been saved, and the checkpoint is of no further use.
+    /// had. [`StorageError::Unreadable`] if it is [strict](Self::strict), and would drop a field. After any other error, the value may have been saved, and the checkpoint is of no further use.
     pub async fn save<T: Serialize + DeserializeOwned>(
         &mut self,
         version: u32,
         value: &T,
     ) -> Result<(), StorageError> {
+        self.compare_saved::<T>(version)?;
         let json = encode("checkpoint", value, None).map_err(StorageError::Invalid)?;
         let state = json.map(|json| State { version: version.into(), json });
         self.commit(state).await
+    }
+
+    /// `load` cannot do this, because its type need not be one that can be written.
+    fn compare_saved<T: Serialize + DeserializeOwned>(&self, version: u32) -> Result<(), StorageError> {
+        let Some(saved) = &self.saved else { return Ok(()) };
+        if self.has_saved || saved.version != i64::from(version) {
+            return Ok(());
+        }
+        let mut dropped = dropped_of_checkpoint::<T>(&saved.json);
+        for finding in &mut dropped {
+            finding.description += &format!(" of {}", self.owner.term.name());
+        }
+        self.mismatches.admit(&dropped).map_err(StorageError::Unreadable)
     }
 
     /// Removes the checkpoint, as when its partition is gone for good. Messages that were not saved are sent with this.
@@ -310,6 +340,7 @@ impl Checkpoint {
         let writes = Writes { state: Some(state.clone()), mail, ..Writes::default() };
         self.owner.commit_in(room, &lineage, writes).await?;
         self.saved = state;
+        self.has_saved = true;
         Ok(())
     }
 }

@@ -88,6 +88,17 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// it must be able to read whatever the first one writes there.
     const READS_UP_TO: u32 = Self::VERSION;
 
+    /// The stored fields that this program drops on purpose. Any other such field is logged, or fails the turn if the kind is
+    /// [strict](crate::Host::strict).
+    ///
+    /// Each is a path as the warning shows it: the names in the JSON, joined by dots. `*` stands for any position in a list or key of
+    /// a map, as in `lines.*.discount`. The path covers all within that field. Keep it while rows have the field.
+    const REMOVED_FIELDS: &'static [&'static str] = &[];
+
+    /// Like [`REMOVED_FIELDS`](Self::REMOVED_FIELDS), for waiting messages, timers and results. A path begins with the variant, as in
+    /// `Renew.coupon`.
+    const REMOVED_MESSAGE_FIELDS: &'static [&'static str] = &[];
+
     /// The enum of the requests, which is declared with [`protocol!`](leasehold_service::protocol).
     type Protocol: Protocol<Request = Self::Protocol> + Serialize + DeserializeOwned + Send;
 
@@ -116,6 +127,9 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     }
 
     /// Reads the JSON of a row whose version is below [`VERSION`](Self::VERSION). The row is rewritten with its next change.
+    ///
+    /// It must have no side effects. To find out whether a field is dropped, it is also called with another value in that field, and
+    /// may then fail. So return errors, and do not unwrap.
     ///
     /// # Errors
     /// By default, always. The calls of that key then fail, and its row stays as it is.

@@ -1,7 +1,9 @@
 //! Serving one kind of entity.
 
 use super::{
+    check::check_sample,
     entity::LONGEST_DELAY,
+    mismatch::Mismatches,
     proxy::check_count,
     runner::{RunnerOf, Setup, TaskEntry},
 };
@@ -32,6 +34,7 @@ pub struct Host<E: Entity> {
     shared: E::Shared,
     settings: Settings,
     tasks: Vec<TaskEntry<E>>,
+    is_strict: bool,
 }
 
 impl Storage {
@@ -51,7 +54,7 @@ impl Storage {
             replacing: Vec::new(),
             has_keys_in_spans: false,
         };
-        Host { storage: self.clone(), shared, settings, tasks: Vec::new() }
+        Host { storage: self.clone(), shared, settings, tasks: Vec::new(), is_strict: false }
     }
 }
 
@@ -109,6 +112,20 @@ impl<E: Entity> Host<E> {
         self
     }
 
+    /// Whether this replica refuses stored values that its types would drop. Default: it does not, and logs one warning for each field
+    /// or variant.
+    ///
+    /// If it is strict, a turn fails if its state or message has a field that the type neither reads nor
+    /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Messages, timers and tasks wait for another program, and do
+    /// not become dead letters for that.
+    ///
+    /// [`serve`](Self::serve) then also fails if a sample of the rows has such a field, or a version, variant or type of task that the
+    /// program cannot read. A message from SQL is only logged there. The sample can miss rare rows; [`Storage::check`] reads all.
+    pub const fn strict(mut self, is_strict: bool) -> Self {
+        self.is_strict = is_strict;
+        self
+    }
+
     /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep this while rows have such tasks.
     pub fn task<T: Task<Entity = E>>(mut self) -> Self {
         if self.tasks.iter().all(|task| task.type_id != TypeId::of::<T>()) {
@@ -158,7 +175,8 @@ impl<E: Entity> Host<E> {
     /// that belongs to another store of leases or is being renamed, a group that has another kind or database, or a database or store
     /// that does not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, shared, settings, tasks } = self;
+        let Self { storage, shared, settings, tasks, is_strict } = self;
+        storage.require_writable()?;
         extension::check(network, shards.node())?;
         let layout = check_settings(&settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
@@ -171,12 +189,16 @@ impl<E: Entity> Host<E> {
         let store = shards.node().store_handle();
         let applicant =
             Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
+        let mut mismatches = Mismatches::new(E::KIND);
+        mismatches.is_strict = is_strict;
+        check_sample(&**storage.database(), &tasks, &mismatches).await?;
         let announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
         let runner = Box::new(RunnerOf(Arc::new(Setup {
             shared,
             clock: storage.database().clock(),
             tasks: Some(tasks),
             keep_history: settings.keep_history,
+            mismatches,
         })));
         let services = Services {
             node: shards.node(),

@@ -1,6 +1,6 @@
 //! Reads and writes the JSON of values that are stored.
 
-use super::null_options;
+use super::inspect;
 use crate::MAX_JSON_BYTES;
 use bytes::Bytes;
 use leasehold_service::{Reason, extension::decode};
@@ -37,7 +37,7 @@ pub(crate) fn encode_and_read<T: Serialize + DeserializeOwned>(
         .map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
     // Counting visits the whole value again, so a quick search comes first.
     let has_null = memchr::memmem::find(&json, b"null").is_some();
-    let null_options = if has_null { null_options::count(value) } else { 0 };
+    let null_options = if has_null { inspect::null_options(value) } else { 0 };
     let is_unchanged = unchanged == Some(&json);
     if is_unchanged && null_options == 0 {
         return Ok(None);
@@ -46,7 +46,7 @@ pub(crate) fn encode_and_read<T: Serialize + DeserializeOwned>(
     // Some JSON cannot be read again. A NaN, for example, is written as `null`.
     let again = parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
     // A type may have its own way to read such options, so only a loss is an error.
-    if null_options > 0 && null_options::count(&again) < null_options {
+    if null_options > 0 && inspect::null_options(&again) < null_options {
         return Err(format!(
             "the {what} has a `Some` that JSON writes as `null`, such as `Some(None)` or `Some(f64::NAN)`; it would be read again \
              as `None`"

@@ -1,19 +1,24 @@
-//! Runs the user's code for one turn or task: from JSON to JSON. Only this file knows its types.
+//! Runs the user's code for one turn or task: from JSON to JSON.
 
 use super::{
     bulk::is_sent_to_all,
-    json::{FIRST_CAPACITY, check_size, encode, encode_and_read, parse},
+    json::{FIRST_CAPACITY, check_size, encode, encode_and_read},
+    mismatch::{Finding, Mismatches},
     outbox::Outbox,
+    reading::{
+        dropped_of_message, dropped_of_state, dropped_of_task, needs_upgrade, read_message, read_state,
+        read_task, unregistered_task,
+    },
 };
 use crate::{
     Entity, Run, Task, Turn,
     database::{
         State,
         history::{Head, NewEntry},
-        messages::{Erasure, Message},
+        messages::Erasure,
         slot_of,
     },
-    error::{truncate_error, turn_error},
+    error::{truncate_error, turn_error, with_causes},
     key::{
         handler::{Failure, Input, Outcome, RunFacts, Runner, TaskCode, TaskError, Trigger, Unreadable},
         receipt::KEEP_RECEIPT,
@@ -21,15 +26,12 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use leasehold::{
-    extension::panic_text,
-    store::{WallClock, causes},
-};
+use leasehold::{extension::panic_text, store::WallClock};
 use leasehold_service::{
     Protocol, Reason,
     extension::{KeyedCall, variant},
 };
-use std::{any::TypeId, error::Error, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{any::TypeId, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 /// How many bytes the events of one turn may have. They wait in memory until its commit.
 const MAX_EVENT_BYTES: usize = 1 << 20;
@@ -86,6 +88,7 @@ pub(crate) struct Setup<E: Entity> {
     /// The registered types of tasks. `None` in a test of the handler alone, which can start any.
     pub(crate) tasks: Option<Vec<TaskEntry<E>>>,
     pub(crate) keep_history: Option<Duration>,
+    pub(crate) mismatches: Mismatches,
 }
 
 impl<E: Entity> Setup<E> {
@@ -103,15 +106,18 @@ pub(crate) struct TaskEntry<E: Entity> {
     pub(crate) type_id: TypeId,
     timeout: Duration,
     code: fn(Bytes, Run<E>) -> TaskCode,
+    /// Reads a stored task without running it.
+    pub(super) compare: fn(&[u8]) -> Result<Vec<Finding>, String>,
 }
 
 impl<E: Entity> TaskEntry<E> {
     pub(crate) fn of<T: Task<Entity = E>>() -> Self {
         let code = |json: Bytes, run: Run<E>| {
             let ran = async move {
-                let task: T = parse(&{ json }).map_err(|why| {
-                    TaskError::Unreadable(truncate_error(format!("the task cannot be read: {why}")))
-                })?;
+                let unreadable = |why| TaskError::Unreadable(truncate_error(why));
+                let task: T = read_task(&json).map_err(unreadable)?;
+                run.setup.mismatches.admit(&dropped_of_task(&json, &task)).map_err(unreadable)?;
+                drop(json);
                 let result = task.run(&run).await.map_err(|error| task_failure(with_causes(&*error)))?;
                 let json = encode("result", &result, None).map_err(task_failure)?;
                 Ok((E::Protocol::VERSION.into(), json.unwrap_or_default()))
@@ -121,7 +127,8 @@ impl<E: Entity> TaskEntry<E> {
             });
             TaskCode { kind: T::KIND, run: caught.boxed() }
         };
-        Self { kind: T::KIND, type_id: TypeId::of::<T>(), timeout: T::TIMEOUT, code }
+        let compare = |json: &[u8]| Ok(dropped_of_task(json, &read_task::<T>(json)?));
+        Self { kind: T::KIND, type_id: TypeId::of::<T>(), timeout: T::TIMEOUT, code, compare }
     }
 }
 
@@ -153,7 +160,7 @@ impl<E: Entity> Runner for RunnerOf<E> {
 
     fn task(&self, kind: &str, json: Bytes, facts: RunFacts) -> TaskCode {
         let Some(task) = self.0.task(kind) else {
-            let why = format!("this program has not registered the task `{kind}` with `Host::task`");
+            let why = unregistered_task(kind);
             return TaskCode {
                 kind: "unknown",
                 run: std::future::ready(Err(TaskError::Unreadable(why))).boxed(),
@@ -164,7 +171,7 @@ impl<E: Entity> Runner for RunnerOf<E> {
 }
 
 async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
-    let Input { owner, lineage, stored, value, trigger } = input;
+    let Input { owner, lineage, stored, value, is_compared, trigger } = input;
     let is_to_all = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
     if is_to_all && stored.is_none() {
         // The entity was deleted after the send had found it.
@@ -184,22 +191,32 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         }
         Trigger::Row(due) if due.is_alarm() => {}
         Trigger::Row(due) => {
-            request = Some(read_message::<E>(due).map_err(|why| unreadable(Unreadable::Message, why))?);
+            let message = read_message::<E>(due.version, &due.body)
+                .map_err(|why| unreadable(Unreadable::Message, why))?;
+            let dropped = dropped_of_message::<E>(&due.body, &message);
+            setup.mismatches.admit(&dropped).map_err(|why| unreadable(Unreadable::Field, why))?;
+            request = Some(message);
             row = Some(due);
         }
     }
     let mut entity: E = match (value.and_then(|value| value.downcast().ok()), &stored) {
         (Some(cached), _) => *cached,
-        (None, Some(stored)) => read(stored).map_err(|why| unreadable(Unreadable::State, why))?,
+        (None, Some(stored)) => read_state(stored).map_err(|why| unreadable(Unreadable::State, why))?,
         (None, None) => E::default(),
     };
     // Only this very value shows whether the handler changes it. The stored JSON may be that of an older version, and each hash
     // map has an order of its own.
     let mut before = Vec::with_capacity(stored.as_ref().map_or(FIRST_CAPACITY, |stored| stored.json.len()));
     let is_serialized = serde_json::to_writer(&mut before, &entity).is_ok();
+    if let Some(stored) = &stored
+        && is_serialized
+        && !is_compared
+    {
+        let dropped = dropped_of_state(stored, &entity, &before);
+        setup.mismatches.admit(&dropped).map_err(|why| unreadable(Unreadable::Field, why))?;
+    }
     // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read it.
-    let finishes_upgrade =
-        is_to_all && stored.as_ref().is_some_and(|stored| stored.version < E::VERSION.into());
+    let finishes_upgrade = is_to_all && stored.as_ref().is_some_and(needs_upgrade::<E>);
     let before = if is_serialized && !finishes_upgrade { Some(before) } else { None };
 
     let mut turn = Turn::<E> {
@@ -289,32 +306,4 @@ fn entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration)
         entry.recorded = Some(recorded.into());
     }
     entry
-}
-
-fn read_message<E: Entity>(row: &Message) -> Result<E::Protocol, String> {
-    match row.version {
-        Some(version) if !version.try_into().is_ok_and(E::Protocol::accepts) => Err(format!(
-            "the message has version {version} of the protocol, which this program does not accept"
-        )),
-        _ => parse(&row.body).map_err(|why| format!("the message cannot be read: {why}")),
-    }
-}
-
-pub(crate) fn read<E: Entity>(State { version, json }: &State) -> Result<E, String> {
-    let newest = E::READS_UP_TO.max(E::VERSION);
-    let read = match u32::try_from(*version) {
-        Ok(old) if old < E::VERSION => {
-            let json = str::from_utf8(json).map_err(|error| error.to_string());
-            json.and_then(|json| E::upgrade(old, json).map_err(|error| with_causes(&*error)))
-        }
-        Ok(known) if known <= newest => parse(json),
-        _ => Err(format!("this program reads versions up to {newest}")),
-    };
-    read.map_err(|why| format!("the stored state, of version {version}, cannot be read: {why}"))
-}
-
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let text = error.to_string();
-    let causes = error.source().map(|source| causes(&text, source));
-    text + &causes.unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use crate::{
         lease_store::{LeaseStore, LeaseStores},
     },
 };
-use leasehold::store::SharedStore;
+use leasehold::store::{SharedStore, driver::address::normalize};
 use std::{fmt, sync::Arc};
 
 /// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
@@ -21,6 +21,7 @@ pub struct Storage {
     pub(crate) backend: Arc<Backend>,
     pub(super) probation: Probation,
     lease_stores: Arc<LeaseStores>,
+    is_read_only: bool,
 }
 
 impl Storage {
@@ -54,6 +55,20 @@ impl Storage {
         Box::pin(Self::open(url, Install::Always)).await
     }
 
+    /// Opens a database only to read it: for [histories](Self::history), [stored checkpoints](Self::stored_checkpoint) and a
+    /// [check](Self::check). It creates, upgrades and sweeps nothing, even if the address has `migrate=true`. Each method that would
+    /// write fails with [`StorageError::Config`].
+    ///
+    /// On PostgreSQL, the role needs only `USAGE` on the schema and `SELECT` on its tables, and may have
+    /// `default_transaction_read_only`. A standby is refused.
+    ///
+    /// # Errors
+    /// Like [`connect`](Self::connect).
+    pub async fn connect_read_only(url: &str) -> Result<Self, StorageError> {
+        let database = Box::pin(database::open(&for_read_only_role(url), Install::Never)).await?;
+        Ok(Self { is_read_only: true, ..Self::without_upkeep(database) })
+    }
+
     /// The SQL that [`install`](Self::install) runs on PostgreSQL, for your own migrations, whose settings it leaves as they
     /// were. It begins with the rights that other roles need. `schema` is that of the address, by default `leasehold`.
     ///
@@ -70,8 +85,29 @@ impl Storage {
 
     /// Starts the tasks of a storage on the current runtime.
     pub(crate) fn new(database: Arc<dyn Database>) -> Self {
+        let storage = Self::without_upkeep(database);
+        storage.backend.start_upkeep();
+        storage
+    }
+
+    fn without_upkeep(database: Arc<dyn Database>) -> Self {
         let backend = Backend::start(database);
-        Self { probation: Probation::start(&backend), lease_stores: Arc::default(), backend }
+        Self {
+            probation: Probation::start(&backend),
+            lease_stores: Arc::default(),
+            backend,
+            is_read_only: false,
+        }
+    }
+
+    pub(super) fn require_writable(&self) -> Result<(), StorageError> {
+        if !self.is_read_only {
+            return Ok(());
+        }
+        let address = self.database().address();
+        Err(StorageError::Config(format!(
+            "{address} was opened only for reading: use `Storage::connect` to change it"
+        )))
     }
 
     pub(crate) fn database(&self) -> &Arc<dyn Database> {
@@ -80,6 +116,17 @@ impl Storage {
 
     pub(super) fn lease_store(&self, store: &SharedStore) -> Arc<LeaseStore> {
         self.lease_stores.get(&self.backend, store)
+    }
+}
+
+/// Without this parameter, the driver of PostgreSQL takes a read-only session for a sign of the wrong server.
+fn for_read_only_role(url: &str) -> String {
+    match normalize(url) {
+        Ok(url) if url.starts_with("postgres") && !url.contains("allow_read_only=") => {
+            let separator = if url.contains('?') { '&' } else { '?' };
+            format!("{url}{separator}allow_read_only=true")
+        }
+        _ => url.to_owned(),
     }
 }
 

@@ -115,6 +115,7 @@ impl StoredCheckpoint {
     }
 
     async fn replace(&self, state: Option<State>) -> Result<i64, StorageError> {
+        self.storage.require_writable()?;
         let key = self.key()?;
         let writes = || Part { states: vec![(key.clone(), state.clone())], ..Part::default() };
         Ok(write_as_next_term(&**self.storage.database(), CHECKPOINT, &key, writes).await?)

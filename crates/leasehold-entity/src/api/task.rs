@@ -72,6 +72,9 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     /// How long a run may take before it is dropped and fails.
     const TIMEOUT: Duration = Duration::from_mins(10);
 
+    /// The fields of waiting tasks that this program drops on purpose, as in [`Entity::REMOVED_FIELDS`].
+    const REMOVED_FIELDS: &'static [&'static str] = &[];
+
     /// Who starts it, and gets its result.
     type Entity: Entity;
 

@@ -3,7 +3,9 @@
 use super::{
     history,
     json::encode,
-    runner::{self, RunnerOf, Setup},
+    mismatch::Mismatches,
+    reading::read_state,
+    runner::{RunnerOf, Setup},
 };
 use crate::{
     Entity, HistoryEntry, Task,
@@ -92,7 +94,13 @@ impl<E: Entity> TestEntity<E> {
     /// An entity that has no row yet. Its turns get `shared` as from [`Storage::host`](crate::Storage::host).
     pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
         let clock = Arc::new(TestWallClock::starting_at(SystemWallClock.time()));
-        let setup = Setup { shared, clock, tasks: None, keep_history: Some(Duration::MAX) };
+        let setup = Setup {
+            shared,
+            clock,
+            tasks: None,
+            keep_history: Some(Duration::MAX),
+            mismatches: Mismatches::new(E::KIND),
+        };
         Self {
             runner: RunnerOf(Arc::new(setup)),
             lineage: Lineage::new(key.as_ref().into(), Sort::Call),
@@ -230,7 +238,7 @@ impl<E: Entity> TestEntity<E> {
     #[must_use]
     pub fn state(&self) -> Option<E> {
         // A turn has read it once before it was stored.
-        runner::read(self.stored.as_ref()?).ok()
+        read_state(self.stored.as_ref()?).ok()
     }
 
     /// The delay with which its alarm was set, if it has one.
@@ -276,7 +284,8 @@ impl<E: Entity> TestEntity<E> {
 
     async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
-        let input = Input { owner: None, lineage: &self.lineage, stored, value: None, trigger };
+        let input =
+            Input { owner: None, lineage: &self.lineage, stored, value: None, is_compared: true, trigger };
         let Outcome { state, alarm, mail, events, entry, reply, .. } =
             self.runner.run(input).await.map_err(|Failure { reason, .. }| match reason {
                 Reason::Turn(_) => CallError::Failed(reason),

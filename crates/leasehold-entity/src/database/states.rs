@@ -1,5 +1,7 @@
 //! Goes through all states of a kind, without reading their JSON.
 
+pub(crate) mod samples;
+
 use super::{Database, Fault, columns::Columns};
 
 pub(crate) struct StoredVersion {

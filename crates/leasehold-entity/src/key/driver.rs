@@ -177,8 +177,10 @@ impl Driver {
     ) -> Result<FinishedTurn, Reason> {
         let common = &self.keys.common;
         let Shard { kind, owner, .. } = self.shard();
+        let mut is_compared = false;
         let (stored, value) = self.update(|active| {
             active.has_had_turn = true;
+            is_compared = active.key.is_compared();
             active.key.begin()
         });
         let state_bytes = stored.as_ref().map_or(0, |state| state.json.len());
@@ -186,8 +188,14 @@ impl Driver {
             Work::Call(call) => Trigger::Call(&call.inner, &call.id),
             Work::Row(row) => Trigger::Row(row),
         };
-        let code =
-            common.runner.run(Input { owner: Some(owner), lineage: &self.lineage, stored, value, trigger });
+        let code = common.runner.run(Input {
+            owner: Some(owner),
+            lineage: &self.lineage,
+            stored,
+            value,
+            is_compared,
+            trigger,
+        });
         let mut steps = Steps::new(code, kind.settings.turn_timeout);
         let mut lane = common.first_steps.lane(state_bytes);
         let mut room = None;
@@ -240,7 +248,9 @@ impl Driver {
             && let Some(unreadable) = unreadable
         {
             let now = self.shard().kind.backend.database.clock().time();
-            if row::awaits_other_program(row, unreadable, now) {
+            // A program that is not strict would handle this message, so strictness must never make it a dead letter.
+            let is_refused_message = unreadable == Unreadable::Field && row.name.is_none();
+            if is_refused_message || row::awaits_other_program(row, unreadable, now) {
                 return Ending::PutOff { error, pause: row::unreadable_pause(row, now) };
             }
         }

@@ -42,6 +42,8 @@ pub(crate) struct Input<'a> {
     pub(crate) stored: Option<State>,
     /// The value of `stored`, if that was read before.
     pub(crate) value: Option<Value>,
+    /// Whether an earlier turn has compared `stored` with the program, or has written it.
+    pub(crate) is_compared: bool,
     pub(crate) trigger: Trigger<'a>,
 }
 
@@ -89,6 +91,8 @@ pub(crate) struct Failure {
 pub(crate) enum Unreadable {
     State,
     Message,
+    /// The program is strict, and would drop a field of the state or of the message.
+    Field,
 }
 
 impl From<Reason> for Failure {

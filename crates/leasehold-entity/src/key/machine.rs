@@ -60,6 +60,8 @@ pub(super) struct Key<C> {
     state: Option<Option<State>>,
     /// The value of `state`. A turn takes it away, so no handler's change can stay in it.
     value: Option<Value>,
+    /// Whether a turn has succeeded since `state` was read from the database. Later turns need not compare it with the program.
+    is_compared: bool,
     keeps_history: bool,
     /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
     head: Option<Box<Head>>,
@@ -110,6 +112,7 @@ enum Standing {
 /// What is kept of a key without work.
 pub(super) struct Idle {
     pub(super) state: State,
+    is_compared: bool,
     head: Option<Box<Head>>,
 }
 
@@ -205,6 +208,10 @@ impl<C: Queued> Key<C> {
         (state, self.value.take())
     }
 
+    pub(super) const fn is_compared(&self) -> bool {
+        self.is_compared
+    }
+
     /// Lets a turn take effect. What this returns must go to the committer at once, and [`end`](Self::end) must be called when that
     /// is done with it. `took` is the time of the handler. `new_id` names the receipt that keeps the error of an alarm.
     pub(super) fn submit(
@@ -226,9 +233,11 @@ impl<C: Queued> Key<C> {
             (Work::Row(_), Ending::SetAside(_)) => Origin::Convict,
             (Work::Row(_), _) => Origin::Row,
         };
+        self.is_compared |= matches!(ending, Ending::Done(_));
         let may_await_repair = matches!(
             ending,
-            Ending::Failed { unreadable: Some(Unreadable::State), .. } | Ending::PutOff { .. }
+            Ending::Failed { unreadable: Some(Unreadable::State | Unreadable::Field), .. }
+                | Ending::PutOff { .. }
         );
         let (mut submission, value) = match work {
             Work::Call(call) => submission::of_call(&self.name, call, ending, settings.keep_receipts),
@@ -446,6 +455,7 @@ impl<C: Queued> Key<C> {
             name,
             state: None,
             value: None,
+            is_compared: false,
             keeps_history,
             head: None,
             state_allowance: FIRST_ALLOWANCE,
@@ -594,6 +604,7 @@ impl<C: Queued> Key<C> {
     /// Takes a committed state from the cache.
     pub(super) fn load(&mut self, idle: Idle, value: Option<Value>) {
         self.set_committed_state(Some(idle.state), value);
+        self.is_compared = idle.is_compared;
         self.head = idle.head;
     }
 
@@ -611,7 +622,7 @@ impl<C: Queued> Key<C> {
         if self.standing != Standing::Sound {
             return None;
         }
-        Some((Idle { state, head }, value))
+        Some((Idle { state, is_compared: self.is_compared, head }, value))
     }
 
     /// What has to be read before a turn, each with its allowance.
@@ -694,6 +705,7 @@ impl<C: Queued> Key<C> {
         assert!(!self.knows_state(), "a committed state would replace a later one");
         self.state = Some(state);
         self.value = value;
+        self.is_compared = false;
     }
 
     /// A receipt was beyond its allowance. It is read again when its call has its turn, and has room for it.

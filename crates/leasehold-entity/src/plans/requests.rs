@@ -14,7 +14,9 @@ use crate::{
         },
         newest::{self, NewestSearch},
         retention::{Direction, ExpiryStep},
-        slot_of, states, waits,
+        slot_of,
+        states::{self, samples},
+        waits,
     },
     extension::admin::{Action, Admin, Order, Selection},
 };
@@ -107,6 +109,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.run_those_of_replicas().await;
         self.constants().await;
         self.inspections().await;
+        self.samples().await;
         self.counts().await;
         self.repairs().await;
         self.work_on_all_keys().await;
@@ -370,6 +373,17 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
         ok(waits::of_all_kinds(&*self.database).await);
         self.check("find the longest waits", LOOKUP).await;
+    }
+
+    async fn samples(&mut self) {
+        let limit = LIMIT as usize;
+        for kind in ["k", "idle"] {
+            ok(samples::list_last_states(&*self.database, kind, limit).await);
+            ok(samples::list_rows(&*self.database, kind, 700, limit).await);
+            let rows = ok(samples::list_first_rows(&*self.database, kind, limit).await);
+            ok(samples::read_rows(&*self.database, kind, &rows[..limit]).await);
+            self.check("sample the rows of a kind", LOOKUP).await;
+        }
     }
 
     async fn counts(&mut self) {

@@ -13,6 +13,7 @@ mod bursts;
 mod call_ids;
 mod calls;
 mod cart;
+mod changes;
 mod checkpoints;
 #[cfg(feature = "_all-tests")]
 mod clocks;

@@ -1,19 +1,36 @@
-//! Finds the values that JSON cannot tell from `None`: `Some(None)`, `Some(())`, `Some(f64::NAN)` and the like.
+//! Finds what the JSON of a value does not show.
 
 use serde::{Serialize, Serializer, ser};
 use serde_json::Error;
-use std::fmt::Display;
+use std::{collections::BTreeSet, fmt::Display};
 
-/// How many `Some` in `value` are written as `null`.
-pub(crate) fn count(value: &impl Serialize) -> usize {
-    let mut counter = Counter(0);
+/// How many `Some` in `value` are written as `null`: `Some(None)`, `Some(())`, `Some(f64::NAN)` and the like.
+pub(super) fn null_options(value: &impl Serialize) -> usize {
+    inspect(value, |_| {})
+}
+
+/// The names of the fields and variants in `value`, which JSON cannot tell from the keys of maps. Serde writes a struct that has
+/// `flatten` as a map, so the names of its fields are missing.
+pub(super) fn names(value: &impl Serialize) -> BTreeSet<Name> {
+    let mut names = BTreeSet::new();
+    inspect(value, |name| {
+        names.insert(name);
+    });
+    names
+}
+
+fn inspect(value: &impl Serialize, on_name: impl FnMut(Name)) -> usize {
+    let mut inspector = Inspector { null_options: 0, on_name };
     // Writing the JSON has the same error.
-    let _ = value.serialize(&mut counter);
-    counter.0
+    let _ = value.serialize(&mut inspector);
+    inspector.null_options
 }
 
 /// Writes nothing. Each method returns whether its value is `null` in JSON.
-struct Counter(usize);
+struct Inspector<F> {
+    null_options: usize,
+    on_name: F,
+}
 
 /// Methods whose result does not depend on their arguments.
 macro_rules! constant {
@@ -35,7 +52,7 @@ macro_rules! compound {
 
 type Name = &'static str;
 
-impl Serializer for &mut Counter {
+impl<F: FnMut(Name)> Serializer for &mut Inspector<F> {
     type Ok = bool;
     type Error = Error;
     type SerializeSeq = Self;
@@ -58,10 +75,18 @@ impl Serializer for &mut Counter {
         serialize_tuple(usize),
         serialize_map(Option<usize>),
         serialize_tuple_struct(Name, usize),
-        serialize_tuple_variant(Name, u32, Name, usize),
-        serialize_struct(Name, usize),
-        serialize_struct_variant(Name, u32, Name, usize)
+        serialize_struct(Name, usize)
     );
+
+    fn serialize_tuple_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Result<Self, Error> {
+        (self.on_name)(variant);
+        Ok(self)
+    }
+
+    fn serialize_struct_variant(self, _: Name, _: u32, variant: Name, _: usize) -> Result<Self, Error> {
+        (self.on_name)(variant);
+        Ok(self)
+    }
 
     fn serialize_f32(self, value: f32) -> Result<bool, Error> {
         Ok(!value.is_finite())
@@ -73,7 +98,7 @@ impl Serializer for &mut Counter {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<bool, Error> {
         let is_null = value.serialize(&mut *self)?;
-        self.0 += usize::from(is_null);
+        self.null_options += usize::from(is_null);
         Ok(is_null)
     }
 
@@ -85,9 +110,10 @@ impl Serializer for &mut Counter {
         self,
         _: Name,
         _: u32,
-        _: Name,
+        variant: Name,
         value: &T,
     ) -> Result<bool, Error> {
+        (self.on_name)(variant);
         value.serialize(self).map(|_| false)
     }
 
@@ -98,12 +124,13 @@ impl Serializer for &mut Counter {
 
 /// Visits the parts of a value.
 macro_rules! parts {
-    ($($trait:ident: $($method:ident($($type:ty)?)),+);*) => {$(
-        impl ser::$trait for &mut Counter {
+    ($($trait:ident: $($method:ident($($name:ident)?)),+);*) => {$(
+        impl<F: FnMut(Name)> ser::$trait for &mut Inspector<F> {
             type Ok = bool;
             type Error = Error;
 
-            $(fn $method<T: Serialize + ?Sized>(&mut self, $(_: $type,)? part: &T) -> Result<(), Error> {
+            $(fn $method<T: Serialize + ?Sized>(&mut self, $($name: Name,)? part: &T) -> Result<(), Error> {
+                $((self.on_name)($name);)?
                 part.serialize(&mut **self).map(drop)
             })+
 
@@ -118,6 +145,6 @@ parts!(
     SerializeTupleStruct: serialize_field();
     SerializeTupleVariant: serialize_field();
     SerializeMap: serialize_key(), serialize_value();
-    SerializeStruct: serialize_field(Name);
-    SerializeStructVariant: serialize_field(Name)
+    SerializeStruct: serialize_field(name);
+    SerializeStructVariant: serialize_field(name)
 );

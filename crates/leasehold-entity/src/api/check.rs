@@ -1,0 +1,323 @@
+//! Compares a program with what is stored: a sample at the start of a replica, and all rows on request.
+
+use super::{
+    mismatch::{Finding, MAX_MISMATCHES, Mismatches},
+    reading::{
+        dropped_of_message, dropped_of_state, first_text, is_plain_enum, needs_upgrade, read_message,
+        read_state, shown_variant, unregistered_task,
+    },
+    runner::TaskEntry,
+};
+use crate::{
+    Entity, Storage, StorageError, TARGET, Task,
+    database::{
+        Database, Fault, State,
+        states::{
+            self, StoredVersion,
+            samples::{self, WaitingRow},
+        },
+    },
+};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
+use tokio::time::timeout;
+
+/// So many rows are listed by one request. That takes a few milliseconds, because a list has no whole values.
+const LISTED_ROWS: usize = 500;
+/// So many values are read by one request. If all have the largest size, that is 16 MiB.
+const READ_ROWS: usize = 64;
+/// So long a start waits for its sample, unless it is strict. Without the sample, each row is still compared when it is read.
+const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
+
+/// Compares the type `E` with all rows of its kind, without serving. Created by [`Storage::check`].
+///
+/// ```no_run
+/// # use leasehold_entity::prelude::*;
+/// # async fn check<Order: Entity, Charge: Task<Entity = Order>>() -> Result<(), BoxError> {
+/// let storage = Storage::connect_read_only("postgres://viewer@db/shop").await?;
+/// let report = storage.check::<Order>().task::<Charge>().run().await?;
+/// assert!(report.states > 0 && report.mismatches.is_empty(), "{report}");
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "nothing happens until `run` is called"]
+pub struct Check<E: Entity> {
+    storage: Storage,
+    tasks: Vec<TaskEntry<E>>,
+}
+
+/// What a [`Check`] has found. Its text has a line for each mismatch, and no keys or values.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct CheckReport {
+    /// The kind of the entities.
+    pub kind: &'static str,
+    /// How many states were read. With a wrong database or a changed [`KIND`](Entity::KIND), there are none, and nothing else is found.
+    pub states: u64,
+    /// How many messages, timers, tasks and results were read. Dead letters are left out.
+    pub messages: u64,
+    /// The first 100 mismatches. If there is none, the program reads all rows, and was found to drop nothing.
+    pub mismatches: Vec<Mismatch>,
+}
+
+/// A field that a program would drop, or a variant, version or type of task that it cannot read.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Mismatch {
+    /// `state`, `task`, or `message`, which includes timers and results.
+    pub stored: &'static str,
+    /// The [path](Entity::REMOVED_FIELDS) of the field, the variant, the kind of the task, or a version, such as `version 2`. The path
+    /// within a task follows its kind and a dot.
+    pub name: String,
+    /// A sentence about the first such row. Its wording may change.
+    pub description: String,
+    /// How many rows have it.
+    pub rows: u64,
+    /// The key of the first such row, for `leasehold entity show`. `Debug` leaves it out, because it may be a secret.
+    pub key: String,
+}
+
+impl Storage {
+    /// Sets up a comparison of the type `E` with what is stored. It only reads, so it can run before a deploy, on a
+    /// [read-only](Self::connect_read_only) storage, and beside running replicas.
+    pub fn check<E: Entity>(&self) -> Check<E> {
+        Check { storage: self.clone(), tasks: Vec::new() }
+    }
+}
+
+impl<E: Entity> Check<E> {
+    /// Adds a type of task. Name the same ones as with [`Host::task`](crate::Host::task).
+    pub fn task<T: Task<Entity = E>>(mut self) -> Self {
+        self.tasks.push(TaskEntry::of::<T>());
+        self
+    }
+
+    /// Reads each state, message, timer, task and result of the kind as a turn would, but runs no handler and no task. The time grows
+    /// with the rows, and the memory does not. It holds no snapshot, so it may miss rows that are written meanwhile.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`] if the database fails. Mismatches are no error.
+    pub async fn run(self) -> Result<CheckReport, StorageError> {
+        let mut report = CheckReport { kind: E::KIND, states: 0, messages: 0, mismatches: Vec::new() };
+        self.check_states(&mut report).await?;
+        self.check_rows(&mut report).await?;
+        Ok(report)
+    }
+
+    async fn check_states(&self, report: &mut CheckReport) -> Result<(), Fault> {
+        let database = &**self.storage.database();
+        let mut after = String::new();
+        loop {
+            let listed = states::versions(database, E::KIND, &after, LISTED_ROWS).await?;
+            for batch in listed.chunks(READ_ROWS) {
+                for (key, state) in samples::read_states(database, E::KIND, batch).await? {
+                    report.states += 1;
+                    report.add(&key, compare_state::<E>(&state));
+                }
+            }
+            let Some(last) = listed.get(LISTED_ROWS - 1) else { return Ok(()) };
+            after.clone_from(&last.key);
+        }
+    }
+
+    async fn check_rows(&self, report: &mut CheckReport) -> Result<(), Fault> {
+        let database = &**self.storage.database();
+        let mut after = 0;
+        loop {
+            let mut listed = samples::list_rows(database, E::KIND, after, LISTED_ROWS).await?;
+            let last_of_full_list = listed.get(LISTED_ROWS - 1).map(|row| row.id);
+            listed.retain(|row| row.is_wanted);
+            for batch in listed.chunks(READ_ROWS) {
+                for row in samples::read_rows(database, E::KIND, batch).await? {
+                    report.messages += 1;
+                    report.add(&row.key, compare_row(&row, &self.tasks));
+                }
+            }
+            let Some(last) = last_of_full_list else { return Ok(()) };
+            after = last;
+        }
+    }
+}
+
+impl CheckReport {
+    fn add(&mut self, key: &str, findings: Vec<Finding>) {
+        for Finding { stored, name, description } in findings {
+            let is_same = |known: &&mut Mismatch| known.stored == stored && known.name == name;
+            if let Some(known) = self.mismatches.iter_mut().find(is_same) {
+                known.rows += 1;
+            } else if self.mismatches.len() < MAX_MISMATCHES {
+                self.mismatches.push(Mismatch { stored, name, description, rows: 1, key: key.into() });
+            }
+        }
+    }
+}
+
+/// Compares a sample of the rows, and logs what it finds. Fails if the replica must not start.
+pub(super) async fn check_sample<E: Entity>(
+    database: &dyn Database,
+    tasks: &[TaskEntry<E>],
+    mismatches: &Mismatches,
+) -> Result<(), StorageError> {
+    let compared = compare_sample(database, tasks, mismatches);
+    if !mismatches.is_strict {
+        let error = match timeout(SAMPLE_WITHIN, compared).await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(fault)) => fault.why,
+            Err(_) => "the database is slow".to_owned(),
+        };
+        tracing::info!(target: TARGET, kind = E::KIND, error, "the program was not compared with what is stored");
+        return Ok(());
+    }
+    let Some(first) = compared.await?.into_iter().next() else { return Ok(()) };
+    Err(StorageError::Unreadable(format!(
+        "the entities of the kind `{}` are not served, because they are strict, and {}. Nothing was changed. Deploy a program that reads \
+         these rows, or declare a removed field; `Storage::check` finds all such rows",
+        E::KIND,
+        first.description
+    )))
+}
+
+/// Returns the findings that are a reason to refuse a start.
+async fn compare_sample<E: Entity>(
+    database: &dyn Database,
+    tasks: &[TaskEntry<E>],
+    mismatches: &Mismatches,
+) -> Result<Vec<Finding>, Fault> {
+    let mut reasons = Vec::new();
+    let states = sample_states(database, E::KIND).await?;
+    if !states.is_empty() {
+        for (_, state) in samples::read_states(database, E::KIND, &states).await? {
+            reasons.extend(compare_state::<E>(&state).into_iter().inspect(|found| mismatches.log(found)));
+        }
+    }
+    let rows = sample_rows::<E>(database).await?;
+    if !rows.is_empty() {
+        for row in samples::read_rows(database, E::KIND, &rows).await? {
+            let findings = compare_row(&row, tasks);
+            findings.iter().for_each(|found| mismatches.log(found));
+            // A message from SQL may be a mistake, which must not keep all replicas from starting.
+            if row.version.is_some() {
+                reasons.extend(findings);
+            }
+        }
+    }
+    Ok(reasons)
+}
+
+async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<StoredVersion>, Fault> {
+    let mut listed = states::versions(database, kind, "", LISTED_ROWS).await?;
+    if let Some(end) = listed.get(LISTED_ROWS - 1).map(|state| state.key.clone()) {
+        let last = samples::list_last_states(database, kind, LISTED_ROWS).await?;
+        listed.extend(last.into_iter().filter(|state| state.key > end));
+    }
+    Ok(choose(listed, |state| state.version))
+}
+
+async fn sample_rows<E: Entity>(database: &dyn Database) -> Result<Vec<WaitingRow>, Fault> {
+    let mut listed = samples::list_first_rows(database, E::KIND, LISTED_ROWS).await?;
+    listed.retain(|row| row.is_wanted);
+    listed.sort_by_key(|row| row.id);
+    listed.dedup_by_key(|row| row.id);
+    let is_plain_enum = is_plain_enum::<E::Protocol>();
+    let sort_of = |row: &WaitingRow| {
+        let variant = match &row.task {
+            Some(_) => None,
+            None if is_plain_enum => first_text(row.body.as_bytes()),
+            // An enum with a tag has it as its first field.
+            None => row.body.split(',').next(),
+        };
+        (row.task.clone(), row.version, variant.map(str::to_owned))
+    };
+    Ok(choose(listed, sort_of))
+}
+
+/// Chooses the rows of one request. Each sort gets the same share, and its rows are spread over the list.
+fn choose<T, S: Ord>(listed: Vec<T>, sort_of: impl Fn(&T) -> S) -> Vec<T> {
+    let mut sorts = BTreeMap::<S, Vec<T>>::new();
+    for row in listed {
+        sorts.entry(sort_of(&row)).or_default().push(row);
+    }
+    let share = (READ_ROWS / sorts.len().max(1)).max(1);
+    let spread = |rows: Vec<T>| {
+        let step = rows.len().div_ceil(share);
+        rows.into_iter().step_by(step)
+    };
+    sorts.into_values().flat_map(spread).take(READ_ROWS).collect()
+}
+
+fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
+    let version = state.version;
+    let compare = || {
+        let entity = read_state::<E>(state).map_err(|why| {
+            // The error of `upgrade` may quote a value.
+            let of_upgrade = || format!("`Entity::upgrade` fails for a stored state of version {version}");
+            if needs_upgrade::<E>(state) { of_upgrade() } else { why }
+        })?;
+        let Ok(written) = serde_json::to_vec(&entity) else { return Ok(Vec::new()) };
+        Ok(dropped_of_state(state, &entity, &written))
+    };
+    findings_of("state", || format!("version {version}"), compare)
+}
+
+fn compare_row<E: Entity>(row: &WaitingRow, tasks: &[TaskEntry<E>]) -> Vec<Finding> {
+    let body = row.body.as_bytes();
+    if let Some(kind) = &row.task {
+        let compare = || match tasks.iter().find(|task| task.kind == kind) {
+            Some(task) => (task.compare)(body),
+            None => Err(unregistered_task(kind)),
+        };
+        return findings_of("task", || kind.clone(), compare);
+    }
+    let name = || match (shown_variant::<E>(row.version, body), row.version) {
+        (Some(variant), _) => variant.to_owned(),
+        (None, Some(version)) => format!("version {version}"),
+        (None, None) => "from SQL".to_owned(),
+    };
+    let compare = || Ok(dropped_of_message::<E>(body, &read_message::<E>(row.version, body)?));
+    findings_of("message", name, compare)
+}
+
+/// A row that cannot be read has one finding. A turn would survive a panic of the user's code, so a start must too.
+fn findings_of(
+    stored: &'static str,
+    name: impl FnOnce() -> String,
+    compare: impl FnOnce() -> Result<Vec<Finding>, String>,
+) -> Vec<Finding> {
+    let description = match catch_unwind(AssertUnwindSafe(compare)) {
+        Ok(Ok(findings)) => return findings,
+        Ok(Err(why)) => why,
+        Err(_) => format!("this program panics when it reads a stored {stored}"),
+    };
+    vec![Finding { stored, name: name(), description }]
+}
+
+impl fmt::Display for CheckReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind, states, messages, mismatches } = self;
+        write!(
+            f,
+            "{kind}: states read: {states}, messages read: {messages}, mismatches: {}",
+            mismatches.len()
+        )?;
+        for Mismatch { description, rows, .. } in mismatches {
+            write!(f, "\n  {description} (rows: {rows})")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Mismatch({}, in {} rows)", self.description, self.rows)
+    }
+}
+
+impl<E: Entity> fmt::Debug for Check<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Check({} in {:?})", E::KIND, self.storage)
+    }
+}

@@ -1,0 +1,134 @@
+//! Reads stored values as the user's types, and finds what these would drop.
+
+use super::{
+    dropped::{self, Program, is_like_name},
+    inspect,
+    json::parse,
+    mismatch::Finding,
+};
+use crate::{Entity, Task, database::State, error::with_causes};
+use leasehold_service::Protocol;
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, value},
+};
+
+pub(super) fn read_state<E: Entity>(State { version, json }: &State) -> Result<E, String> {
+    read_version(*version, json)
+        .map_err(|why| format!("the stored state, of version {version}, cannot be read: {why}"))
+}
+
+fn read_version<E: Entity>(version: i64, json: &[u8]) -> Result<E, String> {
+    let newest = E::READS_UP_TO.max(E::VERSION);
+    match u32::try_from(version) {
+        Ok(old) if old < E::VERSION => {
+            let json = str::from_utf8(json).map_err(|error| error.to_string())?;
+            E::upgrade(old, json).map_err(|error| with_causes(&*error))
+        }
+        Ok(known) if known <= newest => parse(json),
+        _ => Err(format!("this program reads versions up to {newest}")),
+    }
+}
+
+pub(super) fn needs_upgrade<E: Entity>(stored: &State) -> bool {
+    stored.version < E::VERSION.into()
+}
+
+/// Reads a message, a timer or a result. One from SQL has no version.
+pub(super) fn read_message<E: Entity>(version: Option<i64>, body: &[u8]) -> Result<E::Protocol, String> {
+    if let Some(version) = version
+        && !version.try_into().is_ok_and(E::Protocol::accepts)
+    {
+        return Err(format!(
+            "the message has version {version} of the protocol, which this program does not accept"
+        ));
+    }
+    parse(body).map_err(|why| match shown_variant::<E>(version, body) {
+        Some(variant) => format!("the message cannot be read: `{variant}` is {why}"),
+        None => format!("the message cannot be read: {why}"),
+    })
+}
+
+pub(super) fn read_task<T: Task>(body: &[u8]) -> Result<T, String> {
+    parse(body).map_err(|why| format!("the task cannot be read: {why}"))
+}
+
+pub(super) fn unregistered_task(kind: &str) -> String {
+    format!("this program has not registered the task `{kind}` with `Host::task`")
+}
+
+/// The variant of a message, also one that this program lacks. A message from SQL could have any value in that place.
+pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Option<&str> {
+    let variant = first_text(body).filter(|text| is_like_name(text))?;
+    (version.is_some() && is_plain_enum::<E::Protocol>()).then_some(variant)
+}
+
+/// In the JSON of an enum in serde's default form, the first text is the variant.
+pub(super) fn first_text(json: &[u8]) -> Option<&str> {
+    str::from_utf8(json.split(|byte| *byte == b'"').nth(1)?).ok()
+}
+
+/// Whether a type is an enum in serde's default form. Only such a type takes a text for the name of a variant.
+pub(super) fn is_plain_enum<T: DeserializeOwned>() -> bool {
+    let read = T::deserialize(value::StrDeserializer::<value::Error>::new("\0"));
+    read.is_err_and(|error| error.to_string().starts_with("unknown variant"))
+}
+
+/// `entity` was read from `stored`, and `written` is its JSON.
+pub(super) fn dropped_of_state<E: Entity>(stored: &State, entity: &E, written: &[u8]) -> Vec<Finding> {
+    let is_upgraded = needs_upgrade::<E>(stored);
+    // A probe can make an `upgrade` panic that unwraps, which must not end the process.
+    if is_upgraded && cfg!(panic = "abort") {
+        return Vec::new();
+    }
+    let program = Program {
+        rewrite: &|json| serde_json::to_vec(&read_version::<E>(stored.version, json.as_bytes()).ok()?).ok(),
+        names: &|| inspect::names(entity),
+        removed: E::REMOVED_FIELDS,
+        // An `upgrade` may well convert several texts to one.
+        must_keep_variants: !is_upgraded,
+    };
+    findings("state", &stored.json, written, &program)
+}
+
+pub(super) fn dropped_of_message<E: Entity>(body: &[u8], message: &E::Protocol) -> Vec<Finding> {
+    dropped_of("message", body, message, E::REMOVED_MESSAGE_FIELDS)
+}
+
+pub(super) fn dropped_of_task<T: Task>(body: &[u8], task: &T) -> Vec<Finding> {
+    let mut findings = dropped_of("task", body, task, T::REMOVED_FIELDS);
+    for finding in &mut findings {
+        finding.name = format!("{}.{}", T::KIND, finding.name);
+        finding.description += &format!(" `{}`", T::KIND);
+    }
+    findings
+}
+
+/// What is lost if a value of the type `T` replaces the saved one. A value that is no `T` is replaced on purpose.
+pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8]) -> Vec<Finding> {
+    match parse::<T>(saved) {
+        Ok(value) => dropped_of("checkpoint", saved, &value, &[]),
+        Err(_) => Vec::new(),
+    }
+}
+
+/// `value` was read from `json`. The program's own code gets the variant of `#[serde(other)]`, and can decide about it.
+fn dropped_of<T: Serialize + DeserializeOwned>(
+    stored: &'static str,
+    json: &[u8],
+    value: &T,
+    removed: &[&str],
+) -> Vec<Finding> {
+    let Ok(written) = serde_json::to_vec(value) else { return Vec::new() };
+    let program = Program {
+        rewrite: &|json| serde_json::to_vec(&parse::<T>(json.as_bytes()).ok()?).ok(),
+        names: &|| inspect::names(value),
+        removed,
+        must_keep_variants: false,
+    };
+    findings(stored, json, &written, &program)
+}
+
+fn findings(stored: &'static str, json: &[u8], written: &[u8], program: &Program<'_>) -> Vec<Finding> {
+    dropped::find(json, written, program).into_iter().map(|path| Finding::dropped(stored, path)).collect()
+}

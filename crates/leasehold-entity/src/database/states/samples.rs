@@ -1,0 +1,130 @@
+//! Reads rows to compare them with a program. Each statement reads one stretch of an index, so its cost does not grow with the tables.
+
+use super::StoredVersion;
+use crate::database::{Database, Fault, Read, Record, State, Table, columns::Columns};
+use serde_json::json;
+use std::sync::Arc;
+
+/// A message, timer, task or result.
+pub(crate) struct WaitingRow {
+    pub(crate) id: i64,
+    /// Whether it is of the kind that was asked for, and is no dead letter.
+    pub(crate) is_wanted: bool,
+    pub(crate) key: String,
+    /// The kind of a task that has no result yet.
+    pub(crate) task: Option<String>,
+    /// The version of the protocol. A message from SQL has none.
+    pub(crate) version: Option<i64>,
+    /// Only [`read_rows`] returns all of it. A list has at most the beginning, with the variant.
+    pub(crate) body: String,
+}
+
+/// A statement that returns the columns of a [`WaitingRow`].
+macro_rules! rows {
+    ($body:literal, $rest:literal) => {
+        concat!(
+            "SELECT id, CAST(CASE WHEN kind = $1 AND due_at IS NOT NULL THEN 1 ELSE 0 END AS bigint), key, task, version, ",
+            $body,
+            $rest
+        )
+    };
+}
+
+/// The last states of a kind. Where keys are numbered, these are the newest.
+pub(crate) async fn list_last_states(
+    database: &dyn Database,
+    kind: &str,
+    limit: usize,
+) -> Result<Vec<StoredVersion>, Fault> {
+    const LAST: &str = "SELECT key, version FROM @state @indexed_by(state_pkey) WHERE kind = $1
+        ORDER BY key DESC LIMIT (SELECT CAST($2 AS bigint))";
+    let rows = database.query(LAST, &[kind, &limit.to_string()]).await?;
+    Columns::read_all(rows, |row| StoredVersion { key: row.get(), version: row.get() })
+}
+
+/// The states that still exist, with their keys.
+pub(crate) async fn read_states(
+    database: &dyn Database,
+    kind: &str,
+    listed: &[StoredVersion],
+) -> Result<Vec<(String, State)>, Fault> {
+    let kind = Arc::<str>::from(kind);
+    let reads = listed.iter().map(|state| Read::whole(kind.clone(), state.key.as_str().into(), Table::State));
+    let mut states = Vec::new();
+    for (listed, record) in listed.iter().zip(database.read(reads.collect()).await?) {
+        if let Some(Record::State(state)) = record {
+            states.push((listed.key.clone(), state));
+        }
+    }
+    Ok(states)
+}
+
+/// Up to `limit` rows from each of four places: the mailboxes, the timers and tasks of the first keys, the next timers and results, and
+/// the next tasks. A row can be in two of them.
+pub(crate) async fn list_first_rows(
+    database: &dyn Database,
+    kind: &str,
+    limit: usize,
+) -> Result<Vec<WaitingRow>, Fault> {
+    const MAILBOXES: &str = rows!(
+        "substr(body, 1, 100)",
+        " FROM @message @indexed_by(message_mailbox) WHERE kind = $1 AND name IS NULL AND due_at IS NOT NULL
+        ORDER BY slot, key, id LIMIT (SELECT CAST($2 AS bigint))"
+    );
+    const OF_FIRST_KEYS: &str = rows!(
+        "substr(body, 1, 100)",
+        " FROM @message @indexed_by(message_name) WHERE kind = $1 AND name IS NOT NULL
+        ORDER BY key, name LIMIT (SELECT CAST($2 AS bigint))"
+    );
+    const NEXT_DUE: &str = rows!(
+        "substr(body, 1, 100)",
+        " FROM @message @indexed_by(message_due) WHERE kind = $1 AND (task IS NULL) = (SELECT $3 = 'timer') AND name IS NOT NULL
+        AND due_at >= @epoch ORDER BY due_at LIMIT (SELECT CAST($2 AS bigint))"
+    );
+    let limit = limit.to_string();
+    let mut rows = database.query(MAILBOXES, &[kind, &limit]).await?;
+    rows.extend(database.query(OF_FIRST_KEYS, &[kind, &limit]).await?);
+    for sort in ["timer", "task"] {
+        rows.extend(database.query(NEXT_DUE, &[kind, &limit, sort]).await?);
+    }
+    waiting_rows(rows)
+}
+
+/// The rows of all kinds behind the id `after`, without their bodies. No index has all rows of one kind.
+pub(crate) async fn list_rows(
+    database: &dyn Database,
+    kind: &str,
+    after: i64,
+    limit: usize,
+) -> Result<Vec<WaitingRow>, Fault> {
+    const BY_ID: &str = rows!(
+        "CAST('' AS text)",
+        " FROM @message WHERE id > CAST($2 AS bigint) ORDER BY id LIMIT (SELECT CAST($3 AS bigint))"
+    );
+    waiting_rows(database.query(BY_ID, &[kind, &after.to_string(), &limit.to_string()]).await?)
+}
+
+/// Those of the listed rows that still wait, with their whole bodies.
+pub(crate) async fn read_rows(
+    database: &dyn Database,
+    kind: &str,
+    listed: &[WaitingRow],
+) -> Result<Vec<WaitingRow>, Fault> {
+    const READ: &str = rows!("body", " FROM @message WHERE id = @each($2)");
+    let ids: Vec<_> = listed.iter().map(|row| row.id).collect();
+    let mut rows = waiting_rows(database.query(READ, &[kind, &json!(ids).to_string()]).await?)?;
+    rows.retain(|row| row.is_wanted);
+    rows.sort_by_key(|row| row.id);
+    Ok(rows)
+}
+
+fn waiting_rows(rows: Vec<Vec<String>>) -> Result<Vec<WaitingRow>, Fault> {
+    Columns::read_all(rows, |row| WaitingRow {
+        id: row.get(),
+        is_wanted: row.get::<i64>() == 1,
+        key: row.get(),
+        task: row.optional(),
+        version: row.optional(),
+        body: row.get(),
+    })
+}
