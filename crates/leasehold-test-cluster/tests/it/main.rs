@@ -11,6 +11,7 @@ mod checkpoints;
 mod clocks;
 mod crashes;
 mod databases;
+mod deploys;
 mod elections;
 mod findings;
 mod hangs;
