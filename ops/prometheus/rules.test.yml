@@ -373,6 +373,22 @@ tests:
               description: "The oldest message, due timer or result of orders has waited for 10m 0s."
               runbook_url: docs/runbook.md#leaseholdentitymessageslate
 
+  - name: a program that does not match its rows is noticed until its replica is gone
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_entity_mismatches_total{job="shop",instance="a",lease="orders",stored="state"}', values: "_x2 1x10 stale" }
+    alert_rule_test:
+      - { alertname: LeaseholdEntityMismatch, eval_time: 1m, exp_alerts: [] }
+      - alertname: LeaseholdEntityMismatch
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: shop, lease: orders }
+            exp_annotations:
+              summary: "The program of orders does not match what is stored"
+              description: "A replica would drop a stored field of orders, or cannot read a row. Its log names which."
+              runbook_url: docs/runbook.md#leaseholdentitymismatch
+      - { alertname: LeaseholdEntityMismatch, eval_time: 15m, exp_alerts: [] }
+
   - name: tasks that wait or hang, a kind without a replica, and a full disk are noticed
     interval: 1m
     input_series:

@@ -309,6 +309,16 @@ groups:
           description: "For two minutes, every commit of {{ $labels.instance }} has failed, so its calls wait."
           runbook_url: docs/runbook.md#leaseholdentitycommitsfail
 
+      # A replica counts each field or variant once, so this fires until that replica is replaced.
+      - alert: LeaseholdEntityMismatch
+        expr: max by (namespace, job, lease) (leasehold_entity_mismatches_total) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The program of {{ $labels.lease }} does not match what is stored"
+          description: "A replica would drop a stored field of {{ $labels.lease }}, or cannot read a row. Its log names which."
+          runbook_url: docs/runbook.md#leaseholdentitymismatch
+
       - alert: LeaseholdEntityDiskFull
         expr: |
           sum by (namespace, job) (

@@ -63,6 +63,7 @@ pub(crate) struct Catalogue {
     pub(crate) entity_delivery_delay: Histogram<f64>,
     pub(crate) entity_task_duration: Histogram<f64>,
     pub(crate) entity_retries: Counter<u64>,
+    pub(crate) entity_mismatches: Counter<u64>,
     pub(crate) entity_disk_full: Counter<u64>,
     pub(crate) backlogs: Arc<Backlogs<3>>,
     pub(crate) tasks: Arc<Backlogs<4>>,
@@ -173,6 +174,11 @@ impl Catalogue {
                 "leasehold.entity.retries",
                 "{retry}",
                 "Further attempts of alarms, messages, timers, tasks and results.",
+            ),
+            entity_mismatches: count(
+                "leasehold.entity.mismatches",
+                "{mismatch}",
+                "Different stored fields and variants that this program would drop, or cannot read.",
             ),
             entity_disk_full: count(
                 "leasehold.entity.disk_full",

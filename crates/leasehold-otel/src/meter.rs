@@ -213,6 +213,9 @@ impl Meter {
                 let Some(label) = self.leases.own(group.as_str()) else { return };
                 to.unserved.set(group, label, [waited.as_secs_f64()]);
             }
+            &Measurement::EntityMismatch { group, stored, .. } => {
+                to.entity_mismatches.add(1, &[self.label(group), KeyValue::new("stored", stored)]);
+            }
             Measurement::EntityDiskFull { .. } => to.entity_disk_full.add(1, &[]),
             Measurement::Gap { lease, cause } => {
                 to.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);

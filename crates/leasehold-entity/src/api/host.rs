@@ -15,6 +15,7 @@ use crate::{
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
+    extension::Instruments,
     shards::{Layout, Shards, ShardsBuilder},
     store::{AttemptId, Candidacy},
 };
@@ -191,6 +192,7 @@ impl<E: Entity> Host<E> {
             Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
         let mut mismatches = Mismatches::new(E::KIND);
         mismatches.is_strict = is_strict;
+        mismatches.metric = Some((Instruments::of(shards.node()), layout.name().clone()));
         check_sample(&**storage.database(), &tasks, &mismatches).await?;
         let announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
         let runner = Box::new(RunnerOf(Arc::new(Setup {

@@ -1,6 +1,7 @@
 //! What a replica does about stored values that its program would drop, or cannot read.
 
 use crate::{TARGET, lock};
+use leasehold::{LeaseName, extension::Instruments};
 use std::{collections::BTreeSet, sync::Mutex};
 
 /// So many different mismatches of a kind are logged or reported. Their names come from the rows, so they need a limit.
@@ -31,14 +32,16 @@ pub(crate) struct Mismatches {
     kind: &'static str,
     pub(super) is_strict: bool,
     logged: Mutex<BTreeSet<(&'static str, String)>>,
+    /// Where they are counted, and for which group. The term of a checkpoint has no instruments.
+    pub(super) metric: Option<(Instruments, LeaseName)>,
 }
 
 impl Mismatches {
     pub(super) const fn new(kind: &'static str) -> Self {
-        Self { kind, is_strict: false, logged: Mutex::new(BTreeSet::new()) }
+        Self { kind, is_strict: false, logged: Mutex::new(BTreeSet::new()), metric: None }
     }
 
-    /// Logs a finding, unless one with the same cause was logged before.
+    /// Logs and counts a finding, unless one with the same cause was logged before.
     pub(super) fn log(&self, finding: &Finding) {
         let Finding { stored, name, description } = finding;
         let is_new = {
@@ -47,6 +50,9 @@ impl Mismatches {
         };
         if is_new {
             tracing::warn!(target: TARGET, kind = self.kind, stored, name, error = description, "the program does not match what is stored");
+            if let Some((instruments, group)) = &self.metric {
+                instruments.entity_mismatch(group, stored);
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 mod shapes;
 
 use crate::cluster::{Cluster, Database, MINUTE, assert_failed, group, network, on_both};
-use leasehold::{Term, shards::Shards};
+use leasehold::{Term, observe::Measurement, shards::Shards};
 use leasehold_entity::{
     Host, ServeError, StorageError,
     extension::{Sql, in_memory},
@@ -44,6 +44,7 @@ struct Customer {
 
 thread_local! {
     static UPGRADES: Cell<u32> = const { Cell::new(0) };
+    static MEASURED: Cell<u32> = const { Cell::new(0) };
 }
 
 impl Entity for Customer {
@@ -122,7 +123,12 @@ struct Served {
 }
 
 async fn serve(cluster: &Cluster, host: Host<Customer>) -> Result<Served, ServeError> {
-    let node = cluster.node("a").await;
+    let count = |measurement: &Measurement<'_>| {
+        if matches!(measurement, Measurement::EntityMismatch { .. }) {
+            MEASURED.set(MEASURED.get() + 1);
+        }
+    };
+    let node = cluster.builder("a").measure(count).start().await.unwrap();
     let network = network(&node).await;
     let shards = host.task::<Import>().max_failures(2).serve(&network, group(&node, "customers", 1)).await?;
     let customers = Entities::new(&network, "customers", 1).unwrap();
@@ -185,6 +191,7 @@ async fn by_default_each_dropped_field_is_logged_once_and_the_work_goes_on() {
     sleep(MINUTE / 6).await;
     assert_eq!(call!(served.customers.key("ada"), Msg::Count), Ok(7));
     log.assert_names(&["Add.unit", "import.file"]);
+    assert_eq!(MEASURED.get(), 3);
 }
 
 #[tokio::test(start_paused = true)]

@@ -94,6 +94,7 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     service.entity_backlog(&lease, 1, 1, TTL);
     service.entity_tasks(&lease, [1; 3], TTL);
     service.entity_unserved(&lease, TTL);
+    service.entity_mismatch(&lease, "state");
     service.entity_disk_full();
     service.listener(node.replica(), "https://a", None, Some(TTL), true);
     let damage = Swap::put(Key::new(Collection::Lease, "damaged", ""), Condition::Always, "?", None);

@@ -113,6 +113,10 @@ impl Instruments {
         self.record(&Measurement::EntityUnserved { group, waited });
     }
 
+    pub fn entity_mismatch(&self, group: &LeaseName, stored: &'static str) {
+        self.record(&Measurement::EntityMismatch { group, stored });
+    }
+
     pub fn entity_disk_full(&self) {
         self.record(&Measurement::EntityDiskFull {});
     }

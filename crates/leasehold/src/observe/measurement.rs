@@ -306,6 +306,15 @@ pub enum Measurement<'a> {
     /// The database has refused a commit, because its disk is full.
     #[non_exhaustive]
     EntityDiskFull {},
+    /// A replica has found a stored field that its program would drop, or at its start a row that it cannot read. Each field, variant,
+    /// version and type of task is reported once.
+    #[non_exhaustive]
+    EntityMismatch {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// `state`, `task`, or `message`, which includes timers and results.
+        stored: &'static str,
+    },
 }
 
 // Released with these traits. The cause of a store's error lacks them, but can only be read.
