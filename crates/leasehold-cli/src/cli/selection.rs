@@ -1,7 +1,7 @@
 //! The options by which the commands below `entity` select work.
 
 use super::duration;
-use clap::{ArgGroup, Args};
+use clap::Args;
 use std::time::Duration;
 
 /// The options of a [`Filter`].
@@ -42,12 +42,12 @@ pub struct Filter {
 
 /// What `retry`, `set-aside`, `revive` and `drop` act on.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("selection").args(["ids", "all"]).args(FILTERS).required(true).multiple(true))]
 pub struct Repair {
     /// The kind.
     pub kind: String,
     /// The ids, as `dead-letters` and `show` print them.
     #[arg(value_name = "ID", conflicts_with = "all", conflicts_with_all = FILTERS)]
+    #[arg(required_unless_present = "all", required_unless_present_any = FILTERS)]
     pub ids: Vec<i64>,
     /// All work of the kind to which this command applies.
     #[arg(long, conflicts_with_all = FILTERS)]

@@ -8,7 +8,10 @@ use leasehold::{
 };
 use leasehold_entity::{Entity, Run, Storage, Task, Turn};
 use leasehold_service::{Network, Transport, protocol};
-use leasehold_testkit::{postgres::Postgres, steps::TTL};
+use leasehold_testkit::{
+    postgres::Postgres,
+    steps::{TTL, count_down},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
@@ -168,6 +171,12 @@ impl Site {
         self.json("entity backlog order")[0][field].take()
     }
 
+    /// Waits as long as a count of the backlog keeps coming closer.
+    fn until_backlog(&self, field: &str, wanted: u64) {
+        let left = async || self.backlog(field).as_u64().unwrap().abs_diff(wanted) as usize;
+        block_on(count_down(&format!("the backlog has {wanted} as {field}"), left));
+    }
+
     /// The states, read without the program.
     fn states(&self) -> BTreeMap<String, Value> {
         let lines = match &self.server {
@@ -257,9 +266,11 @@ fn repair_a_thousand_keys(site: &Site) {
     assert_eq!(site.run(&format!("entity drop order --group {timers}")).0.len(), 300);
     // This operator begins with the wrong command.
     assert_eq!(site.run(&format!("entity retry order --group {messages}")).0.len(), 200);
+    site.until_backlog("failing", 400);
     assert_eq!(site.run(&format!("entity revive order --group {messages}")).0.len(), 400);
     assert_eq!(site.run(&format!("entity retry order --group {messages}")).0.len(), 400);
-    eventually("all work is done", || site.backlog("messages") == 0 && site.backlog("failing") == 0);
+    site.until_backlog("messages", 0);
+    site.until_backlog("failing", 0);
     replica.stop();
 
     assert_eq!(site.text("entity failures order"), "");
@@ -277,7 +288,7 @@ fn repair_a_thousand_keys(site: &Site) {
 fn cause_incident(site: &Site) {
     let replica = Replica::start(site, Build::Broken, 1);
     site.send(0..400, &Msg::Add(1));
-    eventually("the first messages have died", || site.backlog("dead_letters") == 400);
+    site.until_backlog("dead_letters", 400);
     replica.stop();
 
     site.send(0..600, &Msg::Add(2));
@@ -285,7 +296,7 @@ fn cause_incident(site: &Site) {
     site.send(600..900, &Msg::SetTimer { name: "reminder".into(), is_due: true });
     site.send(900..1000, &Msg::SetAlarm);
     let replica = Replica::start(site, Build::Broken, PATIENT);
-    eventually("all keys fail", || site.backlog("failing") == 1000);
+    site.until_backlog("failing", 1000);
     replica.stop();
     site.prolong_pauses();
 }
