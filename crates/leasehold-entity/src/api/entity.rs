@@ -126,7 +126,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
         async { Err("this program does not implement `Entity::alarm`".into()) }
     }
 
-    /// Reads the JSON of a row whose version is below [`VERSION`](Self::VERSION). The row is rewritten with its next change.
+    /// Reads the JSON of a row whose version is below [`VERSION`](Self::VERSION). The row is rewritten with its next change,
+    /// or by [`Storage::send_to_all`](crate::Storage::send_to_all).
     ///
     /// It must have no side effects. To find out whether a field is dropped, it is also called with another value in that field, and
     /// may then fail. So return errors, and do not unwrap.

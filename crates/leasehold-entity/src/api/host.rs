@@ -102,6 +102,7 @@ impl<E: Entity> Host<E> {
 
     /// Keeps a [history](crate::History) of each key, whose entries expire after this time. Default: none. From 1 s to 100 years.
     /// Set it on all replicas. An entry keeps the time with which it was written, and never expires before an earlier one of its key.
+    /// `leasehold entity keep-history` corrects the stored entries.
     pub const fn keep_history(mut self, time: Duration) -> Self {
         self.settings.keep_history = Some(time);
         self
