@@ -6,8 +6,12 @@ use super::{
 };
 use crate::{
     database::{
-        self, Alarm, AlarmSearch, CHECKPOINT, Database, Fault, Mark, Part, Read, Receipt, Record, State,
-        Swept, Table,
+        self, Alarm, AlarmSearch, CHECKPOINT, Database, Fault, Mark, Part, Read, Receipt, Record, Revision,
+        State, Swept, Table,
+        admin::{
+            Tables,
+            work::{KeyRange, Search, Source},
+        },
         history::{Cursor, Head, NewEntry},
         messages::{
             Due, KnownTasks, Mail, MessageSearch, NewMessage, PAGE_ROWS, PageRead, TaskSearch, Update,
@@ -18,7 +22,7 @@ use crate::{
         states::{self, samples},
         waits,
     },
-    extension::admin::{Action, Admin, Order, Selection},
+    extension::admin::{Action, Admin, Options, Order, Scope, Selection},
 };
 use bytes::Bytes;
 use leasehold::shards::Layout;
@@ -91,11 +95,22 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
     }
 
-    /// The index of dead letters on PostgreSQL has no ids, so a page of them reads all of its key.
-    async fn check_pages_of_hot_key(&mut self, request: &str) {
+    /// Bounds the statements that list or repair the work of a key, or of all keys.
+    async fn check_pages(&mut self, request: &str, key: Option<&str>) {
         for execution in self.observer.take_executions().await {
-            let is_sorted = O::IS_POSTGRES && execution.sql.contains("due_at IS NULL AND (key, id) >");
-            let most_reads = if is_sorted { ONE_SORT } else { LOOKUP };
+            let has = |text| execution.sql.contains(text);
+            let most_reads = if O::IS_POSTGRES && key == Some(HOT) && has("due_at IS NULL AND (key, id) >") {
+                // The index of dead letters on PostgreSQL has no ids, so a page of them reads all of its key.
+                ONE_SORT
+            } else if O::IS_POSTGRES && has("failures > 0 AND key >=") {
+                // No order sets the index of failing alarms apart, and an update has none. So this may read all alarms of the kind.
+                2 * ONE_SORT
+            } else if has("CASE WHEN failures = 0 AND key >=") {
+                // The tasks that are put off have no index apart from the others that pause.
+                2 * ONE_SORT
+            } else {
+                LOOKUP
+            };
             self.report.add(&self.circumstances, request, most_reads, execution);
         }
     }
@@ -364,7 +379,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.admin.entity("k", &self.cold, limit).await.unwrap();
         self.check("show a key with few rows", LOOKUP).await;
         self.admin.entity("k", HOT, limit).await.unwrap();
-        self.check_pages_of_hot_key("show a key with many rows").await;
+        self.check_pages("show a key with many rows", Some(HOT)).await;
         for key in [&*self.cold.clone(), HOT, "5 erased"] {
             for cursor in [Cursor::After(ROWS as i64 / 2), Cursor::Before(ROWS as i64 / 2)] {
                 self.admin.history("k", key, cursor, limit).await.unwrap();
@@ -395,7 +410,7 @@ impl<'a, O: Observer> Requests<'a, O> {
             self.admin.stuck("idle", order, 1).await.unwrap();
             self.check("find no stuck keys", LOOKUP).await;
         }
-        self.admin.describe("k", self.cold.to_string()).await.unwrap();
+        ok(Tables { database: &*self.database }.stuck(Revision::CURRENT, "k", &self.cold).await);
         self.check("describe a stuck key", LOOKUP).await;
     }
 
@@ -430,24 +445,37 @@ impl<'a, O: Observer> Requests<'a, O> {
         let cold = self.cold.clone();
         for (of, key) in [("a kind", None), ("a key with few", Some(&*cold)), ("a key with many", Some(HOT))]
         {
-            for action in [Action::List, Action::Retry, Action::SetAside, Action::Revive, Action::Drop] {
-                if action == Action::SetAside && key.is_none() {
-                    continue;
-                }
-                self.admin.act(&Selection { kind: "k", key, id: None }, action, limit).await.unwrap();
-                let request = format!("{action:?} rows of {of}");
-                if key == Some(HOT) {
-                    self.check_pages_of_hot_key(&request).await;
-                } else {
-                    self.check(&request, LOOKUP).await;
-                }
+            let which = Selection { kind: "k", key, id: None };
+            let steps = [
+                (Action::List, Scope::Mailbox),
+                (Action::Retry, Scope::Mailbox),
+                (Action::SetAside, Scope::Mailbox),
+                (Action::SetAside, Scope::Waiting),
+                (Action::Revive, Scope::Mailbox),
+                (Action::Drop, Scope::Mailbox),
+            ];
+            for (action, scope) in steps {
+                let options = Options { scope, ..Options::default() };
+                self.admin.pages_with(&which, action, options, limit).next().await.unwrap();
+                self.check_pages(&format!("{action:?} rows of {of}"), key).await;
             }
         }
-        // No order sets the index of failing alarms apart, and an update has none. So PostgreSQL may read all alarms of the kind.
-        let most_reads = if O::IS_POSTGRES { 2 * ONE_SORT } else { LOOKUP };
-        for (kind, key) in [("k", None), ("k", Some(&*cold)), ("idle", None)] {
-            self.admin.retry_alarms(kind, key, "5", limit).await.unwrap();
-            self.check("retry alarms", most_reads).await;
+        self.searches_for_work().await;
+    }
+
+    /// A repair comes to some sources only when it has gone through the others.
+    async fn searches_for_work(&mut self) {
+        let database = self.database.clone();
+        let tables = Tables { database: &*database };
+        let cold = self.cold.clone();
+        for (kind, key) in [("k", None), ("k", Some(&*cold)), ("k", Some(HOT)), ("idle", None)] {
+            for source in [Source::Named, Source::PutOffTasks, Source::FailingAlarms] {
+                let mut search = Search::new(tables, kind, KeyRange::new(key, None), source);
+                ok(search.next(LIMIT as usize).await);
+                self.check_pages("search for work", key).await;
+            }
+            ok(tables.retry_alarms(kind, &cold, &cold).await);
+            self.check_pages("retry alarms", key).await;
         }
     }
 }

@@ -53,22 +53,3 @@ impl Admin {
         Ok(StuckKeys { keys, is_partial: candidates.is_partial, has_more })
     }
 }
-
-/// The test of plans still asks for these.
-#[cfg(test)]
-impl Admin {
-    pub(crate) async fn describe(&self, kind: &str, key: String) -> Result<Option<Stuck>> {
-        Ok(self.tables().stuck(crate::database::Revision::CURRENT, kind, &key).await?)
-    }
-
-    pub(crate) async fn retry_alarms(
-        &self,
-        kind: &str,
-        key: Option<&str>,
-        first: &str,
-        _: usize,
-    ) -> Result<Vec<String>> {
-        let key = key.unwrap_or(first);
-        Ok(self.tables().retry_alarms(kind, key, key).await?)
-    }
-}
