@@ -56,8 +56,9 @@
 //!
 //! # Names
 //!
-//! `GROUP/shard/…`, `GROUP/partition/…`, `GROUP/members`, `GROUP/layout` and `GROUP/layout/…` belong to the group; do not use them
-//! for anything else. A lease that is named just `GROUP` is unrelated, and excludes no shard. A group's name has at most 181 bytes.
+//! `GROUP/shard/…`, `GROUP/partition/…`, `GROUP/members`, `GROUP/successor`, `GROUP/layout` and `GROUP/layout/…` belong to the group; do
+//! not use them for anything else. A lease that is named just `GROUP` is unrelated, unless the group [replaces](ShardsBuilder::replacing_lease) it.
+//! A group's name has at most 181 bytes.
 
 mod assignment;
 mod builder;
@@ -65,6 +66,7 @@ mod candidate;
 mod change_log;
 mod error;
 mod group;
+mod guard;
 mod handle;
 mod layout;
 mod marker;

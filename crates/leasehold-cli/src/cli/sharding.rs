@@ -29,4 +29,8 @@ pub struct Sharding {
     /// If a shard's command fails without leaving a note, pass on the note that it was given.
     #[arg(long, requires = "shards")]
     pub keep_note_on_failure: bool,
+
+    /// Never run shards beside an `elect` or `run` of the same name without --shards, as in the deploy that adds them, or its rollback.
+    #[arg(long, requires = "shards")]
+    pub replacing_lease: bool,
 }

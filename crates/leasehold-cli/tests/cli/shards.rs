@@ -56,6 +56,29 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
 }
 
 #[test]
+fn shards_that_replace_a_lease_begin_after_its_command_and_end_before_the_next() {
+    let store = Store::new();
+    let script = |form: &str| {
+        format!(
+            "trap 'echo end {form} >>log; exit' TERM; echo begin {form} >>log; echo runs; while :; do sleep 1 & wait; done"
+        )
+    };
+    let single = |id| store.elect(&["--replica", id, "--grace=10s"], &script("single"));
+    let mut old = Running::until(single("old"), "runs");
+    let mut new =
+        Running::start(store.elect(&["--shards=1", "--replacing-lease", "--grace=10s"], &script("shard")));
+    eventually("it has joined", || table(&store).iter().any(|line| line.contains(" active ")));
+    old.stop();
+    new.expect_line("runs");
+    let back = Running::start(single("back"));
+    eventually("it waits", || output(&mut store.leasehold(["status", "job", "--json"])).1.contains("back"));
+    new.stop();
+    back.expect_line("runs");
+    let log = std::fs::read_to_string(store.path("log")).unwrap();
+    assert_eq!(log, "begin single\nend single\nbegin shard\nend shard\nbegin single\n");
+}
+
+#[test]
 fn status_shows_partitions_and_those_that_fail() {
     let (store, runtime) = (Store::new(), tokio::runtime::Runtime::new().unwrap());
     let names = tokio::sync::watch::Sender::new(["fails", "removed", "works"].map(String::from).into());

@@ -54,6 +54,7 @@ struct UntypedBuilder {
     move_within: Duration,
     warm_up: Option<Box<WarmUpFor>>,
     health: Option<Health>,
+    replaces_lease: bool,
 }
 
 type WarmUpFor = dyn Fn(&str) -> WarmUp + Send + Sync;
@@ -126,6 +127,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             move_within: Duration::from_secs(30),
             warm_up: None,
             health: None,
+            replaces_lease: false,
         };
         Self { untyped, key, keeps_note: false }
     }
@@ -162,6 +164,18 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// [predecessor](Term::predecessor) shows the failure. A note that makes every worker fail stays too. Default: off.
     pub const fn keep_note_on_failure(mut self, keep: bool) -> Self {
         self.keeps_note = keep;
+        self
+    }
+
+    /// Whether the shards do the work of an election or a lease that has the name of the group. They then run only while a member holds
+    /// that lease, so a rolling deploy and its rollback do not run both forms at once. The other program needs no change. Default: off,
+    /// and a replica only warns if it finds that lease held when it joins.
+    ///
+    /// Set it on all members, until no rollback is possible. If the member with the lease crashes, all shards pause for about a third
+    /// of the ttl. The forms can overlap for a moment if that member leaves and its handoff of the lease fails, or after a crash on a
+    /// store without a clock.
+    pub const fn replacing_lease(mut self, replaces: bool) -> Self {
+        self.untyped.replaces_lease = replaces;
         self
     }
 
@@ -245,7 +259,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
 
 impl UntypedBuilder {
     async fn join(self, lead: Box<Lead>) -> Result<GroupArgs, ShardsError> {
-        let Self { node, group, keys, options, weight, settle, move_within, warm_up, health } = self;
+        let Self { node, group, keys, options, weight, settle, move_within, warm_up, health, replaces_lease } =
+            self;
         let health = health.unwrap_or_default().fork();
         let (names, leases, partitions) = match keys {
             Keys::Count(count) => {
@@ -326,6 +341,7 @@ impl UntypedBuilder {
             move_within,
             begin_at,
             begin_by,
+            guard_ttl: replaces_lease.then_some(ttl),
             watched,
             report,
         };

@@ -4,6 +4,7 @@
 use super::{
     candidate::{Candidate, Starting},
     change_log::ChangeLog,
+    guard::{self, Guard},
     layout::Names,
     marker::Marker,
     message::{GroupMsg, News},
@@ -80,6 +81,8 @@ pub(super) struct Settings {
     pub(super) begin_at: Instant,
     /// Further members delay the beginning, but not beyond this.
     pub(super) begin_by: Instant,
+    /// Set if the group replaces the lease of its name: the ttl of a member's entry.
+    pub(super) guard_ttl: Option<Duration>,
     pub(super) watched: NameSet,
     pub(super) report: watch::Sender<Report>,
 }
@@ -122,6 +125,8 @@ pub(super) struct Group {
     alarm: Alarm<Instant>,
     /// Set for a service.
     ring: Option<Ring>,
+    /// Set if the group replaces the lease of its name, until this replica has handed that over.
+    guard: Option<Guard>,
     change_log: ChangeLog,
     /// While it lives, the shards share their warnings, and log their routine events at level debug.
     _repetitions: Arc<Repetitions>,
@@ -178,6 +183,11 @@ impl Actor for GroupActor {
         if let Some(partitions) = partitions {
             sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()));
         }
+        let Settings { node, names, .. } = &settings;
+        let guard = settings.guard_ttl.map(|ttl| Guard::start(node, names, ttl, me.clone()));
+        if guard.is_none() {
+            sources.spawn(guard::warn_of_stranger(node.store_handle().clone(), names.clone()));
+        }
         let group = me.clone();
         sources.spawn(settings.health.clone().follow(move || drop(group.cast(GroupMsg::Steer))));
         me.cast(GroupMsg::Steer)?;
@@ -200,6 +210,7 @@ impl Actor for GroupActor {
             layout_doubt,
             share: Some(share),
             leaving: None,
+            guard,
             alarm: Alarm::calling(move || drop(me.cast(GroupMsg::Steer))),
             _sources: sources,
         }))
@@ -285,6 +296,12 @@ impl Group {
                 self.settings.weight = weight;
                 self.due.clear();
             }
+            GroupMsg::Holder(holder) => {
+                if let Some(guard) = &mut self.guard {
+                    guard.on_holder(holder);
+                }
+            }
+            GroupMsg::GuardStopped => self.guard = None,
             GroupMsg::Replaced(why) => {
                 self.fail(why);
                 return self.on(GroupMsg::Stop(Duration::ZERO), now);
@@ -400,11 +417,14 @@ impl Group {
             return self.steer_at(self.settings.begin_at);
         }
         self.view.plan(with_standbys);
+        let may_lead = self.obey_guard(now);
         if self.leaving.is_some() {
             self.follow_shards(now);
             return self.leave(now);
         }
-        self.campaign(with_standbys, now);
+        if may_lead {
+            self.campaign(with_standbys, now);
+        }
         self.follow_shards(now);
         if !self.balance(now) || vacant > 0 {
             self.steer_at(now + TICK.max(self.debounce()));
@@ -412,6 +432,21 @@ impl Group {
         if let Some(at) = self.standbys_at {
             self.steer_at(at);
         }
+    }
+
+    /// Stops all elections unless the guard lets them run. Returns whether it does.
+    fn obey_guard(&mut self, now: Instant) -> bool {
+        let Some(guard) = &self.guard else { return true };
+        if let Some(until) = guard.permits_until(now) {
+            self.steer_at(until);
+            return true;
+        }
+        let within = guard.time_to_finish(now);
+        for candidate in self.candidates.values_mut() {
+            candidate.hurry(within);
+            candidate.stop(None, within);
+        }
+        false
     }
 
     /// Watches the shards that concern this replica, and reads those of the others that may have changed.
@@ -563,6 +598,9 @@ impl Group {
     fn leave(&mut self, now: Instant) {
         let Some(leaving) = &mut self.leaving else { return };
         if self.candidates.is_empty() {
+            if let Some(guard) = &mut self.guard {
+                return guard.stop(leaving.until - now);
+            }
             self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
             self.share = None;
             return;

@@ -1,5 +1,6 @@
 //! The messages to the actor of a group.
 
+use super::guard::Holder;
 use crate::{election::Position, stopped::Stopped};
 use leasehold_core::{Candidacy, LeaseName, LeaseRecord};
 use std::{collections::BTreeSet, time::Duration};
@@ -16,6 +17,9 @@ pub(super) enum GroupMsg {
     Weight(u16),
     /// The store has another layout, for this reason.
     Replaced(String),
+    /// Who has the lease of the group's name.
+    Holder(Holder),
+    GuardStopped,
     Steer,
     Stop(Duration),
 }

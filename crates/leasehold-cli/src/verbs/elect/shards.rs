@@ -45,6 +45,7 @@ pub(super) async fn elect(
         .weight(sharding.weight)
         .settle(sharding.settle)
         .keep_note_on_failure(sharding.keep_note_on_failure)
+        .replacing_lease(sharding.replacing_lease)
         .move_within(move_within)
         .lead(move |shard, term| {
             lead(duty.clone().of_shard(shard, count), term, Arc::default(), stop.clone())

@@ -3,6 +3,7 @@
 mod balance;
 mod failures;
 mod fleet;
+mod former_lease;
 mod large;
 mod layouts;
 mod logs;
