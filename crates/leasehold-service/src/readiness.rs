@@ -1,8 +1,8 @@
 //! Whether all that a network serves can work.
 
 use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+    Arc, OnceLock,
+    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
 /// Counts the failures that last until an operator acts. A [`Replica`](crate::Replica) is not ready while there is one.
@@ -13,6 +13,20 @@ pub struct Readiness(Arc<AtomicUsize>);
 #[derive(Debug)]
 #[must_use = "dropping it ends the failure"]
 pub struct Unready(Readiness);
+
+/// What `/readyz` asks. It answers before the network exists.
+#[derive(Debug, Default)]
+pub(crate) struct Probe {
+    pub(crate) is_running: AtomicBool,
+    pub(crate) network: OnceLock<Readiness>,
+}
+
+impl Probe {
+    #[cfg(feature = "telemetry")]
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_running.load(Relaxed) && self.network.get().is_some_and(Readiness::is_ready)
+    }
+}
 
 impl Readiness {
     /// Whether there is no failure.

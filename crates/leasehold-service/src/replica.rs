@@ -3,7 +3,10 @@
 mod environment;
 mod startup;
 
-use crate::{Network, NetworkError, Proxy, Publisher, ServiceMessage, Sharded, TARGET, Transport, lock};
+use crate::{
+    Network, NetworkError, Proxy, Publisher, ServiceMessage, Sharded, TARGET, Transport, lock,
+    readiness::Probe,
+};
 use environment::Environment;
 use futures_util::{FutureExt, future::Shared};
 use leasehold::{
@@ -18,10 +21,7 @@ use std::{
     any::Any,
     panic::{AssertUnwindSafe, resume_unwind},
     pin::{Pin, pin},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     task::{Context, Poll},
     time::Duration,
 };
@@ -45,7 +45,7 @@ pub struct Replica {
     /// Its connections to the other replicas.
     pub network: Network,
     stop_within: Duration,
-    is_ready: Arc<AtomicBool>,
+    probe: Arc<Probe>,
     owned: Arc<Mutex<Owned>>,
 }
 
@@ -127,7 +127,7 @@ impl Replica {
         startup: Startup,
         open: impl Future<Output = Result<T, BoxError>>,
     ) -> Result<(Self, T), BoxError> {
-        let is_ready = startup.is_ready;
+        let probe = startup.probe;
         #[cfg(feature = "telemetry")]
         let telemetry = startup.telemetry;
         let environment = Environment::read(service)?;
@@ -144,19 +144,20 @@ impl Replica {
             network = network.advertise(address);
         }
         let network = network.start().await?;
+        probe.network.get_or_init(|| network.client.readiness.clone());
         let owned = Arc::new(Mutex::new(Owned {
             served: Vec::new(),
             signals: Some(Signals::install()?),
             #[cfg(feature = "telemetry")]
             telemetry: Some(telemetry),
         }));
-        Ok((Self { node, network, stop_within: environment.stop_within, is_ready, owned }, opened))
+        Ok((Self { node, network, stop_within: environment.stop_within, probe, owned }, opened))
     }
 
     /// A replica of parts that you have started yourself. It has no telemetry, and 20 s to stop.
     #[must_use]
     pub fn new(node: Node, network: Network) -> Self {
-        Self { node, network, stop_within: STOP_WITHIN, is_ready: Arc::default(), owned: Arc::default() }
+        Self { node, network, stop_within: STOP_WITHIN, probe: Arc::default(), owned: Arc::default() }
     }
 
     /// For tests: a replica without sockets, whose store is its own. That and its time of day follow tokio's clock, which may be paused.
@@ -243,7 +244,7 @@ impl Replica {
         let server = AssertUnwindSafe(async { server(Stopping(stopping.shared())).await.into_result() });
         let mut server = pin!(server.catch_unwind());
 
-        self.is_ready.store(true, Relaxed);
+        self.probe.is_running.store(true, Relaxed);
         let (served, failure) = tokio::select! {
             // `on_signal` would hand over at once, so it is left only the failures.
             biased;
@@ -251,7 +252,7 @@ impl Replica {
             ended = on_signal(&self.node, within) => (None, ended.err()),
             served = &mut server => (Some(served), None),
         };
-        self.is_ready.store(false, Relaxed);
+        self.probe.is_running.store(false, Relaxed);
         tracing::info!(target: TARGET, ?within, "this replica is stopping");
         drop(stop);
 

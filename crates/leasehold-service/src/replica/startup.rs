@@ -1,14 +1,15 @@
 //! What a replica starts before its node: telemetry, with the probes and a log.
 
+use crate::readiness::Probe;
 use leasehold::BoxError;
 #[cfg(feature = "telemetry")]
 use leasehold_otel::{Setup, Telemetry};
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::Arc;
 
 /// The first step of [`Replica::from_env`](crate::Replica::from_env).
 pub(super) struct Startup {
     /// The answer of `/readyz`.
-    pub(super) is_ready: Arc<AtomicBool>,
+    pub(super) probe: Arc<Probe>,
     #[cfg(feature = "telemetry")]
     pub(super) telemetry: Telemetry,
 }
@@ -17,7 +18,7 @@ pub(super) struct Startup {
 impl Startup {
     #[allow(clippy::unnecessary_wraps, reason = "it can fail with the feature `telemetry`")]
     pub(super) fn new(_service: &str) -> Result<Self, BoxError> {
-        Ok(Self { is_ready: Arc::default() })
+        Ok(Self { probe: Arc::default() })
     }
 }
 
@@ -39,14 +40,14 @@ impl Startup {
         service: &str,
         install: impl FnOnce(&Telemetry) -> Result<(), E>,
     ) -> Result<Self, BoxError> {
-        let is_ready = Arc::<AtomicBool>::default();
-        let probed = is_ready.clone();
+        let probe = Arc::<Probe>::default();
+        let probed = probe.clone();
         let setup = Setup::from_env(service)?.without_default_collector();
-        let telemetry = setup.ready(move || probed.load(std::sync::atomic::Ordering::Relaxed)).start()?;
+        let telemetry = setup.ready(move || probed.is_ready()).start()?;
         install(&telemetry).map_err(Into::into)?;
         if let Some(address) = telemetry.metrics_address() {
             tracing::info!(target: crate::TARGET, %address, "serving metrics and probes");
         }
-        Ok(Self { is_ready, telemetry })
+        Ok(Self { probe, telemetry })
     }
 }
