@@ -12,6 +12,7 @@ pub(crate) mod messages;
 pub(crate) mod newest;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+pub(crate) mod rename;
 pub(crate) mod retention;
 mod revision;
 #[cfg(feature = "sqlite")]

@@ -8,6 +8,7 @@
 
 #[cfg(feature = "_all-tests")]
 mod postgres;
+mod rename;
 mod requests;
 mod sources;
 mod sqlite;

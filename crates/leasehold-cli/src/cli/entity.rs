@@ -197,6 +197,16 @@ pub enum EntityVerb {
         #[arg(long)]
         shorten: bool,
     },
+    /// Rename a kind in all tables, before you start a program with another `KIND`. The kind keeps its group.
+    ///
+    /// Stop its replicas and its senders first; owners that still run can commit nothing. After an interruption, repeat the command.
+    /// A later repetition moves the messages that were sent to the old name since.
+    Rename {
+        /// The present name.
+        old: String,
+        /// The new name, which no kind may have.
+        new: String,
+    },
     /// Print the lease and the name of each checkpoint that has a value.
     Checkpoints {
         /// Only those of leases that begin with this text.

@@ -60,7 +60,10 @@ const fn changes(verb: &EntityVerb) -> bool {
     match verb {
         EntityVerb::Retry(of) | EntityVerb::Revive(of) => !of.repair.dry_run,
         EntityVerb::SetAside { repair, .. } | EntityVerb::Drop(repair) => !repair.dry_run,
-        EntityVerb::Send { .. } | EntityVerb::Erase { .. } | EntityVerb::Reset { .. } => true,
+        EntityVerb::Rename { .. }
+        | EntityVerb::Send { .. }
+        | EntityVerb::Erase { .. }
+        | EntityVerb::Reset { .. } => true,
         EntityVerb::KeepHistory { .. } => true,
         _ => false,
     }
@@ -139,6 +142,14 @@ impl Operator {
             EntityVerb::KeepHistory { kind, time, shorten } => {
                 let shortening = if shorten { Shortening::Allowed } else { Shortening::Forbidden };
                 self.keep_history(&kind, time, shortening).await
+            }
+            EntityVerb::Rename { old, new } => {
+                let moved = admin.rename(&old, &new).await?;
+                let text = format!(
+                    "moved {} states, and {} messages, timers and tasks, from `{old}` to `{new}`",
+                    moved.states, moved.messages
+                );
+                report(&self.line(&json!(moved), &text))
             }
             EntityVerb::Checkpoints { prefix } => {
                 let line = |key: &str| {

@@ -235,6 +235,16 @@ fn operate(site: &Site) {
     a_checkpoint_is_reset_under_its_worker(site, &service);
     let service = a_backup_is_restored(site, service);
     nothing_comes_back_after_an_erasure(site, service);
+    the_kind_is_renamed_and_back(site);
+}
+
+fn the_kind_is_renamed_and_back(site: &Site) {
+    let keys = site.text("entity list cart");
+    site.fails("entity rename crat basket", 64, "no entities of the kind `crat`");
+    assert_eq!(site.json("entity rename cart basket")[0]["states"], keys.lines().count());
+    assert_eq!(site.json("entity kinds"), [json!({ "kind": "basket", "group": "carts", "shards": 2 })]);
+    assert_eq!(site.text("entity list basket"), keys);
+    assert!(site.text("entity rename basket cart").ends_with("from `basket` to `cart`\n"));
 }
 
 fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {

@@ -4,6 +4,7 @@ mod cause;
 mod diagnosis;
 mod failures;
 mod filter;
+mod rename;
 mod repairs;
 mod retention;
 mod stuck;
@@ -20,6 +21,7 @@ pub use crate::database::{
 };
 pub use failures::{Failures, Group};
 pub use filter::Filter;
+pub use rename::Renamed;
 pub use repairs::{Action, Options, Page, Pages, Progress, Scope, Selection};
 pub use retention::{Retention, Shortening};
 pub use stuck::StuckKeys;

@@ -196,6 +196,7 @@ async fn check_plans(flavour: Flavour) {
         let circumstances = format!("{analysis}, behind a pooler");
         let mut requests = Requests::new(pooled, &mut log, &mut report, circumstances).await;
         requests.run_all().await;
+        requests.renaming().await;
         run_rare_statements(&mut requests).await;
     }
 

@@ -63,7 +63,9 @@ async fn no_statement_reads_more_than_it_needs() {
         analysis.analyse(&mut counters, &DIALECT).await;
         analysis.fill(&mut counters, &DIALECT).await;
         assert_tables_are_known(&database);
-        Requests::new(database, &mut counters, &mut report, analysis.to_string()).await.run_all().await;
+        let mut requests = Requests::new(database, &mut counters, &mut report, analysis.to_string()).await;
+        requests.run_all().await;
+        requests.renaming().await;
     }
     let mut expected = sources::statements(&["database/postgres"], DIALECT.prefix);
     for piece in expected.iter_mut().flatten() {

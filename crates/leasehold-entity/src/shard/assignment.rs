@@ -14,7 +14,10 @@ use super::{Kind, lease_store::Scope};
 use crate::{
     StorageError, TARGET,
     commit::{health::Check, upkeep::Upkeep},
-    database::{Database, Fault, group_of, waits},
+    database::{
+        Database, Fault, group_of,
+        rename::{kinds_of, unfinished_command},
+    },
     error::truncate_error,
     lock,
 };
@@ -59,18 +62,17 @@ impl Assignment {
     }
 
     fn of(kind: &str, group: &str, count: u32, own: &Layout) -> Self {
+        if let Some(command) = unfinished_command(group) {
+            return Self::Barred(format!(
+                "the kind `{kind}` is being renamed: let `{command}` finish, or repeat it"
+            ));
+        }
         match Layout::new(group, count) {
             Ok(layout) if layout == *own => Self::Own,
             Ok(layout) => Self::Other(layout),
             Err(error) => Self::Barred(format!("the kind `{kind}` is assigned to an invalid group: {error}")),
         }
     }
-}
-
-/// The kinds that are assigned to a group.
-async fn kinds_of(database: &dyn Database, group: &str) -> Result<Vec<String>, Fault> {
-    let all = waits::of_all_kinds(database).await?;
-    Ok(all.into_iter().filter(|wait| wait.group == group).map(|wait| wait.kind).collect())
 }
 
 impl Kind {

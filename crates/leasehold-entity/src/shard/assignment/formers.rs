@@ -1,7 +1,6 @@
 //! Tells the callers of the groups that a host replaces where their kind is, also when those groups have no replica left.
 
-use super::kinds_of;
-use crate::shard::Kind;
+use crate::{database::rename::kinds_of, shard::Kind};
 use leasehold::{RosterEntry, shards::Layout};
 use leasehold_service::extension::successor;
 use std::collections::BTreeMap;

@@ -1,0 +1,221 @@
+//! The statements that rename a kind. Each may be repeated, and changes a bounded number of rows.
+//!
+//! While a kind is renamed, both names have a row in `assignment` whose group begins with a *mark*. No replica of any release has such
+//! a group, so none can serve either name.
+
+use super::{Database, Fault, columns::Columns};
+
+/// A mark is the command that finishes the renaming, because earlier releases and `entity kinds` show it as the name of the group.
+const MARK_START: &str = "(leasehold entity rename ";
+
+/// The command that finishes a renaming, if this group has a mark.
+pub(crate) fn unfinished_command(group: &str) -> Option<&str> {
+    if !group.starts_with(MARK_START) {
+        return None;
+    }
+    group[1..].split(')').next()
+}
+
+/// The kinds that are assigned to a group.
+pub(crate) async fn kinds_of(database: &dyn Database, group: &str) -> Result<Vec<String>, Fault> {
+    const KINDS: &str = "SELECT kind FROM @assignment WHERE group_name = $1 ORDER BY kind";
+    Columns::read_all(database.query(KINDS, &[group]).await?, Columns::get)
+}
+
+/// The statements for a table whose primary key has two columns beside the kind: a *major* and a *minor* one.
+///
+/// PostgreSQL ends a scan only by the first column of a row comparison. So no statement compares rows for its upper bound.
+struct Ranges {
+    /// Changes a range of minor values within one major value.
+    within: &'static str,
+    /// Changes all rows between two major values, without these two.
+    between: &'static str,
+}
+
+pub(crate) struct Renaming<'a> {
+    pub(crate) database: &'a dyn Database,
+    pub(crate) old: &'a str,
+    pub(crate) new: &'a str,
+}
+
+/// How many rows one statement visits. SQLite rewrites each, so a page of the largest states has 128 MiB.
+const PAGE_ROWS: &str = "500";
+
+impl Renaming<'_> {
+    pub(crate) fn mark(&self) -> String {
+        format!("{MARK_START}{} {})", self.old, self.new)
+    }
+
+    async fn run(&self, sql: &'static str, values: &[&str]) -> Result<(), Fault> {
+        self.database.query(sql, values).await.map(drop)
+    }
+
+    /// Runs a statement whose first values are the two names.
+    async fn change(&self, sql: &'static str, values: &[&str]) -> Result<(), Fault> {
+        self.run(sql, &[&[self.old, self.new], values].concat()).await
+    }
+
+    async fn page<const COLUMNS: usize>(
+        &self,
+        sql: &'static str,
+        values: &[&str],
+    ) -> Result<Vec<[String; COLUMNS]>, Fault> {
+        let values = [values, &[PAGE_ROWS]].concat();
+        Columns::read_all(self.database.query(sql, &values).await?, |row| std::array::from_fn(|_| row.get()))
+    }
+
+    /// Keeps replicas from the new name, unless it is taken.
+    pub(crate) async fn reserve_new_name(&self) -> Result<(), Fault> {
+        const RESERVE: &str = "INSERT INTO @assignment VALUES ($1, $2, 1) ON CONFLICT (kind) DO NOTHING";
+        self.run(RESERVE, &[self.new, &self.mark()]).await
+    }
+
+    /// Puts the mark before the group of the old name, if that is still `group`.
+    pub(crate) async fn mark_old_name(&self, group: &str) -> Result<(), Fault> {
+        const MARK: &str =
+            "UPDATE @assignment SET group_name = $3 || ' ' || group_name WHERE kind = $1 AND group_name = $2";
+        self.run(MARK, &[self.old, group, &self.mark()]).await
+    }
+
+    /// Removes one of the two names, if it has the mark.
+    pub(crate) async fn release(&self, kind: &str) -> Result<(), Fault> {
+        const RELEASE: &str =
+            "DELETE FROM @assignment WHERE kind = $1 AND substr(group_name, 1, length($2)) = $2";
+        self.run(RELEASE, &[kind, &self.mark()]).await
+    }
+
+    /// Waits for the running commits of the old name, and refuses all later ones.
+    pub(crate) async fn fence(&self) -> Result<(), Fault> {
+        const FENCE: &str = "DELETE FROM @owner WHERE kind = $1";
+        self.run(FENCE, &[self.old]).await
+    }
+
+    /// Replicas write these tables without an owner row. So a repetition can find a row under both names, which an update would refuse.
+    pub(crate) async fn move_small_tables(&self) -> Result<(), Fault> {
+        const COPY_STORE: &str = "INSERT INTO @lease_store (kind, lease, id, address, instance)
+            SELECT $2, lease, id, address, instance FROM @lease_store WHERE kind = $1 ON CONFLICT (kind, lease) DO NOTHING";
+        const DELETE_STORE: &str = "DELETE FROM @lease_store WHERE kind = $1";
+        const COPY_SUSPECTS: &str = "INSERT INTO @suspect (kind, work, crashes, interruptions, marked_at)
+            SELECT $2, work, crashes, interruptions, marked_at FROM @suspect WHERE kind = $1 ON CONFLICT (kind, work) DO NOTHING";
+        const DELETE_SUSPECTS: &str = "DELETE FROM @suspect WHERE kind = $1";
+        // The results of these runs can no longer be committed.
+        const DELETE_RUNS: &str = "DELETE FROM @task_run WHERE kind = $1";
+        for copy in [COPY_STORE, COPY_SUSPECTS] {
+            self.change(copy, &[]).await?;
+        }
+        for delete in [DELETE_STORE, DELETE_SUSPECTS, DELETE_RUNS] {
+            self.run(delete, &[self.old]).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns their number.
+    pub(crate) async fn move_states(&self) -> Result<usize, Fault> {
+        const STATES: &str = "SELECT key FROM @state @indexed_by(state_pkey)
+            WHERE kind = $1 AND key > $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
+        const MOVE_STATES: &str =
+            "UPDATE @state @indexed_by(state_pkey) SET kind = $2 WHERE kind = $1 AND key BETWEEN $3 AND $4";
+        self.move_keys(STATES, MOVE_STATES).await
+    }
+
+    pub(crate) async fn move_alarms(&self) -> Result<(), Fault> {
+        const ALARMS: &str = "SELECT key FROM @alarm WHERE kind = $1 AND key > $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
+        const MOVE_ALARMS: &str = "UPDATE @alarm SET kind = $2 WHERE kind = $1 AND key BETWEEN $3 AND $4";
+        self.move_keys(ALARMS, MOVE_ALARMS).await.map(drop)
+    }
+
+    async fn move_keys(&self, list: &'static str, update: &'static str) -> Result<usize, Fault> {
+        let mut moved = 0;
+        let mut after = String::new();
+        loop {
+            let page = self.page::<1>(list, &[self.old, &after]).await?;
+            let Some(([first], [last])) = page.first().zip(page.last()) else { return Ok(moved) };
+            self.change(update, &[first, last]).await?;
+            moved += page.len();
+            after.clone_from(last);
+        }
+    }
+
+    /// Renames receivers and senders. No index has the senders, so this visits the rows of all kinds. Each row keeps its id, and so its
+    /// place in its mailbox. Returns how many rows were for the old name.
+    pub(crate) async fn move_messages(&self) -> Result<usize, Fault> {
+        const MESSAGES: &str = "SELECT id, kind, sender_kind FROM @message
+            WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
+        const MOVE_MESSAGES: &str = "UPDATE @message
+            SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
+            WHERE id BETWEEN CAST($3 AS bigint) AND CAST($4 AS bigint) AND (kind || '' = $1 OR sender_kind = $1)";
+        let mut moved = 0;
+        let mut after = "0".to_owned();
+        loop {
+            let page = self.page::<3>(MESSAGES, &[&after]).await?;
+            let Some(([first, ..], [last, ..])) = page.first().zip(page.last()) else { return Ok(moved) };
+            if page.iter().any(|[_, kind, sender]| kind == self.old || sender == self.old) {
+                self.change(MOVE_MESSAGES, &[first, last]).await?;
+            }
+            moved += page.iter().filter(|[_, kind, _]| kind == self.old).count();
+            after.clone_from(last);
+        }
+    }
+
+    /// No index of the receipts begins with the kind, so this visits those of all kinds.
+    pub(crate) async fn move_receipts(&self) -> Result<(), Fault> {
+        const RECEIPTS: &str = "SELECT call_id, kind, key FROM @receipt @indexed_by(receipt_pkey)
+            WHERE (call_id, kind, key) > ($1, $2, $3) ORDER BY call_id, kind, key LIMIT (SELECT CAST($4 AS bigint))";
+        const RECEIPTS_WITHIN: &str = "UPDATE @receipt @indexed_by(receipt_pkey) SET kind = $2
+            WHERE call_id = $3 AND kind = $1 AND key BETWEEN $4 AND $5";
+        const RECEIPTS_BETWEEN: &str = "UPDATE @receipt @indexed_by(receipt_pkey) SET kind = $2
+            WHERE call_id > $3 AND call_id < $4 AND kind || '' = $1";
+        let ranges = Ranges { within: RECEIPTS_WITHIN, between: RECEIPTS_BETWEEN };
+        let mut after = <[String; 3]>::default();
+        loop {
+            let page = self.page::<3>(RECEIPTS, &after.each_ref().map(String::as_str)).await?;
+            let Some(last) = page.last() else { return Ok(()) };
+            let own = page.iter().filter(|[_, kind, _]| kind == self.old);
+            let own: Vec<_> = own.map(|[id, _, key]| [id.as_str(), key.as_str()]).collect();
+            self.change_ranges(&ranges, &[], &own).await?;
+            after.clone_from(last);
+        }
+    }
+
+    /// Renames the entries of `kind` if that is the old name, and the senders in them in any case.
+    pub(crate) async fn move_history(&self, kind: &str) -> Result<(), Fault> {
+        const ENTRIES: &str = "SELECT key, sequence, sender_kind FROM @history @indexed_by(history_pkey)
+            WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint)) ORDER BY key, sequence LIMIT (SELECT CAST($4 AS bigint))";
+        const ENTRIES_WITHIN: &str = "UPDATE @history @indexed_by(history_pkey)
+            SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
+            WHERE kind = $3 AND key = $4 AND sequence BETWEEN CAST($5 AS bigint) AND CAST($6 AS bigint)
+                AND (kind || '' = $1 OR sender_kind = $1)";
+        const ENTRIES_BETWEEN: &str = "UPDATE @history @indexed_by(history_pkey)
+            SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
+            WHERE kind = $3 AND key > $4 AND key < $5 AND (kind || '' = $1 OR sender_kind = $1)";
+        let ranges = Ranges { within: ENTRIES_WITHIN, between: ENTRIES_BETWEEN };
+        let mut after = [String::new(), "0".to_owned()];
+        loop {
+            let page = self.page::<3>(ENTRIES, &[kind, &after[0], &after[1]]).await?;
+            let Some([last_key, last_sequence, _]) = page.last() else { return Ok(()) };
+            let own = page.iter().filter(|[_, _, sender]| kind == self.old || sender == self.old);
+            let own: Vec<_> = own.map(|[key, sequence, _]| [key.as_str(), sequence.as_str()]).collect();
+            self.change_ranges(&ranges, &[kind], &own).await?;
+            after = [last_key.clone(), last_sequence.clone()];
+        }
+    }
+
+    /// Changes the rows of one page, which are given by their major and minor values. The first and the last major value can have any
+    /// number of rows beyond the page. `scope` comes before the bounds in each statement.
+    async fn change_ranges(&self, ranges: &Ranges, scope: &[&str], rows: &[[&str; 2]]) -> Result<(), Fault> {
+        let mut runs = rows.chunk_by(|a, b| a[0] == b[0]);
+        let first = runs.next();
+        let last = runs.next_back();
+        for run in first.into_iter().chain(last) {
+            let [major, lowest] = run[0];
+            let [_, highest] = run[run.len() - 1];
+            self.change(ranges.within, &[scope, &[major, lowest, highest]].concat()).await?;
+        }
+        if runs.next().is_some() {
+            let [above, _] = rows[0];
+            let [below, _] = rows[rows.len() - 1];
+            self.change(ranges.between, &[scope, &[above, below]].concat()).await?;
+        }
+        Ok(())
+    }
+}

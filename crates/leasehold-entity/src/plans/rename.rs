@@ -1,0 +1,44 @@
+//! The statements that rename a kind. Both names are equal here, so that the rows stay as the other requests need them.
+
+use super::{
+    Observer,
+    requests::{LOOKUP, Requests},
+    sources,
+    tables::{HOT, ROWS},
+};
+
+const FILE: &str = "database/rename.rs";
+
+impl<O: Observer> Requests<'_, O> {
+    pub(super) async fn renaming(&mut self) {
+        // An update has no order that sets the primary key apart. So misleading statistics can let PostgreSQL take another index.
+        let by_any_index = if O::IS_POSTGRES { 4 * ROWS } else { LOOKUP };
+        let statements: [(&str, u64, &[&str]); 22] = [
+            ("KINDS", LOOKUP, &["group"]),
+            ("RESERVE", LOOKUP, &["new", "mark"]),
+            ("MARK", LOOKUP, &["new", "mark", "mark"]),
+            ("RELEASE", LOOKUP, &["new", "mark"]),
+            ("FENCE", LOOKUP, &["absent"]),
+            ("COPY_STORE", LOOKUP, &["absent", "new"]),
+            ("DELETE_STORE", LOOKUP, &["absent"]),
+            ("COPY_SUSPECTS", LOOKUP, &["absent", "new"]),
+            ("DELETE_SUSPECTS", LOOKUP, &["absent"]),
+            ("DELETE_RUNS", LOOKUP, &["absent"]),
+            ("STATES", LOOKUP, &["k", "5", "4"]),
+            ("MOVE_STATES", LOOKUP, &["k", "k", "555", "556"]),
+            ("ALARMS", LOOKUP, &["k", "5", "4"]),
+            ("MOVE_ALARMS", by_any_index, &["k", "k", "555", "556"]),
+            ("MESSAGES", LOOKUP, &["700", "4"]),
+            ("MOVE_MESSAGES", LOOKUP, &["k", "k", "700", "702"]),
+            ("RECEIPTS", LOOKUP, &["welcome", "k", "5", "4"]),
+            ("RECEIPTS_WITHIN", by_any_index, &["k", "k", "welcome", "555", "556"]),
+            ("RECEIPTS_BETWEEN", LOOKUP, &["k", "k", "555", "556"]),
+            ("ENTRIES", LOOKUP, &["k", HOT, "700", "4"]),
+            ("ENTRIES_WITHIN", LOOKUP, &["k", "k", "k", HOT, "700", "702"]),
+            ("ENTRIES_BETWEEN", LOOKUP, &["k", "k", "k", "555", "556"]),
+        ];
+        for (name, most_reads, values) in statements {
+            self.query(&format!("{name} in {FILE}"), most_reads, sources::constant(FILE, name), values).await;
+        }
+    }
+}
