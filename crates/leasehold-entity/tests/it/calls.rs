@@ -343,7 +343,3 @@ async fn a_remote_caller_gets_replies_failures_and_events() {
     assert_eq!(add(&ada, "tea").await, Ok(1));
     assert_eq!(within(events.recv()).await.unwrap().value, "tea");
 }
-#[path = "renaming.rs"]
-mod renaming;
-#[path = "resharding.rs"]
-mod resharding;

@@ -41,7 +41,9 @@ mod proof;
 mod rejections;
 #[cfg(feature = "_all-tests")]
 mod released;
+mod renaming;
 mod repairs;
+mod resharding;
 mod restores;
 mod retention;
 mod sharing;

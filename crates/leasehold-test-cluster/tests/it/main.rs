@@ -27,6 +27,7 @@ mod regrouping;
 mod rejections;
 mod repairs;
 mod replay;
+mod resharding;
 mod scripts;
 mod shards;
 mod stack;

@@ -206,5 +206,3 @@ async fn check_tables(cluster: &Cluster, shards: u32) -> Result<(), BoxError> {
     until_count(PATIENCE, "I20", "@owner WHERE fence > 0", shards as usize + 1).await;
     Ok(())
 }
-#[path = "resharding.rs"]
-mod resharding;
