@@ -148,9 +148,9 @@ impl Site {
         out
     }
 
-    /// The output of a list that says that it is cut.
+    /// The output of a command that also prints this note.
     #[track_caller]
-    fn cut(&self, line: &str, note: &str) -> String {
+    fn noted(&self, line: &str, note: &str) -> String {
         let (code, out, err) = output(&mut self.command(line));
         assert!(code == 0 && err.contains(note), "{line}: {code} {err}");
         out
@@ -303,7 +303,7 @@ fn the_history_comes_in_pages(site: &Site, service: &Service) {
             .collect()
     };
     assert!(numbers("").into_iter().eq((1..=2500).rev()));
-    let page = site.cut("entity history cart long --after 7 --limit 1001", "go on with --after 1008");
+    let page = site.noted("entity history cart long --after 7 --limit 1001", "go on with --after 1008");
     assert!(page.lines().map(|line| line.split(' ').next().unwrap().parse::<i64>().unwrap()).eq(8..=1008));
     assert_eq!(numbers(" --before 3"), [2, 1]);
     site.text("entity erase cart long");
@@ -328,7 +328,7 @@ fn stuck_work_is_found_and_repaired(site: &Site, service: &Service) {
         json!([stuck.len(), stuck[0]["key"], stuck[0]["waiting"], stuck[0]["error"]]),
         json!([1, "eve", 3, "why"])
     );
-    let fullest = site.cut("entity stuck cart --by count -n 1", "only the first");
+    let fullest = site.noted("entity stuck cart --by count -n 1", "only the first");
     assert!(fullest.lines().nth(1).unwrap().starts_with("eve  3"));
     assert_eq!(site.json("entity stuck cart --by age").len(), 2);
     assert_eq!(site.json("entity backlog cart")[0]["failing"], 2);
@@ -339,7 +339,7 @@ fn stuck_work_is_found_and_repaired(site: &Site, service: &Service) {
         site.json(&format!("entity set-aside cart {}", messages[0]["id"]))[0]["due_at_ms"],
         Value::Null
     );
-    assert_eq!(site.json("entity retry cart --all").len(), 1);
+    assert_eq!(site.noted("entity retry cart --all", "overtake a dead letter").lines().count(), 1);
     eventually("the mailbox goes on", || service.items("eve") == ["retried", "last"]);
     site.text(&format!("entity drop cart {}", messages[0]["id"]));
     let (code, out, err) = output(&mut site.command("entity set-aside cart --key eve"));
@@ -357,7 +357,10 @@ fn keys_come_in_pages(site: &Site) {
     keys.sort();
     assert_eq!(site.text("entity list cart"), format!("ada\n{}", keys.concat()));
     assert_eq!(site.text("entity list cart --prefix key-250"), "key-250\nkey-2500\n");
-    assert_eq!(site.cut("entity list cart --after key-1 --limit 1001", "more keys"), keys[1..1002].concat());
+    assert_eq!(
+        site.noted("entity list cart --after key-1 --limit 1001", "more keys"),
+        keys[1..1002].concat()
+    );
 }
 
 fn dead_letters_are_revived_or_dropped(site: &Site, service: &Service) {
