@@ -3,6 +3,7 @@
 mod browser;
 mod chromium;
 mod entities;
+mod incident;
 mod leases;
 mod limits;
 mod outages;

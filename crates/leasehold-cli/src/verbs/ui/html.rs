@@ -152,11 +152,16 @@ pub(super) fn badge(word: &str) -> Markup {
     html! { span class={ "badge " (tone(word)) } { (word) } }
 }
 
+/// A count that should be zero.
+pub(super) fn trouble(count: u64) -> Markup {
+    html! { span class=[(count > 0).then_some("badge bad")] { (count) } }
+}
+
 pub(super) fn tone(word: &str) -> &'static str {
     match word.split(' ').next().unwrap_or_default() {
         "held" | "active" | "ok" | "done" | "running" => "good",
         "crashed" | "expired" | "forced" | "failed" | "overdue" | "missed" | "ahead" | "quarantined"
-        | "absent" => "bad",
+        | "absent" | "dead" => "bad",
         "reserved" | "draining" | "paused" | "retrying" | "interrupted" => "warn",
         _ => "plain",
     }

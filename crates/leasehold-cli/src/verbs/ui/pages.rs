@@ -1,5 +1,6 @@
 //! The pages, and the parameters of a request.
 
+pub(super) mod causes;
 pub(super) mod entity;
 pub(super) mod groups;
 mod keys;

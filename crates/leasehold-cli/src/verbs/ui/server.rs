@@ -63,6 +63,7 @@ async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
         ("/group", Ok(query)) => pages::groups::page(console, query).await,
         ("/schedule", Ok(query)) => pages::schedules::page(console, query).await,
         ("/kind", Ok(query)) => pages::kinds::page(console, query).await,
+        ("/cause", Ok(query)) => pages::causes::page(console, query).await,
         ("/entity", Ok(query)) => pages::entity::page(console, query).await,
         _ => Err(Problem::NotFound("The console has no such page.".into())),
     };

@@ -39,7 +39,7 @@ impl TableRow {
             tr id=[&self.id] {
                 @for (at, (cell, heading)) in self.cells.iter().zip(headings).enumerate() {
                     @if at == 0 {
-                        th scope="row" { (cell) }
+                        th scope="row" data-label=(heading) { (cell) }
                     } @else if at == last {
                         td data-label=(heading) colspan=[span_of_last] { (cell) }
                     } @else {

@@ -3,6 +3,7 @@
 use super::{
     Console, HOSTILE,
     chromium::Chromium,
+    incident,
     leases::member,
     service::{Service, Step},
 };
@@ -49,6 +50,38 @@ fn extended_a_browser_follows_a_crash_and_reaches_a_repair() {
     browser.screenshot("outage");
 }
 
+#[test]
+#[ignore = "needs Chromium"]
+fn extended_an_incident_with_1000_keys_fits_a_desktop_and_a_phone() {
+    let mut browser = Chromium::start();
+    let store = incident::stage([600, 300, 100]);
+    let _service = Service::start(&store.url(), &store.url(), u32::MAX);
+    let console = Console::start(&["--store", &store.url(), "--database", &store.url()]);
+    console.wait_for("/", 200, "shop leads 4");
+    let cause = console.get("/kind?name=order").link("message Note");
+    let pages = [
+        ("overview", "/", "Dead letters"),
+        ("search", "/?prefix=o-001", "o-0010"),
+        ("kind", "/kind?name=order", "Failures by cause"),
+        ("cause", &cause, "oldest of 1200"),
+        ("entity", "/entity?kind=order&key=o-0017", "History"),
+    ];
+    // A table can scroll by itself, so the width of the page would not tell.
+    let nothing_is_hidden = "[...document.querySelectorAll('th, td, dd, button')].every((it) => it.getBoundingClientRect().right <= innerWidth)";
+    for (name, path, text) in pages {
+        browser.call("Page.navigate", json!({ "url": format!("http://{}{path}", console.address) }));
+        browser.wait_for_text(text);
+        for (width, height) in [(1280, 1000), (390, 1200)] {
+            browser.set_size(width, height);
+            assert_eq!(browser.evaluate(nothing_is_hidden), true, "{name} at {width} px");
+            for scheme in ["light", "dark"] {
+                browser.set_colour_scheme(scheme);
+                browser.screenshot(&format!("incident-{name}-{width}-{scheme}"));
+            }
+        }
+    }
+}
+
 fn a_crash_shows_while_the_user_types(browser: &mut Chromium, store: &Store) {
     browser.evaluate("document.querySelector('input').focus()");
     browser.call("Input.insertText", json!({ "text": "typed" }));
@@ -83,17 +116,15 @@ fn the_keyboard_reaches_a_command(browser: &mut Chromium) {
     let before = browser.evaluate(read);
     browser.wait_until(&format!("{read} != {before}"));
     browser.activate("Copy");
+    // The timer can get its id before or after the message that fails.
     browser.wait_until(
-        "navigator.clipboard.readText().then((text) => text.startsWith('leasehold entity retry order 3'))",
+        "navigator.clipboard.readText().then((text) => /^leasehold entity retry order [34] /.test(text))",
     );
     assert_eq!(browser.evaluate("document.images.length"), 0);
     browser.screenshot("entity");
 
     browser.set_size(400, 800);
-    browser.call(
-        "Emulation.setEmulatedMedia",
-        json!({ "features": [{ "name": "prefers-color-scheme", "value": "dark" }] }),
-    );
+    browser.set_colour_scheme("dark");
     assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), 400);
     browser.screenshot("narrow");
     browser.set_size(1200, 800);

@@ -29,6 +29,7 @@ fn a_stuck_key_is_found_and_the_commands_repair_it() {
     for page in [&kind, &entity] {
         assert!(!page.html.contains("<img") && !page.html.contains("canary"), "{}", page.html);
     }
+    console.get(&entity.link("message Fail")).has(200, &["Failing 1 Dead letters 0", HOSTILE]);
     entity.run("Retry now");
     entity.run("Make it a dead letter");
     console.wait_for("/", 200, "order orders 0 0 0 0 1");
@@ -45,6 +46,7 @@ fn the_overview_finds_a_key_with_or_without_a_state() {
     console.wait_for("/", 200, "order orders 0 0 0 0 1");
     let found = console.wait_for("/?prefix=o-17", 200, "Kind Keys order o-17 o-170");
     assert!(!found.has(200, &["Kinds No name matches"]).text.contains("There are no"), "{}", found.text);
+    console.get("/?prefix=o-").has(200, &["order o-17 o-170"]);
     let entity = console.get(&found.link("o-17"));
     assert!(entity.has(200, &["no stored state"]).html.contains("@db/app\nin a second line"));
     for prefix in ["o-18".to_owned(), "x".repeat(1000)] {
@@ -97,7 +99,7 @@ fn with_many_keys(count: u32) {
     console.get("/").has(200, &["start the console with --store", "order orders"]);
     let first = console.get("/kind?name=order");
     assert!(first.has(200, &["k0000100 Next keys"]).html.len() < 20_000);
-    console.get(&first.link("Next keys")).has(200, &["Filter k0000101", "k0000200 Next keys"]);
+    console.get(&first.link("Next keys")).has(200, &["Open k0000101", "k0000200 Next keys"]);
     let last = format!("k{count:07}");
     let found = console.get(&format!("/kind?name=order&prefix={last}"));
     console.get(&found.link(&last)).has(200, &["Owner unknown", "State []"]);

@@ -48,7 +48,8 @@ fn a_read_only_role_of_postgres_reads_everything_but_not_from_a_standby() {
     the_store_is_read(&owner, &reader);
 
     let console = Console::start(&["--store", &reader, "--database", &format!("{reader}&migrate=true")]);
-    console.wait_for("/kind?name=order", 200, "Revive all");
+    let kind = console.wait_for("/kind?name=order&prefix=1", 200, "Revive it");
+    console.get(&kind.link("message Fail")).has(200, &["Failing 0 Dead letters 1", "17 dead letter"]);
     let entity = console.get("/entity?kind=order&key=17");
     entity.has(200, &["Owner shop", "message Note - [\"tea\"]", "LEASEHOLD_DATABASE"]);
     assert!(!entity.command("Revive it").contains("postgres"));

@@ -48,9 +48,14 @@ fn only_reads_that_name_a_loopback_host_are_answered() {
     console.send("POST / HTTP/1.1\r\nHost: localhost").has(405, &["read-only"]);
 
     console.get("/nowhere").has(404, &["no such page"]);
-    for path in
-        ["/lease", "/lease?name=%00", "/group?name=a&from=x", "/kind?name=a&order=x", "/entity?kind=a"]
-    {
+    for path in [
+        "/lease",
+        "/lease?name=%00",
+        "/group?name=a&from=x",
+        "/kind?name=a&order=x",
+        "/entity?kind=a",
+        "/cause?kind=a",
+    ] {
         console.get(path).has(400, &[]);
     }
     for path in ["/lease?name=a", "/group?name=a", "/schedule?name=a"] {

@@ -45,7 +45,8 @@ impl Entity for Order {
 
 pub(super) struct Service {
     database: String,
-    _running: (Node, Network, Shards),
+    node: Node,
+    _running: (Network, Shards),
 }
 
 impl Service {
@@ -63,7 +64,12 @@ impl Service {
                 host.serve(&network, node.shards("orders", 4).settle(Duration::ZERO).ttl(TTL)).await?;
             Ok::<_, BoxError>((node, network, shards))
         };
-        Self { database: database.to_owned(), _running: block_on(Box::pin(start)).unwrap() }
+        let (node, network, shards) = block_on(Box::pin(start)).unwrap();
+        Self { database: database.to_owned(), node, _running: (network, shards) }
+    }
+
+    pub(super) fn stop(self) {
+        _ = block_on(self.node.shutdown(TTL));
     }
 
     pub(super) fn send(&self, key: &str, step: &Step) {

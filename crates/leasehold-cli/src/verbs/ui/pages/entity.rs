@@ -1,6 +1,6 @@
 //! The page of one entity: its state, its waiting work and its history.
 
-use super::{Query, messages};
+use super::{Query, causes, messages};
 use crate::{
     cli::TraceUrl,
     escape,
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 use leasehold::store::name::masked;
-use leasehold_entity::extension::admin::{Admin, Cursor, Entity, HistoryRow};
+use leasehold_entity::extension::admin::{Admin, Cursor, Entity, Filter, HistoryRow};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -36,17 +36,25 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         Err(problem) => return Ok(page.with_problem(&problem)),
     };
     let lease = &entity.lease;
-    let (owner, history) = tokio::join!(
+    let unfiltered = Filter::default();
+    let (owner, failures, history) = tokio::join!(
         sources.read_store(|store| async move { Ok(Row::of(&store.inspect(lease).await?, &[])) }),
+        causes::read(sources, kind, Some(key), &unfiltered),
         sources.read_database(|admin| read_history(admin, kind, key, before)),
     );
     let commands = Commands::of_database(sources);
     page.add(details(&entity, owner.as_ref().ok()));
-    if entity.alarm.as_ref().is_some_and(|alarm| alarm.failures > 0) {
-        let of_key = format!("--key={}", command::quote(key));
-        page.add(commands.show("Retry all that has failed", "entity retry", &[kind], &of_key));
-    }
     page.add_read(&owner, |_| Markup::default());
+    // The lists below are cut, and a failing timer or task can be behind the cut.
+    if !failures.as_ref().is_ok_and(|failures| failures.groups.is_empty()) {
+        let of_key = format!("--key={}", command::quote(key));
+        page.add_section("Failures by cause", &failures, |failures| {
+            html! {
+                (causes::summary(kind, "", failures))
+                details #repair-all { summary { "Repair this key" } (causes::resume(kind, &of_key, &commands)) }
+            }
+        });
+    }
     page.add(html::section("State", &state(&entity, &commands)));
     let [timers, tasks, waiting, dead] = &entity.rows;
     for (heading, rows) in [("Messages", waiting), ("Tasks", tasks), ("Timers", timers)] {
@@ -57,13 +65,15 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     if !dead.is_empty() {
         page.add(html::section("Dead letters", &messages::dead_letters(kind, dead, &commands)));
     }
-    page.add(match entity.rows.iter().all(Vec::is_empty) {
-        true => html::section(
-            "Waiting work",
-            &html::note("There are no messages, tasks, timers or dead letters."),
-        ),
-        false => commands.hint(),
-    });
+    if entity.rows.iter().any(|rows| rows.len() > messages::MAX_ROWS) {
+        page.add(commands.show("List more", "entity show", &[kind, key], "--limit=1000"));
+    }
+    if entity.rows.iter().all(Vec::is_empty) {
+        let nothing = html::note("There are no messages, tasks, timers or dead letters.");
+        page.add(html::section("Waiting work", &nothing));
+    } else {
+        page.add(commands.hint());
+    }
     page.add_section("History", &history, |(rows, next)| {
         turns(&entity, rows, *next, console.trace_url.as_ref())
     });
@@ -97,6 +107,7 @@ fn details(entity: &Entity, lease: Option<&Row>) -> Markup {
             Some(alarm) => {
                 (html::time(alarm.due_at_ms))
                 @if alarm.failures > 0 { ", failures: " (alarm.failures) }
+                @if alarm.failing_since_at_ms.is_some() { ", since " (html::time(alarm.failing_since_at_ms)) }
                 @if let Some(error) = &alarm.error { div.error { (html::error(error)) } }
             }
             None => "-",

@@ -1,6 +1,6 @@
 //! Finds a key in all kinds, for the overview.
 
-use super::kinds;
+use super::{causes, kinds};
 use crate::verbs::ui::{
     html,
     sources::Problem,
@@ -8,22 +8,26 @@ use crate::verbs::ui::{
 };
 use leasehold_entity::extension::admin::{self, Admin};
 use maud::{Markup, html};
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// So many keys fit into a line or two. The page of the kind has the others.
 const KEYS_OF_KIND: usize = 10;
+/// A few failures are enough to fill that line, and every kind is searched.
+const MAX_EXAMINED: u64 = 20;
 
-/// Each kind that has such keys, with the first of them. A key that equals `prefix` is the very first.
+/// Each kind that has such keys, with some of them. A key that equals `prefix` is the very first.
 pub(super) async fn find(admin: Arc<Admin>, prefix: &str) -> Result<Vec<(String, Vec<String>)>, Problem> {
     let mut found = Vec::new();
     for admin::Kind { kind, .. } in admin.kinds().await? {
-        let mut keys = admin.keys(&kind, prefix, "", KEYS_OF_KIND + 1).await?;
-        // A key whose first message fails has no state.
-        if keys.first().is_none_or(|first| first != prefix) && has_work(&admin, &kind, prefix).await? {
-            keys.insert(0, prefix.to_owned());
+        let mut keys = BTreeSet::from_iter(admin.keys(&kind, prefix, "", KEYS_OF_KIND + 1).await?);
+        // A key has no state while its first message waits or fails.
+        let failures = admin.failures(&kind, None, &causes::filter(prefix), MAX_EXAMINED).await?;
+        keys.extend(failures.groups.into_iter().flat_map(|cause| cause.examples).map(|work| work.key));
+        if !keys.contains(prefix) && has_work(&admin, &kind, prefix).await? {
+            keys.insert(prefix.to_owned());
         }
         if !keys.is_empty() {
-            found.push((kind, keys));
+            found.push((kind, Vec::from_iter(keys)));
         }
     }
     Ok(found)
@@ -43,7 +47,7 @@ pub(super) fn summary(found: &[(String, Vec<String>)], prefix: &str) -> Markup {
         let links = html! {
             ul.keys {
                 @for key in keys.iter().take(KEYS_OF_KIND) { li { (html::entity_link(kind, key)) } }
-                @if keys.len() > KEYS_OF_KIND { li { a href={ (kinds::href(kind, prefix)) "#keys" } { "More keys" } } }
+                @if keys.len() > KEYS_OF_KIND { li { a href=(kinds::href(kind, prefix)) { "More keys" } } }
             }
         };
         row![html::link("/kind", kind), links]

@@ -1,6 +1,6 @@
-//! Kinds of entities: their backlogs, and the page of one with its stuck keys, dead letters and keys.
+//! Kinds of entities: their backlogs, and the page of one with its failures, stuck keys, dead letters and keys.
 
-use super::{Query, messages};
+use super::{Query, causes, messages};
 use crate::verbs::ui::{
     Console,
     command::Commands,
@@ -8,7 +8,7 @@ use crate::verbs::ui::{
     sources::Problem,
     table::{row, table, wide},
 };
-use leasehold_entity::extension::admin::{Action, Admin, Backlog, Kind, Order, Selection, StuckKeys};
+use leasehold_entity::extension::admin::{Admin, Backlog, Kind, Message, Order, StuckKeys};
 use maud::{Markup, html};
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -54,7 +54,6 @@ pub(super) async fn read_all(
 }
 
 pub(super) fn summary(kinds: &Kinds, if_empty: &str) -> Markup {
-    let trouble = |count: u64| html! { span class=[(count > 0).then_some("badge bad")] { (count) } };
     let rows = kinds.shown.iter().map(|(kind, backlog)| {
         row![
             html! { (html::link("/kind", &kind.kind)) @if backlog.is_partial { " *" } },
@@ -62,8 +61,8 @@ pub(super) fn summary(kinds: &Kinds, if_empty: &str) -> Markup {
             backlog.messages,
             backlog.timers,
             backlog.tasks,
-            trouble(backlog.failing),
-            trouble(backlog.dead_letters),
+            html::trouble(backlog.failing),
+            html::trouble(backlog.dead_letters),
             html::time(backlog.oldest_due_at_ms),
         ]
     });
@@ -96,37 +95,64 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         _ => return Err(Problem::BadRequest("The order must be failures, age or count.".into())),
     };
     let mut page = Page::new("Kind", name);
-    let read = console.sources.read_database(|admin| async move {
+    let sources = &console.sources;
+    let filter = &causes::filter(prefix);
+    let read = sources.read_database(|admin| async move {
         let layout = admin.layout(name).await?;
         let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
         let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], total: 1, counted: 1 };
-        let which = Selection { kind: name, key: None, id: None };
-        let dead = admin.act(&which, Action::List, messages::MAX_ROWS + 1).await?;
+        let dead = admin.dead_letters(name, filter, messages::MAX_ROWS + 1).await?;
         Ok((kinds, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
     });
     let (kinds, dead, keys) = match read.await {
         Ok(read) => read,
         Err(problem) => return Ok(page.with_problem(&problem)),
     };
-    // In a large backlog this takes longest, and its time limit must not hide the rest.
-    let stuck = console
-        .sources
-        .read_database(|admin| async move { Ok(admin.stuck(name, order, MAX_STUCK).await?) })
-        .await;
-    let commands = Commands::of_database(&console.sources);
-    let dead_letters = html! {
-        (messages::dead_letters(name, &dead, &commands))
-        @if dead.len() > messages::MAX_ROWS { (commands.show("List all", "entity dead-letters", &[name], "")) }
-        @if !dead.is_empty() { (commands.show("Revive all", "entity revive", &[name], "--all")) (commands.hint()) }
-    };
+    // In a large backlog these take longest, and their time limits must not hide the rest.
+    let (failures, stuck) = tokio::join!(
+        causes::read(sources, name, None, filter),
+        sources.read_database(|admin| async move {
+            Ok(admin.stuck_with_prefix(name, prefix, order, MAX_STUCK).await?)
+        }),
+    );
+    let commands = Commands::of_database(sources);
     page.add(summary(&kinds, ""));
-    page.add_section("Stuck keys", &stuck, |stuck| stuck_keys(name, order_name, stuck));
-    page.add(html::section("Dead letters", &dead_letters));
+    page.add(key_filter("/kind", &[("name", name), ("order", order_name)], prefix));
+    page.add_section("Failures by cause", &failures, |failures| {
+        causes::of_kind(name, prefix, failures, &commands)
+    });
+    page.add_section("Stuck keys", &stuck, |stuck| stuck_keys(name, prefix, order_name, stuck));
+    page.add(html::section("Dead letters", &dead_letters(name, prefix, &dead, &commands)));
     page.add(html::section("Keys", &key_list(name, prefix, &keys)));
     Ok(page)
 }
 
-fn stuck_keys(kind: &str, order: &str, stuck: &StuckKeys) -> Markup {
+/// The form that limits the page at `path` to some keys. It keeps the other `parameters`.
+pub(super) fn key_filter(path: &str, parameters: &[(&str, &str)], prefix: &str) -> Markup {
+    html! {
+        div.filter {
+            form role="search" action=(path) {
+                @for (name, value) in parameters { input type="hidden" name=(name) value=(value); }
+                label { "Keys that begin with " input name="prefix" value=(prefix); }
+                button { "Filter" }
+            }
+            @if !prefix.is_empty() {
+                p { "The lists and commands below leave other keys out. " a href=(html::href(path, parameters)) { "Show all" } }
+            }
+        }
+    }
+}
+
+fn dead_letters(kind: &str, prefix: &str, dead: &[Message], commands: &Commands) -> Markup {
+    html! {
+        (messages::dead_letters(kind, dead, commands))
+        @if dead.len() > messages::MAX_ROWS {
+            (commands.show("List all", "entity dead-letters", &[kind], &causes::options(None, prefix)))
+        }
+    }
+}
+
+fn stuck_keys(kind: &str, prefix: &str, order: &str, stuck: &StuckKeys) -> Markup {
     let rows = stuck.keys.iter().map(|stuck| {
         let error =
             html! { span.error { (stuck.error.as_deref().map_or_else(|| "-".to_owned(), html::error)) } };
@@ -146,10 +172,13 @@ fn stuck_keys(kind: &str, order: &str, stuck: &StuckKeys) -> Markup {
     html! {
         nav aria-label="Order of the stuck keys" {
             @for (name, label) in ORDERS {
-                a href=(html::href("/kind", &[("name", kind), ("order", name)])) aria-current=[(name == order).then_some("true")] { (label) }
+                a href=(html::href("/kind", &[("name", kind), ("prefix", prefix), ("order", name)])) aria-current=[(name == order).then_some("true")] { (label) }
             }
         }
         (table(&["Key", "Waiting", "Failures", "Since (UTC)", "Last error"], rows, if_empty))
+        @if stuck.has_more {
+            p.note { "These are only the first " (MAX_STUCK) " keys in this order. Filter by the beginning of a key to see others." }
+        }
         @if stuck.is_partial { (html::note("Only a part of the backlog was examined, so other keys may be worse off.")) }
     }
 }
@@ -160,11 +189,6 @@ fn key_list(kind: &str, prefix: &str, keys: &[String]) -> Markup {
             input type="hidden" name="kind" value=(kind);
             label { "Key " input name="key" required; }
             button { "Open" }
-        }
-        form role="search" action="/kind#keys" {
-            input type="hidden" name="name" value=(kind);
-            label { "Keys that begin with " input name="prefix" value=(prefix); }
-            button { "Filter" }
         }
         ul.keys { @for key in keys.iter().take(MAX_KEYS) { li { (html::entity_link(kind, key)) } } }
         @if keys.is_empty() { (html::note("No such key has a state.")) }

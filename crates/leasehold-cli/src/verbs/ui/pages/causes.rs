@@ -1,0 +1,193 @@
+//! Failures by their cause: the table of a kind, the page of one cause, and the commands that repair many keys.
+//!
+//! The verbs call the failures of one cause a group. On these pages, a group is one of shards.
+
+use super::{Query, kinds};
+use crate::verbs::ui::{
+    Console,
+    command::{self, Commands},
+    html::{self, Page, badge},
+    sources::{Problem, Sources},
+    table::{row, table, wide},
+};
+use leasehold_entity::extension::admin::{Failures, Filter, Group};
+use maud::{Markup, html};
+
+/// So many causes fill a screen, and each may have an error of 1,000 bytes.
+const MAX_CAUSES: usize = 20;
+/// How many rows of each sort are examined. A page is read every few seconds, so this is less than the verbs examine.
+const MAX_EXAMINED: u64 = 10_000;
+
+/// Selects the keys that begin with `prefix`.
+pub(super) fn filter(prefix: &str) -> Filter {
+    Filter { prefix: (!prefix.is_empty()).then(|| prefix.to_owned()), ..Filter::default() }
+}
+
+/// The options of a command that selects the same work as a page.
+pub(super) fn options(cause: Option<&str>, prefix: &str) -> String {
+    let mut options = Vec::from_iter(cause.map(|id| format!("--group={}", command::quote(id))));
+    if !prefix.is_empty() {
+        options.push(format!("--prefix={}", command::quote(prefix)));
+    }
+    options.join(" ")
+}
+
+pub(super) async fn read(
+    sources: &Sources,
+    kind: &str,
+    key: Option<&str>,
+    filter: &Filter,
+) -> Result<Failures, Problem> {
+    let read = sources.read_database(|admin| async move {
+        admin.layout(kind).await?;
+        Ok(admin.failures(kind, key, filter, MAX_EXAMINED).await?)
+    });
+    read.await
+}
+
+/// Such as `message Pay`.
+fn title(cause: &Group) -> String {
+    match &cause.variant {
+        Some(variant) => format!("{} {variant}", cause.trigger),
+        None => cause.trigger.clone(),
+    }
+}
+
+/// The links keep the filter `prefix`.
+pub(super) fn summary(kind: &str, prefix: &str, failures: &Failures) -> Markup {
+    let rows = failures.groups.iter().take(MAX_CAUSES).map(|cause| {
+        let target = html::href("/cause", &[("kind", kind), ("id", &cause.id), ("prefix", prefix)]);
+        let link = html! { a.name href=(target) { (html::text(&title(cause))) } };
+        let error = html! { span.error { (html::error(&cause.error)) } };
+        let cells = row![
+            link,
+            wide(&error),
+            html::trouble(cause.failing),
+            html::trouble(cause.dead_letters),
+            html::time(cause.since_at_ms),
+        ];
+        cells.with_id(format!("cause-{}", cause.id))
+    });
+    let if_empty = if failures.is_partial { "None was found." } else { "Nothing fails." };
+    html! {
+        (table(&["Cause", "Error", "Failing", "Dead letters", "Since (UTC)"], rows, if_empty))
+        @if failures.groups.iter().any(|cause| cause.error.contains('#')) { (html::note("A # stands for an id or a number.")) }
+        @if failures.groups.len() > MAX_CAUSES {
+            p.note { "These are the " (MAX_CAUSES) " largest of " (failures.groups.len()) " causes." }
+        }
+        (partial_note(failures))
+    }
+}
+
+fn partial_note(failures: &Failures) -> Markup {
+    html! {
+        @if failures.is_partial {
+            p.note { "Only a part of the failures was examined, so there are more than are counted here. A repair takes all of them." }
+        }
+    }
+}
+
+/// The table of a kind, with the commands for all of its causes.
+pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &Commands) -> Markup {
+    let selection = options(None, prefix);
+    let all = if prefix.is_empty() { "--all" } else { &selection };
+    html! {
+        (summary(kind, prefix, failures))
+        @if failures.is_partial || failures.groups.len() > MAX_CAUSES {
+            (commands.show("List more causes", "entity failures", &[kind], &format!("{selection} --limit=1000")))
+        }
+        @if !failures.groups.is_empty() {
+            details #repair-all {
+                summary { "Repair all causes" }
+                (resume(kind, all, commands))
+                (html::note("The first command also revives what was set aside on purpose."))
+                (commands.hint())
+            }
+        }
+    }
+}
+
+/// Both commands are always shown, because failing work can become a dead letter before they are run.
+pub(super) fn resume(kind: &str, selection: &str, commands: &Commands) -> Markup {
+    html! {
+        p {
+            "After you have fixed the fault, run both commands in this order. Otherwise, later messages of a key overtake its dead letters. "
+            "With " code { "--dry-run" } ", a command only counts."
+        }
+        (commands.show("1. Revive dead letters", "entity revive", &[kind], selection))
+        (commands.show("2. Retry failing work", "entity retry", &[kind], selection))
+    }
+}
+
+pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
+    let kind = query.required("kind")?;
+    let id = query.required("id")?;
+    let prefix = query.text("prefix");
+    let mut page = Page::new("Cause", id);
+    let of_cause = Filter { group: Some(id.to_owned()), ..filter(prefix) };
+    let failures = match read(&console.sources, kind, None, &of_cause).await {
+        Ok(failures) => failures,
+        Err(problem) => return Ok(page.with_problem(&problem)),
+    };
+    let commands = Commands::of_database(&console.sources);
+    let selection = options(Some(id), prefix);
+    page.add(kinds::key_filter("/cause", &[("kind", kind), ("id", id)], prefix));
+    let Some(cause) = failures.groups.first() else {
+        page.add(html! {
+            p { "No work of " (html::link("/kind", kind)) " was found that fails with this cause." }
+            (partial_note(&failures))
+        });
+        return Ok(page);
+    };
+    page.add(html! { (details(kind, cause)) (partial_note(&failures)) });
+    page.add(html::section("Repair", &repairs(kind, cause, &selection, &commands)));
+    page.add(html::section("Keys", &examples(kind, cause)));
+    Ok(page)
+}
+
+fn details(kind: &str, cause: &Group) -> Markup {
+    html::facts(&[
+        ("Kind", html::link("/kind", kind)),
+        ("Work", html! { (html::text(&title(cause))) }),
+        ("Error", html! { span.error { (html::error(&cause.error)) } }),
+        ("Failing", html::trouble(cause.failing)),
+        ("Dead letters", html::trouble(cause.dead_letters)),
+        ("Since (UTC)", html::time(cause.since_at_ms)),
+    ])
+}
+
+fn repairs(kind: &str, cause: &Group, selection: &str, commands: &Commands) -> Markup {
+    html! {
+        (resume(kind, selection, commands))
+        details #give-up {
+            summary { "If this work cannot succeed" }
+            @if cause.trigger != "alarm" {
+                (commands.show("Make it dead letters", "entity set-aside", &[kind], selection))
+            }
+            (commands.show("List the dead letters", "entity dead-letters", &[kind], selection))
+            (commands.show("Delete the dead letters", "entity drop", &[kind], selection))
+        }
+        (commands.hint())
+    }
+}
+
+fn examples(kind: &str, cause: &Group) -> Markup {
+    let rows = cause.examples.iter().map(|work| {
+        let error = html! { span.error { (html::error(work.error.as_deref().unwrap_or("-"))) } };
+        row![
+            html::entity_link(kind, &work.key),
+            badge(if work.is_dead { "dead letter" } else { "retrying" }),
+            html::or_none(work.id),
+            work.failures,
+            html::time(work.since_at_ms),
+            wide(&error),
+        ]
+    });
+    let total = cause.count();
+    html! {
+        @if total > cause.examples.len() as u64 {
+            p.note { "These are the " (cause.examples.len()) " oldest of " (total) ". Filter by the beginning of a key to see others." }
+        }
+        (table(&["Key", "State", "Id", "Failures", "Since (UTC)", "Last error"], rows, "None was found."))
+    }
+}
