@@ -108,7 +108,7 @@ async fn serve(node: &Node, database: &str) -> Result<Replica, BoxError> {
     let replica = Replica::new(node.clone(), network, Storage::connect(database).await?);
     // The shards of a replica that stops without a handoff are vacant for up to a ttl.
     let shards = node.shards("accounts", SHARDS).ttl(Duration::from_secs(4));
-    let host = replica.storage.host::<Account>(()).keep_history(Duration::from_hours(365 * 24));
+    let host = replica.storage.host::<Account>(()).strict(true).keep_history(Duration::from_hours(365 * 24));
     replica.serve_entities(shards, host).await?;
     Ok(replica)
 }

@@ -102,7 +102,7 @@ impl Provider {
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), BoxError> {
     let (replica, provider) = (Replica::in_memory().await?, Arc::new(Provider::default()));
-    let host = replica.storage.host::<Order>(provider.clone()).task::<Book>();
+    let host = replica.storage.host::<Order>(provider.clone()).strict(true).task::<Book>();
     let orders = replica.serve_entities(replica.node.shards("orders", 4), host).await?;
 
     for (key, cents, cancels) in [("o-1", 1200, false), ("o-2", 800, true), ("o-3", 50_000, false)] {

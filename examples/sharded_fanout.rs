@@ -62,7 +62,7 @@ async fn main() -> Result<(), BoxError> {
 
     // The defaults outlast a stall, and save moves in a rolling restart, but are long to watch.
     let group = |name| node.shards(name, SHARDS).ttl(Duration::from_secs(4)).settle(Duration::from_secs(1));
-    let _inboxes = storage.host::<Inbox>(()).serve(&network, group("inboxes")).await?;
+    let _inboxes = storage.host::<Inbox>(()).strict(true).serve(&network, group("inboxes")).await?;
     let work = move |shard, term, publisher| deliver(shard, term, publisher, storage.clone());
     let _workers = network.serve_shard_events(group("fanout"), work).await?;
 
@@ -94,7 +94,7 @@ async fn deliver(
     storage: Storage,
 ) -> Result<(), BoxError> {
     let layout = Layout::new("fanout", SHARDS)?;
-    let mut checkpoint = storage.checkpoint(&term).await?;
+    let mut checkpoint = storage.checkpoint(&term).await?.strict(true);
     let next = checkpoint.load(VERSION)?.unwrap_or(0);
     println!("shard {shard} begins at record {next}");
     for record in (next..RECORDS).take_while(|_| !term.is_quiescing()) {

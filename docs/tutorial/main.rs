@@ -88,9 +88,11 @@ const SHARDS: u32 = 8;
 
 async fn serve(replica: Replica) -> Result<Shop, BoxError> {
     let group = |name| replica.node.shards(name, SHARDS).crash_witness(true);
-    let products = replica.serve_entities(group(Product::KIND), replica.storage.host::<Product>(())).await?;
+    let host = replica.storage.host::<Product>(()).strict(true);
+    let products = replica.serve_entities(group(Product::KIND), host).await?;
     let name = replica.node.replica().to_string();
-    let carts = replica.serve_entities(group(Cart::KIND), replica.storage.host::<Cart>(name)).await?;
+    let host = replica.storage.host::<Cart>(name).strict(true);
+    let carts = replica.serve_entities(group(Cart::KIND), host).await?;
     Ok((carts, products))
 }
 

@@ -66,8 +66,8 @@ async fn follow(State((carts, stopping)): App, Path(key): Path<String>) -> impl 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let replica = Replica::from_env("carts").await?;
-    let carts =
-        replica.serve_entities(replica.node.shards("carts", 8), replica.storage.host::<Cart>(())).await?;
+    let host = replica.storage.host::<Cart>(()).strict(true);
+    let carts = replica.serve_entities(replica.node.shards("carts", 8), host).await?;
 
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     println!("try: curl {}/ada -d tea", listener.local_addr()?);

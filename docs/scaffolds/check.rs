@@ -1,0 +1,5 @@
+use leasehold_entity::prelude::*;
+async fn check<Order: Entity, Charge: Task<Entity = Order>>() -> Result<(), BoxError> {
+// The example goes here.
+Ok(())
+}
