@@ -143,14 +143,16 @@ impl Renaming<'_> {
             WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
         const MOVE_MESSAGES: &str = "UPDATE @message
             SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
-            WHERE id BETWEEN CAST($3 AS bigint) AND CAST($4 AS bigint) AND (kind || '' = $1 OR sender_kind = $1)";
+            WHERE id = @each($3) AND (kind || '' = $1 OR sender_kind = $1)";
         let mut moved = 0;
         let mut after = "0".to_owned();
         loop {
             let page = self.page::<3>(MESSAGES, &[&after]).await?;
-            let Some(([first, ..], [last, ..])) = page.first().zip(page.last()) else { return Ok(moved) };
-            if page.iter().any(|[_, kind, sender]| kind == self.old || sender == self.old) {
-                self.change(MOVE_MESSAGES, &[first, last]).await?;
+            let Some([last, ..]) = page.last() else { return Ok(moved) };
+            let own = page.iter().filter(|[_, kind, sender]| kind == self.old || sender == self.old);
+            let ids: Vec<_> = own.map(|[id, ..]| id.as_str()).collect();
+            if !ids.is_empty() {
+                self.change(MOVE_MESSAGES, &[&format!("[{}]", ids.join(","))]).await?;
             }
             moved += page.iter().filter(|[_, kind, _]| kind == self.old).count();
             after.clone_from(last);
@@ -179,8 +181,9 @@ impl Renaming<'_> {
 
     /// Renames the entries of `kind` if that is the old name, and the senders in them in any case.
     pub(crate) async fn move_history(&self, kind: &str) -> Result<(), Fault> {
+        // Without `+ 0`, SQLite seeks only by the key.
         const ENTRIES: &str = "SELECT key, sequence, sender_kind FROM @history @indexed_by(history_pkey)
-            WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint)) ORDER BY key, sequence LIMIT (SELECT CAST($4 AS bigint))";
+            WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint) + 0) ORDER BY key, sequence LIMIT (SELECT CAST($4 AS bigint))";
         const ENTRIES_WITHIN: &str = "UPDATE @history @indexed_by(history_pkey)
             SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
             WHERE kind = $3 AND key = $4 AND sequence BETWEEN CAST($5 AS bigint) AND CAST($6 AS bigint)

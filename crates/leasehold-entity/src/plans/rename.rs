@@ -13,6 +13,8 @@ impl<O: Observer> Requests<'_, O> {
     pub(super) async fn renaming(&mut self) {
         // An update has no order that sets the primary key apart. So misleading statistics can let PostgreSQL take another index.
         let by_any_index = if O::IS_POSTGRES { 4 * ROWS } else { LOOKUP };
+        // SQLite ignores a range of ids in a table that had one row at its last analysis.
+        let from_the_start = if O::IS_POSTGRES { LOOKUP } else { ROWS };
         let statements: [(&str, u64, &[&str]); 22] = [
             ("KINDS", LOOKUP, &["group"]),
             ("RESERVE", LOOKUP, &["new", "mark"]),
@@ -28,8 +30,8 @@ impl<O: Observer> Requests<'_, O> {
             ("MOVE_STATES", LOOKUP, &["k", "k", "555", "556"]),
             ("ALARMS", LOOKUP, &["k", "5", "4"]),
             ("MOVE_ALARMS", by_any_index, &["k", "k", "555", "556"]),
-            ("MESSAGES", LOOKUP, &["700", "4"]),
-            ("MOVE_MESSAGES", LOOKUP, &["k", "k", "700", "702"]),
+            ("MESSAGES", from_the_start, &["700", "4"]),
+            ("MOVE_MESSAGES", LOOKUP, &["k", "k", "[700, 702]"]),
             ("RECEIPTS", LOOKUP, &["welcome", "k", "5", "4"]),
             ("RECEIPTS_WITHIN", by_any_index, &["k", "k", "welcome", "555", "556"]),
             ("RECEIPTS_BETWEEN", LOOKUP, &["k", "k", "555", "556"]),
