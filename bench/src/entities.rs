@@ -71,7 +71,7 @@ pub(crate) async fn run(table: &mut Table, part: &str) -> Result<()> {
 }
 
 async fn takeover(table: &mut Table) -> Result<()> {
-    let mut bench = Bench::start("", KEYS).await?;
+    let mut bench = Bench::start(KEYS).await?;
     table.figure("longest call in a handoff", Time(bench.handoffs().await?));
     let with_few = bench.crashes(KEYS).await?;
     bench.fill(KEYS..MANY_KEYS, &Account::example())?;
@@ -86,17 +86,12 @@ async fn takeover(table: &mut Table) -> Result<()> {
 }
 
 impl Bench {
-    /// Runs the statements of `alter` on the new tables, before the replica starts. That then reads `cached` keys.
-    async fn start(alter: &str, cached: u32) -> Result<Self> {
-        Self::start_with(alter, cached, &Account::example(), None).await
+    /// The replica reads `cached` keys at its start.
+    async fn start(cached: u32) -> Result<Self> {
+        Self::start_with(cached, &Account::example(), None).await
     }
 
-    async fn start_with(
-        alter: &str,
-        cached: u32,
-        state: &Account,
-        latency: Option<Duration>,
-    ) -> Result<Self> {
+    async fn start_with(cached: u32, state: &Account, latency: Option<Duration>) -> Result<Self> {
         // The testkit's default of 16 MB would not hold the index.
         let server = Postgres::new()
             .flavour(Flavour::Postgres18)
@@ -105,11 +100,9 @@ impl Bench {
             .start()
             .await?;
         let far = latency.map(|latency| relay::start(server.addr(), latency)).transpose()?;
-        // Replicas do not migrate, because that would undo `alter`.
         let url = far.map_or_else(|| server.url(), |far| server.url_at(far));
         leasehold::connect(&format!("{url}?migrate=true")).await?;
         Storage::install(&url).await?;
-        server.sql(alter);
         let replica = Replica::start(&url).await?;
         let network = Network::builder(&Node::connect(&url).await?, Transport::loopback()).start().await?;
         let bench = Self { replica, accounts: Entities::new(&network, GROUP, SHARDS)?, url, server };

@@ -5,9 +5,10 @@ mod release;
 mod semver;
 mod snapshots;
 
+use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use release::{LAST, OLDEST_IN_A_FLEET, WITHOUT_HISTORIES, WITHOUT_MESSAGES};
 
@@ -39,6 +40,15 @@ pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Builds the benchmarks of the last release, and returns their program.
+pub(crate) fn released_benchmarks() -> Result<PathBuf> {
+    ensure!(LAST.is_in_history(), "the git history is missing; use a full clone, or `git fetch --unshallow`");
+    let source = LAST.source()?;
+    let products = source.join("target");
+    crate::step::run(release::cargo(&source, &products).args(crate::bench::BUILD))?;
+    Ok(products.join(crate::bench::PROGRAM))
 }
 
 fn with_history(step: fn() -> Result<()>) -> Result<&'static str> {

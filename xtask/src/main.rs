@@ -64,7 +64,9 @@ Usage: cargo xtask <VERB>
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
   servers         install all servers of the tests into target/tools
-  bench           measure, print the table, and keep it in docs/performance.md; takes minutes
+  bench [PART…]   measure, print the tables, and keep them in docs/performance.md; takes about an hour for all parts
+  bench --compare [PART…]
+                  measure the last release and this one in turn, and print them side by side; by default calls and messages
   help            this text
 
 If LEASEHOLD_RESULTS names a file, each test and step is added to it with its time, and what has passed there is left out.
@@ -87,7 +89,8 @@ fn main() -> ExitCode {
         ("test", selection) => test::run(Tier::Quick, selection),
         ("chaos", options) => chaos::run(options),
         ("servers", []) => servers::ready().map(|missing| missing.is_empty()),
-        ("bench", []) => bench::run(),
+        ("bench", [flag, parts @ ..]) if flag == "--compare" => bench::compare(parts),
+        ("bench", parts) => bench::run(parts),
         // mdBook runs these two, as `docs/book.toml` tells it.
         ("book-preprocessor", [question, _renderer]) if question == "supports" => Ok(true),
         ("book-preprocessor", []) => book::preprocess().map(|()| true),

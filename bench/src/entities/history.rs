@@ -14,7 +14,7 @@ const ROUNDS: usize = 40;
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> Result<()> {
-    let (mut with, without) = (Bench::start("", 0).await?, Bench::start("", KEYS).await?);
+    let (mut with, without) = (Bench::start(0).await?, Bench::start(KEYS).await?);
     with.replica.process.close_input();
     with.replica.process.wait().await;
     with.replica = Replica::start_as("history", &with.url).await?;

@@ -24,7 +24,7 @@ use std::{num::NonZero, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 
-const CASES: [&str; 7] = ["transfers", "delivery", "plain", "idle", "blocked", "spread", "timers"];
+const CASES: [&str; 6] = ["transfers", "delivery", "idle", "blocked", "spread", "timers"];
 const CALLERS: usize = 64;
 const DEPOSIT: &str = r#"{"Deposit":[1,null]}"#;
 const POLL: Duration = Duration::from_millis(5);
@@ -42,7 +42,6 @@ pub(crate) async fn run(table: &mut Table, part: &str, divisor: NonZero<u32>) ->
         match case {
             "transfers" => run.transfers(table).await?,
             "delivery" => run.delivery(table).await?,
-            "plain" => run.plain(table).await?,
             _ => run.latency(table, case).await?,
         }
     }
@@ -57,7 +56,7 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) async fn start(divisor: u32) -> Result<Self> {
-        let bench = Bench::start("", KEYS / divisor).await?;
+        let bench = Bench::start(KEYS / divisor).await?;
         let sql = connect(&bench.server.url()).await?;
         Ok(Self { bench, sql, divisor })
     }
@@ -108,22 +107,6 @@ impl Run {
         table.compare("**delivered messages**", median_rate(ours), "a queue table", median_rate(theirs));
         self.bench.check_sum(STATES, ROUNDS * count as usize)?;
         self.bench.check_sum(row_locks::TABLE, ROUNDS * count as usize)
-    }
-
-    async fn plain(&self, table: &mut Table) -> Result<()> {
-        let alter = "DROP TABLE leasehold_entity.message; DROP INDEX leasehold_entity.receipt_key";
-        let without = Bench::start(alter, KEYS / self.divisor).await?;
-        let sides = [&self.bench, &without].map(|bench| Side::Entities(bench.accounts.clone()));
-        let mut rates: [Vec<_>; 2] = Default::default();
-        // The difference is small, so there are more rounds, and neither side is always the first.
-        for side in [0, 1, 1, 0].repeat(2 * ROUNDS) {
-            rates[side].push(self.rate(&sides[side], KEYS, ROUND).await?);
-        }
-        let found = without.server.sql("SELECT to_regclass('leasehold_entity.message')");
-        ensure!(found.is_empty(), "the table of messages was installed again");
-        let [ours, theirs] = rates.map(median_rate);
-        table.compare("calls that send nothing", ours, "no table of messages", theirs);
-        Ok(())
     }
 
     async fn latency(&self, table: &mut Table, case: &str) -> Result<()> {

@@ -8,9 +8,12 @@ use super::{
     row_locks::{self, RowLocks},
     statement::{self, Statements},
 };
-use crate::table::{
-    Figure::{Bytes, Count, Rate, Time},
-    Table, p99,
+use crate::{
+    scale::cpu_of,
+    table::{
+        Figure::{Bytes, Count, Rate, Time},
+        Table, p99,
+    },
 };
 use anyhow::{Result, ensure};
 use std::{sync::Arc, time::Duration};
@@ -38,7 +41,7 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
     let (name, label, callers, keys) = case;
     let state = if name == "large" { Account::large() } else { Account::example() };
     let latency = name.starts_with("far").then_some(Duration::from_millis(1));
-    let mut bench = Bench::start_with("", KEYS, &state, latency).await?;
+    let mut bench = Bench::start_with(KEYS, &state, latency).await?;
     bench.server.sql(&format!("{}; {}; CHECKPOINT", row_locks::CREATE, statement::CREATE));
     let (accounts, statements) = (bench.accounts.clone(), Arc::new(Statements::connect(&bench.url).await?));
     let mut sides = match name {
@@ -63,8 +66,15 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
         deposits.push(calls_during(side, 64, KEYS, pause(ROUND / 2)).await?.times.len());
     }
     let before = bench.replica.commits().await?;
+    let replica = bench.replica.process.id().to_string();
+    let mut replica_seconds = 0.0;
     for at in (0..sides.len()).cycle().take(sides.len() * ROUNDS) {
+        let seconds_before = cpu_of(&replica, false)?;
         let calls = calls_during(&sides[at].1, callers, keys, pause(round)).await?;
+        // The first side is that of the entities.
+        if at == 0 {
+            replica_seconds += cpu_of(&replica, false)? - seconds_before;
+        }
         rates[at].push(calls.rate());
         deposits[at] += calls.times.len();
         times[at].extend(calls.times);
@@ -80,6 +90,10 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
         }
     };
     compare(table, label, rates[0]);
+    if matches!(name, "1" | "64") {
+        let of_call = Duration::from_secs_f64(replica_seconds / times[0].len() as f64);
+        table.figure("the replica's processor time for such a call", Time(of_call));
+    }
     if name == "64" && sides.len() > 1 {
         times.iter_mut().for_each(|times| times.sort_unstable());
         table.compare("their 99th percentile", Time(p99(&times[0])), sides[1].0, Time(p99(&times[1])));

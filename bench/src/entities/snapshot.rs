@@ -67,7 +67,7 @@ async fn before_and_beside(has_row_locks: bool, are_transfers: bool, divisor: u3
 /// What a call costs the server at a steady rate, while the snapshot ages.
 #[tokio::main]
 pub(crate) async fn cost(table: &mut Table, divisor: NonZero<u32>) -> Result<()> {
-    let bench = Bench::start("", KEYS).await?;
+    let bench = Bench::start(KEYS).await?;
     let _backup = open_snapshot(&bench).await?;
     let (mut ticks, mut costs) = (interval(Duration::from_secs(1) / STEADY_RATE), Vec::new());
     let (minutes, each) = (LONG_MINUTES.div_ceil(divisor.get()), 60 * STEADY_RATE);
