@@ -149,7 +149,9 @@ impl Keys {
         active.has_driver = true;
         let lineage = active.lineage.clone();
         drop(registry);
-        self.shard.owner.term.spawn(Driver::new(self.clone(), lineage).run());
+        let mut driver = Driver::new(self.clone(), lineage);
+        // A method that took the driver by value would have room for it twice.
+        self.shard.owner.term.spawn(async move { driver.run().await });
     }
 
     /// Changes an active key, and passivates it if that leaves it idle.

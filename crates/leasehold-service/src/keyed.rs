@@ -19,22 +19,32 @@ use leasehold::{
     extension::{Handler, Instruments},
     store::{AttemptId, Claim, GrantWriter, Moment},
 };
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{fmt, sync::Arc};
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use std::{borrow::Cow, fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};
 
 /// What accompanies a keyed call.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Header {
     /// Selects the entity.
+    #[serde(deserialize_with = "read_shared")]
     pub key: Arc<str>,
     /// Names the call's receipt.
+    #[serde(deserialize_with = "read_shared")]
     pub id: Arc<str>,
     /// Whether there can be a receipt already.
     pub attempt: Attempt,
     /// The turn must have no effect, and its reply gets a position. Release 0.1.4 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub watch: bool,
+}
+
+/// Reads a text straight into its `Arc`. Serde would copy it into a `String` first.
+fn read_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+    #[derive(Deserialize)]
+    struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+    Text::deserialize(deserializer).map(|text| text.0.into())
 }
 
 /// Whether an earlier attempt of a keyed call can have had an effect.
@@ -177,7 +187,7 @@ impl KeyedCall {
             metadata: None,
             replies: None,
             is_withdrawn: false.into(),
-            answered_at: Arc::default(),
+            answered_at: None,
             permits: std::sync::Mutex::default(),
         };
         let (port, _) = Port::new(Arc::new(call));

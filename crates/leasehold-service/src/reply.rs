@@ -186,8 +186,8 @@ pub(crate) struct Call {
     pub(crate) replies: Option<Arc<Budget>>,
     /// Whether it was refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
-    /// When the call was answered. The line reads this when the handler has returned.
-    pub(crate) answered_at: Arc<OnceLock<Instant>>,
+    /// When the call was answered. The line reads this when the handler has returned. A keyed call passes no line, and has none.
+    pub(crate) answered_at: Option<Arc<OnceLock<Instant>>>,
     pub(crate) permits: Mutex<Permits>,
 }
 
@@ -247,7 +247,9 @@ impl Port {
 
     /// `encode` is given the largest size of a message.
     pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
-        let _ = self.call.answered_at.set(Instant::now());
+        if let Some(answered_at) = &self.call.answered_at {
+            answered_at.get_or_init(Instant::now);
+        }
         let Some(answer) = self.answer.take() else { return };
         if answer.is_closed() {
             return;

@@ -8,6 +8,7 @@
 
 use super::Sort;
 use crate::lock;
+use hashlink::DefaultHashBuilder;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::{
@@ -44,7 +45,8 @@ pub(crate) struct Share {
 
 #[derive(Default)]
 struct Accounts {
-    parties: HashMap<Party, Account>,
+    /// No user chooses a party, and nothing depends on their order, so a quick hash will do.
+    parties: HashMap<Party, Account, DefaultHashBuilder>,
     /// The parties that wait. The first one is served next.
     waiting: BTreeMap<Rank, Party>,
     /// How many requests were made that can wait. This numbers them.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     TARGET,
-    commit::{Lineage, room::Share},
+    commit::{BusyKey, Lineage, room::Share},
     database::messages::{Message, trace_text},
     error::turn_error,
     shard::{Shard, Suspect},
@@ -48,6 +48,16 @@ pub(super) struct Driver {
     preparing: Option<Timing>,
     /// How long the calls of each variant take. The driver ends when the key is idle, and an overload ends with it.
     estimates: Mutex<Vec<(Option<&'static str>, Estimate)>>,
+    /// The latest call, until it is in `estimates`. Most drivers end after one call, and so need no estimate.
+    sample: Option<Sample>,
+    _busy: BusyKey,
+}
+
+/// How long the handler of a call has taken.
+struct Sample {
+    timing: Timing,
+    began: Instant,
+    took: Duration,
 }
 
 /// A turn that has ended, and is still to be submitted.
@@ -61,14 +71,27 @@ struct FinishedTurn {
 
 impl Driver {
     pub(super) fn new(keys: Arc<Keys>, lineage: Arc<Lineage>) -> Self {
-        Self { keys, lineage, page: None, preparing: None, estimates: Mutex::default() }
+        let busy = keys.shard.kind.backend.busy_keys.enter();
+        Self {
+            keys,
+            lineage,
+            page: None,
+            preparing: None,
+            estimates: Mutex::default(),
+            sample: None,
+            _busy: busy,
+        }
     }
 
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(&mut self) {
         let mut pauses = None;
         loop {
+            let next = self.keys.next(&self.lineage.key);
+            if !matches!(next, Next::Stop) {
+                self.add_sample();
+            }
             // The waits are boxed, because each active key has this future, and an allocator is much slower above 1 KiB.
-            match self.keys.next(&self.lineage.key) {
+            match next {
                 Next::Turn(work) => Box::pin(self.turn(work)).await,
                 Next::ReadPage => Box::pin(self.read_page()).await,
                 Next::ClosePage(leftover) => self.close_page(leftover),
@@ -110,9 +133,10 @@ impl Driver {
     /// Each turn is submitted, refused or put back, and nothing is awaited between its end and that.
     async fn turn(&mut self, mut work: Work) {
         let span = self.shard().kind.instruments.own(self.span(&work));
-        let suspect = self.count_turn(&work);
-        match self.try_turn(&mut work, suspect.as_ref(), &span).await {
-            Ok(Some(turn)) => self.submit(work, turn, suspect, span),
+        // A suspect is rare, so its box keeps this future small.
+        let suspect = self.count_turn(&work).map(Box::new);
+        match self.try_turn(&mut work, suspect.as_deref(), &span).await {
+            Ok(Some(turn)) => self.submit(work, turn, suspect.map(|suspect| *suspect), span),
             Ok(None) => match work {
                 Work::Call(call) => self.update(|active| active.key.put_back(call)),
                 Work::Row(row) => self.update(|active| active.key.put_back_row(&row)),
@@ -151,17 +175,21 @@ impl Driver {
             Work::Row(row) => self.report_delivery(row),
         }
         if let Some(ending) = ending {
-            let outcome = if matches!(ending, Ending::Repeated(Ok(_))) { "repeated" } else { "failed" };
+            let outcome = if matches!(*ending, Ending::Repeated(Ok(_))) { "repeated" } else { "failed" };
             self.report(work, span, outcome, Duration::ZERO);
-            return Ok(Some(FinishedTurn { ending, took: Duration::ZERO, room: Some(pass.room) }));
+            return Ok(Some(FinishedTurn { ending: *ending, took: Duration::ZERO, room: Some(pass.room) }));
         }
 
         let began = Instant::now();
         let is_held_back = AtomicBool::new(false);
-        let handled = pin!(self.run_handler(work, pass, suspect, &is_held_back, span));
-        let reason_to_drop = self.reason_to_drop(work, &is_held_back);
-        let turn = self.wait(handled, reason_to_drop).instrument(span.clone()).await.flatten();
-        self.report_end(work, &turn, span, began);
+        let turn = {
+            let handled = pin!(self.run_handler(work, pass, suspect, &is_held_back, span));
+            let reason_to_drop = self.reason_to_drop(work, &is_held_back);
+            self.wait(handled, reason_to_drop).instrument(span.clone()).await.flatten()
+        };
+        let took = began.elapsed();
+        self.sample = work.call().map(|call| Sample { timing: call.timing, began, took });
+        self.report_end(work, &turn, span, took);
         turn.map(Some)
     }
 
@@ -200,7 +228,9 @@ impl Driver {
         let mut lane = common.first_steps.lane(state_bytes);
         let mut room = None;
         let mut result = loop {
-            if let Poll::Ready(result) = lane.measure(|| steps.step()) {
+            let (polled, took) = steps.step();
+            lane.record(took);
+            if let Poll::Ready(result) = polled {
                 room = Some(pass.into_room());
                 break result;
             }
@@ -349,13 +379,15 @@ impl Driver {
         instruments.entity_attempt(group, row.trigger(), row.failures);
     }
 
-    fn report_end(&self, work: &Work, turn: &Result<FinishedTurn, Reason>, span: &Span, began: Instant) {
-        let took = began.elapsed();
-        if let Some(Timing { variant, arrived, timeout }) = work.call().map(|call| call.timing) {
-            self.estimate(variant, |estimate| {
-                estimate.add(timeout, began - arrived, took, took, began + took);
-            });
-        }
+    fn add_sample(&mut self) {
+        let Some(Sample { timing, began, took }) = self.sample.take() else { return };
+        let waited = began - timing.arrived;
+        self.change_estimate(timing.variant, |estimate| {
+            estimate.add(timing.timeout, waited, took, took, began + took)
+        });
+    }
+
+    fn report_end(&self, work: &Work, turn: &Result<FinishedTurn, Reason>, span: &Span, took: Duration) {
         let reason = match turn.as_ref().map(|turn| &turn.ending) {
             Ok(Ending::Done(outcome)) => {
                 let label = if outcome.has_effect() { "changed" } else { "read" };

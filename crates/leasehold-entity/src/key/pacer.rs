@@ -3,11 +3,14 @@
 //! A piece of work takes a permit for each microsecond that it is expected to keep its thread. The permits come back once the
 //! runtime has polled its sockets, its timers and its other tasks. There is no timer, so no thread idles while work waits.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
 };
-use tokio::{runtime::Handle, sync::Semaphore, task::yield_now, time::Instant};
+use tokio::{runtime::Handle, sync::Semaphore, task::yield_now};
 
 /// A lane has so many permits for each thread. It then holds other tasks up for about 2 ms, which no renewal notices.
 const PERMITS_PER_THREAD: u32 = 2000;
@@ -57,14 +60,12 @@ impl Lane {
         });
     }
 
-    pub(super) fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        let result = work();
+    /// Notes how long a piece of work has kept its thread.
+    pub(super) fn record(&self, took: Duration) {
         // One long stall of the process must not slow the lane down for long.
-        let took = began.elapsed().as_micros().min((PERMITS_PER_THREAD * SAMPLES).into()) as u32;
+        let micros = took.as_micros().min((PERMITS_PER_THREAD * SAMPLES).into()) as u32;
         // A sample that another thread overwrites is no loss.
         let scaled = self.scaled_average.load(Relaxed);
-        self.scaled_average.store(scaled - scaled / SAMPLES + took, Relaxed);
-        result
+        self.scaled_average.store(scaled - scaled / SAMPLES + micros, Relaxed);
     }
 }

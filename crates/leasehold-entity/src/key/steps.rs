@@ -49,13 +49,15 @@ impl<'a, T> Steps<'a, T> {
         Self { code, signal: Arc::default(), limit, spent: Duration::ZERO }
     }
 
-    pub(super) fn step(&mut self) -> Poll<T> {
+    /// Runs the code until it waits or ends. Also returns how long that has taken.
+    pub(super) fn step(&mut self) -> (Poll<T>, Duration) {
         let began = Instant::now();
         let waker = Waker::from(self.signal.clone());
         self.signal.is_set.store(false, SeqCst);
         let polled = self.code.as_mut().poll(&mut Context::from_waker(&waker));
-        self.spent += began.elapsed();
-        polled
+        let took = began.elapsed();
+        self.spent += took;
+        (polled, took)
     }
 
     /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it `waits_for_commit`.

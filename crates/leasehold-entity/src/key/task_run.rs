@@ -247,7 +247,8 @@ async fn run_in_steps(
     let mut steps = Steps::new(code.run, timeout);
     loop {
         let step = if let Some(suspect) = suspect { suspect.step().await } else { None };
-        if let Poll::Ready(result) = span.in_scope(|| steps.step()) {
+        let (polled, _) = span.in_scope(|| steps.step());
+        if let Poll::Ready(result) = polled {
             return result;
         }
         drop(step);

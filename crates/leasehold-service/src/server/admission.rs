@@ -177,7 +177,9 @@ impl Admission {
         span: &CallSpan,
     ) -> Result<Answer, CallError> {
         let term = &self.line.term;
-        let deadline = Instant::now() + envelope.timeout();
+        let arrived = Instant::now();
+        let deadline = arrived + envelope.timeout();
+        let handler = self.handler.get();
         let call = Arc::new(Call {
             term: term.clone(),
             deadline: if envelope.is_cast { None } else { Some(deadline) },
@@ -185,15 +187,16 @@ impl Admission {
             metadata: envelope.metadata.clone(),
             replies: if envelope.is_cast { None } else { caller.replies(term.grant.name()) },
             is_withdrawn: false.into(),
-            answered_at: Arc::default(),
+            answered_at: if handler.is_some() { None } else { Some(Arc::default()) },
             permits: Mutex::new(Permits { request: Some(charge), ..Permits::default() }),
         });
         let (port, answered) = Port::new(call.clone());
-        if let Some(handler) = self.handler.get() {
+        if let Some(handler) = handler {
             // The braces move the request, so that its bytes are freed before the call waits.
             let (header, keyed) =
                 KeyedCall::new(&{ request }, port).map_err(|reason| self.record_refusal(reason))?;
-            let wait = self.line.admit_keyed(call).await.map_err(|reason| self.record_refusal(reason))?;
+            let wait =
+                self.line.admit_keyed(call, arrived).await.map_err(|reason| self.record_refusal(reason))?;
             let handler = handler.upgrade().ok_or(NotDelivered(Reason::NotReady))?;
             span.in_scope(|| handler.handle(header, keyed.waiting(wait)));
             return answered.await.unwrap_or(Err(CallError::Unknown(Reason::NoReply)));

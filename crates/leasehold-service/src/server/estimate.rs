@@ -97,9 +97,12 @@ impl Estimate {
 
     /// The time to expect: the shortest of the samples, or under overload their median.
     fn expect(&self, mut samples: [Duration; SAMPLES], timeout: Duration, now: Instant) -> Duration {
+        if !self.is_valid(now) {
+            return Duration::ZERO;
+        }
         samples.sort_unstable();
         let rank = if self.is_overloaded(timeout, now) { SAMPLES / 2 } else { 0 };
-        if self.is_valid(now) { samples[rank] } else { Duration::ZERO }
+        samples[rank]
     }
 
     fn is_valid(&self, now: Instant) -> bool {

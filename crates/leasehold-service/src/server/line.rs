@@ -142,7 +142,7 @@ struct Running {
     /// How long it has waited in line. This is zero for a cast, which cannot be late any more.
     waited: Duration,
     began: Instant,
-    answered_at: Arc<OnceLock<Instant>>,
+    answered_at: Option<Arc<OnceLock<Instant>>>,
     _cast_span: Option<CallSpan>,
 }
 
@@ -272,10 +272,9 @@ impl Line {
     }
 
     /// Admits a call that is to wait in the queue of its key, and not in this line.
-    pub(super) async fn admit_keyed(&self, call: Arc<Call>) -> Result<KeyedWait, Reason> {
-        let arrived = Instant::now();
+    pub(super) async fn admit_keyed(&self, call: Arc<Call>, arrived: Instant) -> Result<KeyedWait, Reason> {
         // A call that is parked here holds up no other caller of its key.
-        while self.is_open() && call.replies.as_ref().is_some_and(|replies| !replies.has_room(1)) {
+        while call.replies.as_ref().is_some_and(|replies| !replies.has_room(1)) && self.is_open() {
             let timeout = call.deadline.map_or(Duration::ZERO, |deadline| deadline - arrived);
             if arrived.elapsed() > Estimate::default().allowed_wait(timeout, arrived) {
                 return Err(Reason::Overloaded);
@@ -682,7 +681,8 @@ impl Gate for Line {
         let now = Instant::now();
         state.is_busy = false;
         if let Some(Running { method, timeout, waited, began, answered_at, .. }) = state.running.take() {
-            let took = *answered_at.get().unwrap_or(&now) - began;
+            let answered_at = answered_at.and_then(|moment| moment.get().copied());
+            let took = answered_at.unwrap_or(now) - began;
             state.estimates[method].add(timeout, waited, took, now - began, now);
         }
         self.advance(state, now);

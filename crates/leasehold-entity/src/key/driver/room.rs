@@ -33,8 +33,8 @@ pub(super) struct Pass {
 
 /// A turn that has all that it needs.
 pub(super) struct Prepared {
-    /// How the turn ends, if its handler is not to run.
-    pub(super) ending: Option<Ending>,
+    /// How the turn ends, if its handler is not to run. That is rare, so the box keeps the future of each turn small.
+    pub(super) ending: Option<Box<Ending>>,
     pub(super) pass: Pass,
 }
 
@@ -76,7 +76,7 @@ impl Driver {
         let state_bytes = loop {
             match self.update(|active| self.need(active, work)) {
                 Need::Nothing { repetition, state_bytes } => {
-                    ending = repetition.map(Ending::Repeated);
+                    ending = repetition.map(|answer| Box::new(Ending::Repeated(answer)));
                     break state_bytes;
                 }
                 Need::Answers(questions) => Box::pin(self.ask(work, questions)).await?,
@@ -91,7 +91,7 @@ impl Driver {
         if let Work::Row(row) = work
             && let Some(suspect) = suspect
         {
-            ending = Box::pin(self.judge(row, suspect)).await?;
+            ending = Box::pin(self.judge(row, suspect)).await?.map(Box::new);
         }
         // A suspect whose handler does not run needs no mark.
         let suspect = if ending.is_none() { suspect } else { None };

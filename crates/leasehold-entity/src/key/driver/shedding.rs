@@ -186,29 +186,29 @@ impl Driver {
         let now = Instant::now();
         let is_late = now > self.latest_start(call, now);
         if is_late {
-            self.estimate(call.variant, |estimate| estimate.on_late(call.timeout, now));
+            self.change_estimate(call.variant, |estimate| estimate.on_late(call.timeout, now));
         }
         is_late
     }
 
     fn latest_start(&self, call: Timing, now: Instant) -> Instant {
-        call.arrived + self.estimate(call.variant, |estimate| estimate.allowed_wait(call.timeout, now))
+        let estimates = lock(&self.estimates);
+        let allowed_wait = match estimates.iter().find(|(variant, _)| *variant == call.variant) {
+            Some((_, estimate)) => estimate.allowed_wait(call.timeout, now),
+            None => Estimate::default().allowed_wait(call.timeout, now),
+        };
+        call.arrived + allowed_wait
     }
 
-    pub(super) fn estimate<T>(
-        &self,
-        variant: Option<&'static str>,
-        change: impl FnOnce(&mut Estimate) -> T,
-    ) -> T {
+    pub(super) fn change_estimate(&self, variant: Option<&'static str>, change: impl FnOnce(&mut Estimate)) {
         let estimates = &mut *lock(&self.estimates);
         if let Some((_, estimate)) = estimates.iter_mut().find(|(known, _)| *known == variant) {
             return change(estimate);
         }
         let mut estimate = Estimate::default();
-        let result = change(&mut estimate);
-        // Most drivers see one call.
+        change(&mut estimate);
+        // Most keys get calls of few variants, and an estimate is large.
         estimates.reserve_exact(1);
         estimates.push((variant, estimate));
-        result
     }
 }
