@@ -14,12 +14,14 @@
 //! **Without a backlog**, the items go out in the order of their arrival.
 //!
 //! **With a backlog**, they wait in [`Lanes`]. Kinds take turns, and so do the sorts of work of a kind, and the shards within a sort.
-//! So no backlog makes the others wait until it is gone. [`Limit`] and [`ShortLimit`] say when a batch is full.
+//! So no backlog makes the others wait until it is gone. [`Limit`] keeps a batch within its time, and [`ShortLimit`] keeps one without
+//! calls short, so that a new call does not wait long.
 //!
 //! **A batch fails as a whole**, and the database does not say which key is the cause. So all keys of that batch are *isolated*:
 //!
 //! 1. Their items, also the later ones, go into batches of their own. These alternate with the ordinary batches, so other keys go on.
-//! 2. Each failure splits the batch further, until an item fails alone.
+//! 2. Each failure splits the batch further, until an item fails alone. After a refused row, 100 items go in batches of 25, then 7, 2
+//!    and 1. The quarters that have not been tried keep their size.
 //! 3. A key that fails alone pauses for longer each time. If the database has refused its row, or other keys succeed between its
 //!    failures, it is known as a *cause*. The queue retries for ever; its user decides when to give an item up.
 //! 4. A key leaves the isolation when it has no items left. One that has failed alone stays for a while, unless it succeeds.
@@ -74,13 +76,14 @@ pub(crate) trait Item {
     /// nothing about the rows of keys.
     fn size(&self) -> usize;
 
-    /// Whether the item must not be sent now. It then waits with the isolated keys, even if it has never failed.
+    /// Whether the item must not be sent now, as while an earlier commit of its shard is in doubt. It then waits with the isolated keys,
+    /// even if it has never failed.
     fn is_blocked(&self) -> bool {
         false
     }
 }
 
-/// Why a batch has failed.
+/// Why a batch has failed. The queue's user sends an empty request to tell an outage from a bad batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// An empty request has failed too.
@@ -232,6 +235,7 @@ impl<'a, T: Item> Queue<'a, T> {
         self.isolated.is_empty()
             && self.waiting.is_empty()
             && total_size(&self.arrived) <= self.limit.get()
+            // Other items may go along, if they do not make the batch more than twice as long for its calls.
             && others <= self.short_limit.get().max(calls)
     }
 

@@ -45,7 +45,8 @@ pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
 const MAX_AT_DATABASE: usize = 512;
 /// How many keys may wait in the small line of a sort. A waiting key takes no room, so only this bounds the memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
-/// The sorts of stored work. Calls do not wait here.
+/// The sorts of stored work. They say how it was found: `Announced` is new work and tasks with a place, and the others are backlogs
+/// that a search has found. Calls do not wait here.
 const SORTS: [Sort; 4] = [Sort::Announced, Sort::Mailbox, Sort::Timer, Sort::Alarm];
 /// Each sort has a small and a large [`Line`].
 const LINES: usize = 2 * SORTS.len();

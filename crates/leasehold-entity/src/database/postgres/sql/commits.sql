@@ -1,4 +1,5 @@
 -- Commits a batch, which has one part for each term. Returns the position and the owner row of each part that it has not written.
+-- A repeated part is among those. If its row has the sender's fence, process and new number, an earlier attempt has written it.
 --
 -- * `sender` is the process. `kinds` and `leases` name the owner row of each part, and `fences` has the tokens of the terms.
 -- * A part is written if its row has the sequence number in `previous_numbers`, and the row then gets that in `numbers`. A claim has no
@@ -282,7 +283,8 @@ BEGIN
             WHERE kind = kinds[erasure.part] AND slot = erasure.slot AND key = erasure.key AND name IS NULL AND due_at IS NOT NULL)
           || ARRAY(SELECT id FROM @schema@.message WHERE kind = kinds[erasure.part] AND key = erasure.key AND due_at IS NULL));
 
-        -- Empty its receipts. An expired one that is locked is being swept, so only the locks of the others are waited for.
+        -- Empty its receipts, which the index `receipt_key` finds. An expired one that is locked is being swept, so only the locks of
+        -- the others are waited for.
         erased_receipts := ARRAY(SELECT ctid FROM @schema@.receipt
           WHERE key BETWEEN erasure.key AND erasure.key AND kind = kinds[erasure.part] AND call_id IS DISTINCT FROM erasure.id
           ORDER BY key FOR NO KEY UPDATE SKIP LOCKED);
