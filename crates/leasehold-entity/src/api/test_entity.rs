@@ -13,7 +13,7 @@ use crate::{
     database::{
         State,
         history::{HistoryRow, NewEntry},
-        messages::{Due, Message, NewMessage},
+        messages::{Due, Message, Nature, NewMessage},
     },
     key::{
         CallId,
@@ -198,8 +198,11 @@ impl<E: Entity> TestEntity<E> {
         let row =
             self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
         let message = Message {
-            name: row.name.clone(),
-            task_id: row.task.as_ref().map(|(_, id)| id.clone()),
+            nature: if result.is_some() {
+                Nature::Result { name: name.into() }
+            } else {
+                Nature::Timer { name: name.into() }
+            },
             sender: Some((E::KIND.into(), row.key.clone())),
             body: result.unwrap_or_else(|| row.body.clone()),
             sent_at: self.set_at.get(name).copied(),
@@ -301,8 +304,9 @@ impl<E: Entity> TestEntity<E> {
             self.alarm = None;
         }
         let mail = mail.unwrap_or_default();
-        let is_handled = |name| matches!(trigger, Trigger::Row(row) if row.name.as_ref() == Some(&name));
-        self.rows.retain(|row| row.name.clone().is_none_or(|name| !mail.cancels(&name) && !is_handled(name)));
+        let is_handled = |name: &str| matches!(trigger, Trigger::Row(row) if row.name() == Some(name));
+        self.rows
+            .retain(|row| row.name.as_deref().is_none_or(|name| !mail.cancels(name) && !is_handled(name)));
         let now = self.runner.0.clock.time();
         for row in &mail.sent {
             if let Some(name) = &row.name {

@@ -155,15 +155,50 @@ impl Rows {
     }
 }
 
-/// A row that is due. The alarm is one too, with the id 0.
+/// What a due row is. The table tells that by which of its columns are NULL, and only [`Nature::of`] knows how.
+#[derive(Default)]
+pub(crate) enum Nature {
+    #[default]
+    Message,
+    Timer {
+        name: Arc<str>,
+    },
+    /// A task that has no result yet. Its `id` is its idempotency key.
+    Task {
+        name: Arc<str>,
+        kind: String,
+        id: String,
+    },
+    /// The result of a task.
+    Result {
+        name: Arc<str>,
+    },
+    /// The row of the key in the table of alarms.
+    SetAlarm,
+    /// An alarm that had become a dead letter, and so has a row in this table. That has the empty name, which no user can give.
+    RevivedAlarm,
+}
+
+impl Nature {
+    pub(crate) fn of(name: Option<Arc<str>>, task: Option<String>, task_id: Option<String>) -> Self {
+        let Some(name) = name else { return Self::Message };
+        if name.is_empty() {
+            return Self::RevivedAlarm;
+        }
+        match (task, task_id) {
+            (Some(kind), id) => Self::Task { name, kind, id: id.unwrap_or_default() },
+            (None, Some(_)) => Self::Result { name },
+            (None, None) => Self::Timer { name },
+        }
+    }
+}
+
+/// A row that is due.
 #[derive(Default)]
 pub(crate) struct Message {
+    /// A set alarm has no id, and leaves this 0.
     pub(crate) id: i64,
-    /// An alarm has the empty name, which no user can give. So has its row in this table, if it has become a dead letter.
-    pub(crate) name: Option<Arc<str>>,
-    /// The kind of a task that has no result yet.
-    pub(crate) task: Option<String>,
-    pub(crate) task_id: Option<String>,
+    pub(crate) nature: Nature,
     /// The kind and the key of the sender.
     pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
     /// The version of the protocol. Messages from SQL have none.
@@ -179,26 +214,48 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn alarm(late: Duration, failures: i64) -> Self {
-        Self { name: Some("".into()), late, failures, ..Self::default() }
+        Self { nature: Nature::SetAlarm, late, failures, ..Self::default() }
+    }
+
+    /// Whether it waits in the mailbox of its key.
+    pub(crate) const fn is_message(&self) -> bool {
+        matches!(self.nature, Nature::Message)
     }
 
     /// Whether it is in the table of alarms.
     pub(crate) const fn is_set_alarm(&self) -> bool {
-        self.id == 0
+        matches!(self.nature, Nature::SetAlarm)
     }
 
-    pub(crate) fn is_alarm(&self) -> bool {
-        self.name.as_deref() == Some("")
+    pub(crate) const fn is_alarm(&self) -> bool {
+        matches!(self.nature, Nature::SetAlarm | Nature::RevivedAlarm)
+    }
+
+    /// The kind of a task that has no result yet.
+    pub(crate) fn task_kind(&self) -> Option<&str> {
+        match &self.nature {
+            Nature::Task { kind, .. } => Some(kind),
+            _ => None,
+        }
+    }
+
+    /// The name by which a turn cancels it.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match &self.nature {
+            Nature::Message => None,
+            Nature::Timer { name } | Nature::Task { name, .. } | Nature::Result { name } => Some(name),
+            Nature::SetAlarm | Nature::RevivedAlarm => Some(""),
+        }
     }
 
     /// What it is called in logs and metrics.
-    pub(crate) fn trigger(&self) -> &'static str {
-        match self {
-            Self { name: None, .. } => "message",
-            _ if self.is_alarm() => "alarm",
-            Self { task: Some(_), .. } => "task",
-            Self { task_id: None, .. } => "timer",
-            _ => "result",
+    pub(crate) const fn trigger(&self) -> &'static str {
+        match self.nature {
+            Nature::Message => "message",
+            Nature::Timer { .. } => "timer",
+            Nature::Task { .. } => "task",
+            Nature::Result { .. } => "result",
+            Nature::SetAlarm | Nature::RevivedAlarm => "alarm",
         }
     }
 

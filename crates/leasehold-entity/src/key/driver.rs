@@ -279,7 +279,7 @@ impl Driver {
         {
             let now = self.shard().kind.backend.database.clock().time();
             // A program that is not strict would handle this message, so strictness must never make it a dead letter.
-            let is_refused_message = unreadable == Unreadable::Field && row.name.is_none();
+            let is_refused_message = unreadable == Unreadable::Field && row.is_message();
             if is_refused_message || row::awaits_other_program(row, unreadable, now) {
                 return Ending::PutOff { error, pause: row::unreadable_pause(row, now) };
             }
@@ -383,7 +383,7 @@ impl Driver {
         let Some(Sample { timing, began, took }) = self.sample.take() else { return };
         let waited = began - timing.arrived;
         self.change_estimate(timing.variant, |estimate| {
-            estimate.add(timing.timeout, waited, took, took, began + took)
+            estimate.add(timing.timeout, waited, took, took, began + took);
         });
     }
 

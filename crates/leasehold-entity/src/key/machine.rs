@@ -306,7 +306,7 @@ impl<C: Queued> Key<C> {
     fn note_turn_of_page(&mut self, row: &Message, ending: &Ending, took: Duration, settings: &Settings) {
         let page = self.page.as_mut().expect("a row comes from a page");
         page.spend(took);
-        let is_message = row.name.is_none();
+        let is_message = row.is_message();
         if is_message && !matches!(ending, Ending::Done(_)) {
             let is_dead = match ending {
                 Ending::SetAside(_) => true,

@@ -53,11 +53,11 @@ impl Page {
 
         // The rows with a name come first, the most overdue at the front. The messages follow in the order of their ids.
         rows.sort_by_key(|row| {
-            let overdue = if row.name.is_some() { Some(row.late) } else { None };
+            let overdue = if row.is_message() { None } else { Some(row.late) };
             (Reverse(overdue), row.id)
         });
-        let tasks = rows.extract_if(.., |row| row.task.is_some()).collect();
-        let first_message = rows.partition_point(|row| row.name.is_some());
+        let tasks = rows.extract_if(.., |row| row.task_kind().is_some()).collect();
+        let first_message = rows.partition_point(|row| !row.is_message());
         let messages = rows.split_off(first_message);
         let timers = rows;
         let queues = [alarm.into_iter().collect(), timers.into(), messages.into()];
@@ -135,5 +135,5 @@ impl Page {
 }
 
 pub(super) fn is_cancelled(row: &Message, mail: &Mail) -> bool {
-    row.name.as_ref().is_some_and(|name| mail.cancels(name))
+    row.name().is_some_and(|name| mail.cancels(name))
 }

@@ -8,7 +8,7 @@ use crate::{
     commit::Writes,
     database::{
         Alarm, Receipt,
-        messages::{ALARM_ERROR, Due, Mail, Message, NewMessage, Update},
+        messages::{ALARM_ERROR, Due, Mail, Message, Nature, NewMessage, Update},
         slot_of,
     },
     shard::{CrashCounts, MAX_CRASHES},
@@ -67,14 +67,14 @@ pub(super) fn verdict(counts: CrashCounts) -> Verdict {
 
 /// Whether the turn of a row is a child of the turn that has sent it.
 pub(super) fn continues_trace(row: &Message) -> bool {
-    let has_waited = row.failures != 0 || matches!(row.trigger(), "timer" | "alarm");
+    let has_waited = row.failures != 0 || row.is_alarm() || matches!(row.nature, Nature::Timer { .. });
     let is_trace_full = row.hops != 0 && row.hops % HOPS_OF_A_TRACE == 0;
     !has_waited && !is_trace_full
 }
 
 /// Only a message holds up others, so failures make nothing else a dead letter.
 pub(super) fn is_last_try(row: &Message, max_failures: u32) -> bool {
-    row.name.is_none() && row.failures.saturating_add(1) >= max_failures.into()
+    row.is_message() && row.failures.saturating_add(1) >= max_failures.into()
 }
 
 /// Counts a failure. The row pauses, or becomes a dead letter.
@@ -108,7 +108,7 @@ pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: S
     let is_from_program = unreadable == Unreadable::State || row.version.is_some();
     // Without its age, a message could hold up its key for ever.
     let is_young = age(row, now).is_some_and(|age| age < AWAIT_PROGRAM_FOR);
-    row.name.is_none() && is_from_program && is_young
+    row.is_message() && is_from_program && is_young
 }
 
 /// Work that cannot be read pauses for a quarter of its age. So the pause grows, although no failure is counted.
@@ -133,7 +133,7 @@ pub(super) fn put_off(
     new_id: impl FnOnce() -> AttemptId,
 ) -> Writes {
     // Without a failure, a message counts as due, and an alarm shows no trouble.
-    let needs_failure = row.name.is_none() || row.is_set_alarm();
+    let needs_failure = row.is_message() || row.is_set_alarm();
     let failures = row.failures.max(i64::from(needs_failure));
     pause_row(key, row, failures, error, pause, new_id)
 }

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     StorageError, TARGET,
     commit::{Lineage, Rejection, Sort, Writes},
-    database::messages::{Mail, Message, Update, trace_text},
+    database::messages::{Mail, Message, Nature, Update, trace_text},
     lock,
     shard::{Running, Shard, Suspect, TaskPlace, Wanted},
 };
@@ -31,6 +31,10 @@ struct TaskRun {
     keys: Arc<Keys>,
     key: Arc<str>,
     row: Message,
+    /// The type of the task.
+    kind: String,
+    /// Its idempotency key.
+    id: String,
     timeout: Duration,
 }
 
@@ -56,7 +60,10 @@ pub(super) fn start(
     if shard.kind.places.running(key).contains(&row.id) {
         return;
     }
-    let name = row.name.clone().unwrap_or_default();
+    let Nature::Task { name, kind, id } = &row.nature else { return };
+    let name = name.clone();
+    let kind = kind.clone();
+    let id = id.clone();
     let events = RunEvents::new(shard.outlet.clone(), key.clone(), name.clone());
     let events_to_close = events.clone();
     let (abort, registration) = AbortHandle::new_pair();
@@ -64,7 +71,7 @@ pub(super) fn start(
         events_to_close.close();
         abort.abort();
     });
-    let timeout = keys.common.runner.task_timeout(row.task.as_deref().unwrap_or_default());
+    let timeout = keys.common.runner.task_timeout(&kind);
     place.occupy(Running {
         row: row.id,
         name,
@@ -73,7 +80,7 @@ pub(super) fn start(
         timeout,
         cancel,
     });
-    let run = TaskRun { keys: keys.clone(), key: key.clone(), row, timeout };
+    let run = TaskRun { keys: keys.clone(), key: key.clone(), row, kind, id, timeout };
     let due = shard.kind.due.clone();
     let key = key.clone();
     shard.owner.term.spawn(async move {
@@ -111,12 +118,12 @@ impl TaskRun {
         let pause = Arc::default();
         let facts = RunFacts {
             key: key.clone(),
-            id: row.task_id.clone().unwrap_or_default(),
+            id: self.id.clone(),
             failures: row.failures,
             events,
             pause: Arc::clone(&pause),
         };
-        let code = keys.common.runner.task(row.task.as_deref().unwrap_or_default(), body, facts);
+        let code = keys.common.runner.task(&self.kind, body, facts);
         let task = code.kind;
         let span = shard.kind.instruments.own(self.span(task));
         shard.kind.instruments.entity_attempt(shard.kind.layout.name(), "task", row.failures);

@@ -3,7 +3,7 @@
 use super::{get, text};
 use crate::database::{
     Fault, Part, duration_of, history,
-    messages::{Backlog, Found, Mail, Message, NewMessage, Update},
+    messages::{Backlog, Found, Mail, Message, Nature, NewMessage, Update},
     millis,
 };
 use bytes::Bytes;
@@ -154,9 +154,7 @@ pub(super) fn message(row: &Row, id: i64, body: Bytes, late: i64) -> Result<Mess
     let name = |column| Ok::<_, Fault>(get::<Option<&str>>(row, column)?.map(Arc::from));
     Ok(Message {
         id,
-        name: name(4)?,
-        task: get(row, 5)?,
-        task_id: get(row, 6)?,
+        nature: Nature::of(name(4)?, get(row, 5)?, get(row, 6)?),
         sender: name(7)?.zip(name(8)?),
         version: get(row, 9)?,
         body,

@@ -6,8 +6,8 @@ use super::{execute, first, prepare};
 use crate::database::{
     duration_of,
     messages::{
-        Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
-        PageRead, ROW_BYTES, Rows, TaskSearch, Update,
+        Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, Nature, PAGE_BYTES,
+        PAGE_ROWS, PageRead, ROW_BYTES, Rows, TaskSearch, Update,
     },
     millis,
 };
@@ -144,18 +144,18 @@ pub(super) fn read(
             let due_at: i64 = row.get("due_at")?;
             let message = message(row, duration_of(now - 1 - due_at))?;
             // A message that has never failed is due, even if the clock has stepped back.
-            let is_due = due_at < now || message.name.is_none() && message.failures == 0;
+            let is_due = due_at < now || message.is_message() && message.failures == 0;
             if !is_due {
                 break;
             }
-            let is_of_type = sort.task_type.is_empty() || message.task.as_deref() == Some(sort.task_type);
+            let is_of_type = sort.task_type.is_empty() || message.task_kind() == Some(sort.task_type);
             if !is_of_type || page.running.contains(&message.id) {
                 continue;
             }
             count += 1;
             bytes += message.body.len();
             if bytes + count * ROW_BYTES > allowance {
-                found.withhold(message.body.len(), message.task.is_some());
+                found.withhold(message.body.len(), message.task_kind().is_some());
                 break;
             }
             found.rows.push(message);
@@ -168,9 +168,7 @@ fn message(row: &Row<'_>, late: Duration) -> Result<Message> {
     let name = |column: &str| Ok::<_, Error>(row.get::<_, Option<String>>(column)?.map(Arc::from));
     Ok(Message {
         id: row.get("id")?,
-        name: name("name")?,
-        task: row.get("task")?,
-        task_id: row.get("task_id")?,
+        nature: Nature::of(name("name")?, row.get("task")?, row.get("task_id")?),
         sender: name("sender_kind")?.zip(name("sender_key")?),
         version: row.get("version")?,
         // As bytes, so that a damaged text fails only its own turn.

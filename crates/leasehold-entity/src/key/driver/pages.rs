@@ -50,12 +50,12 @@ struct PageTasks {
 impl OpenPage {
     fn suspect(&self, row: &Message) -> Option<Suspect> {
         let was_due = row.late > self.term_age;
-        let was_in_reach = self.turns <= UNCOMMITTED_ROWS || row.task.is_some() || row.is_alarm();
+        let was_in_reach = self.turns <= UNCOMMITTED_ROWS || row.task_kind().is_some() || row.is_alarm();
         self.suspects.of(&self.ticket.key, row, was_due && was_in_reach)
     }
 
     fn take_place(&mut self, task: &Message) -> Option<TaskPlace> {
-        let index = self.places.iter().position(|place| task.task.as_deref() == Some(&place.task))?;
+        let index = self.places.iter().position(|place| task.task_kind() == Some(&place.task))?;
         Some(self.places.swap_remove(index))
     }
 }

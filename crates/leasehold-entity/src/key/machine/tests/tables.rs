@@ -7,7 +7,7 @@ use crate::{
     database::{
         Record, State, Table,
         history::Head,
-        messages::{Mail, Message, Rows, Update},
+        messages::{Mail, Message, Nature, Rows, Update},
     },
 };
 use bytes::Bytes;
@@ -50,10 +50,11 @@ pub(super) fn item_of_row(row: &Message) -> String {
 
 impl Row {
     fn message(&self, id: i64) -> Message {
+        let task = self.is_task.then(String::new);
+        let nature = if id == ALARM { Nature::SetAlarm } else { Nature::of(self.name.clone(), task, None) };
         Message {
             id,
-            name: self.name.clone(),
-            task: self.is_task.then(String::new),
+            nature,
             body: self.number.to_string().into(),
             failures: self.failures,
             ..Message::default()
