@@ -110,10 +110,10 @@ impl Kind {
         match &retirement {
             _ if before == retirement => {}
             Some(reason @ Reason::Layout(_)) => {
-                tracing::info!(target: TARGET, %reason, "this replica sends its callers on")
+                tracing::info!(target: TARGET, %reason, "this replica sends its callers on");
             }
             Some(error) => {
-                tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities")
+                tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities");
             }
             None => {}
         }
@@ -142,7 +142,7 @@ impl Kind {
             match (shard.outlet.retirement(), retirement) {
                 (None, Some(reason)) => shard.outlet.retire(reason.clone()),
                 (told, reason) if told != reason => {
-                    shard.fail("the group of its kind has changed again".into())
+                    shard.fail("the group of its kind has changed again".into());
                 }
                 _ => {}
             }
