@@ -17,17 +17,20 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use futures_util::{StreamExt, future::try_join_all};
-use leasehold::shards::Layout;
-use leasehold_entity::Entity;
-use leasehold_service::{CallError, Reason, call};
+use leasehold::{BoxError, Node, Term, shards::Layout};
+use leasehold_entity::{Entity, Storage};
+use leasehold_service::{CallError, Reason, Reply, call};
 use std::{num::NonZero, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 
-const CASES: [&str; 6] = ["transfers", "delivery", "idle", "blocked", "spread", "timers"];
+const CASES: [&str; 8] = ["transfers", "delivery", "idle", "blocked", "spread", "timers", "import", "paced"];
 const CALLERS: usize = 64;
 const DEPOSIT: &str = r#"{"Deposit":[1,null]}"#;
 const POLL: Duration = Duration::from_millis(5);
+const IMPORTED_KEYS: u32 = 1_000_000;
+/// For so long, live messages are sent beside an import. The replica searches about once a second, so they meet each phase of that.
+const WATCH_IMPORT_FOR: Duration = Duration::from_secs(20);
 /// After this, a message is taken to be stuck.
 const LONGEST_WAIT: Duration = Duration::from_mins(3);
 
@@ -42,6 +45,8 @@ pub(crate) async fn run(table: &mut Table, part: &str, divisor: NonZero<u32>) ->
         match case {
             "transfers" => run.transfers(table).await?,
             "delivery" => run.delivery(table).await?,
+            "import" => run.import_by_sql(table).await?,
+            "paced" => run.paced_import(table).await?,
             _ => run.latency(table, case).await?,
         }
     }
@@ -146,6 +151,47 @@ impl Run {
         Ok(())
     }
 
+    async fn import_by_sql(&self, table: &mut Table) -> Result<()> {
+        let count = IMPORTED_KEYS.div_ceil(self.divisor);
+        let import = format!(
+            "SELECT count(leasehold_entity.send('{}', 'new-' || n, '{DEPOSIT}')) FROM generate_series(1, {count}) n",
+            Account::KIND
+        );
+        self.sql.batch_execute(&import).await?;
+        let longest = self.longest_wait_of_live_message().await?;
+        table.figure(format!("longest wait of a message from SQL, after {count} others"), Time(longest));
+        Ok(())
+    }
+
+    async fn paced_import(&self, table: &mut Table) -> Result<()> {
+        let count = IMPORTED_KEYS.div_ceil(self.divisor);
+        let storage = Storage::connect(&self.bench.url).await?;
+        let node = Node::connect(&self.bench.url).await?;
+        let import = node.election("import").lead(move |term| import(storage.clone(), term, count)).await?;
+        let longest = self.longest_wait_of_live_message().await?;
+        import.stop(LONGEST_WAIT).await?;
+        table.figure(format!("the same beside `send_to_many` of {count} keys"), Time(longest));
+        Ok(())
+    }
+
+    /// Sends messages by SQL, each to a new key. A wait lasts from the commit to the receiver's event.
+    async fn longest_wait_of_live_message(&self) -> Result<Duration> {
+        let send = format!("SELECT leasehold_entity.send('{}', $1, '\"Pong\"')", Account::KIND);
+        let began = Instant::now();
+        let mut waits = Vec::new();
+        while waits.is_empty() || began.elapsed() < WATCH_IMPORT_FOR / self.divisor {
+            let key = format!("live-{}", waits.len());
+            let mut events = self.bench.accounts.key(&key).subscribe().await?;
+            self.sql.execute(&send, &[&key]).await?;
+            let sent = Instant::now();
+            timeout(LONGEST_WAIT, events.next()).await?.context("the subscription has ended")??;
+            waits.push(sent.elapsed());
+        }
+        let states = self.sql.query_one(&format!("SELECT count(*) FROM {STATES}"), &[]).await?;
+        eprintln!("{} live messages; {} keys have a state", waits.len(), states.get::<_, i64>(0));
+        Ok(waits.into_iter().max().unwrap_or_default())
+    }
+
     /// Waits until each replica has half of the shards. The keys have no backlog.
     async fn key_on_each(&self, replicas: [u32; 2]) -> Result<[String; 2]> {
         let (layout, began) = (Layout::new(GROUP, SHARDS)?, Instant::now());
@@ -234,4 +280,15 @@ impl Run {
         self.bench.server.sql(row_locks::CREATE);
         Ok(Arc::new(RowLocks::connect(&self.bench.server.url()).await?))
     }
+}
+
+/// Sends a deposit to each of `count` new keys.
+async fn import(storage: Storage, term: Term, count: u32) -> Result<(), BoxError> {
+    let read_page = move |after: Option<u32>| async move {
+        let numbers = (after.unwrap_or(0) + 1..=count).take(1000);
+        Ok(numbers.map(|n| (n, format!("new-{n}"), Msg::Deposit(1, Reply::none()))).collect())
+    };
+    storage.send_to_many::<Account, _, _>(&term, read_page).await?;
+    term.quiescing().await;
+    Ok(())
 }
