@@ -10,6 +10,7 @@ use crate::{
         State, Swept, Table,
         admin::{
             Tables,
+            rows::Operation,
             work::{KeyRange, Search, Source},
         },
         history::{Cursor, Head, NewEntry},
@@ -477,6 +478,8 @@ impl<'a, O: Observer> Requests<'a, O> {
             ok(tables.retry_alarms(kind, &cold, &cold).await);
             self.check_pages("retry alarms", key).await;
         }
+        ok(tables.apply(Operation::SetAsideTasks, "idle", &[700, 7000]).await);
+        self.check("set tasks aside", LOOKUP).await;
     }
 }
 

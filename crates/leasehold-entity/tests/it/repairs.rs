@@ -6,7 +6,7 @@ use crate::{
 };
 use leasehold::observe::Measurement;
 use leasehold_entity::extension::admin::{
-    Action, Admin, Failures, Filter, Group, Message, Order, Page, Pages, Selection,
+    Action, Admin, Failures, Filter, Group, Message, Options, Order, Page, Pages, Scope, Selection,
 };
 use leasehold_service::{CallError, Reason};
 use leasehold_testkit::steps::eventually;
@@ -19,6 +19,7 @@ use tokio::time::sleep;
 on_both!(
     the_keys_that_fail_wait_or_are_full_are_listed_and_retried,
     a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_revived,
+    a_task_that_succeeds_after_it_was_selected_keeps_its_result,
     #[ignore = "takes long"]
     a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_dropped,
 );
@@ -146,6 +147,31 @@ async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_r
     world.gate.add_permits(2);
     admin.act(&by_id(rows(&admin, "succeeds").await[3][0].id), Action::Revive, 1).await.unwrap();
     agents.until("succeeds", &["next", "aside"]).await;
+}
+
+async fn a_task_that_succeeds_after_it_was_selected_keeps_its_result(cluster: Cluster) {
+    let world = World::new(0);
+    let agents = Agents::start(&cluster, "a", &world).await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    for key in ["fails", "succeeds"] {
+        let job = Job(1, vec![Step::RetryIn(60 * MINUTE), Step::Wait, note("result")]);
+        agents.tell(key, [Step::Start("j".into(), job)]).await.unwrap();
+    }
+    cluster.until("SELECT count(*) FROM @message WHERE failures > 0", "2").await;
+    let filter = Filter { trigger: Some("task".into()), ..Filter::default() };
+    let options = Options { filter, scope: Scope::Failing, ..Options::default() };
+    let mut pages =
+        admin.pages_with(&Selection { kind: "agent", key: None, id: None }, Action::SetAside, options, 1);
+    assert_eq!(pages.next().await.unwrap().unwrap().rows[0].key, "fails");
+
+    // The task takes this permit, so the turn of its result waits, and the row stays.
+    world.gate.add_permits(1);
+    admin.act(&by_id(rows(&admin, "succeeds").await[1][0].id), Action::Retry, 1).await.unwrap();
+    cluster.until("SELECT count(*) FROM @message WHERE task IS NULL", "1").await;
+    let rest = go_through(pages).await.rows;
+    assert!(rest.is_empty(), "{rest:?}");
+    world.gate.add_permits(1);
+    agents.until("succeeds", &["result"]).await;
 }
 
 async fn a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_dropped(cluster: Cluster) {

@@ -111,6 +111,8 @@ pub(crate) enum Operation {
     DeleteAny,
     Retry,
     SetAside,
+    /// A task that succeeds becomes its result, and keeps its id. This leaves such a row alone.
+    SetAsideTasks,
 }
 
 impl Operation {
@@ -131,6 +133,10 @@ impl Operation {
             Self::SetAside => change!(
                 "UPDATE @message SET due_at = NULL, error = coalesce(error, 'an operator has set it aside')",
                 "due_at IS NOT NULL"
+            ),
+            Self::SetAsideTasks => change!(
+                "UPDATE @message SET due_at = NULL, error = coalesce(error, 'an operator has set it aside')",
+                "due_at IS NOT NULL AND task IS NOT NULL"
             ),
         }
     }

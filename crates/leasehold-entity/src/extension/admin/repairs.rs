@@ -95,7 +95,9 @@ pub struct Pages<'a> {
     searches: VecDeque<Search<'a>>,
     /// The rows that are selected, and not yet acted on.
     ids: VecDeque<i64>,
-    /// The alarms likewise. The keys of one run are neighbours among the failing alarms, so one statement can retry them.
+    /// The tasks that a search has selected to be set aside. They have a statement of their own.
+    task_ids: VecDeque<i64>,
+    /// The selected alarms. The keys of one run are neighbours among the failing alarms, so one statement can retry them.
     alarm_runs: VecDeque<Vec<String>>,
     /// The latest key of which a dead message was not selected.
     key_with_dead_letter: Option<String>,
@@ -108,18 +110,22 @@ impl Pages<'_> {
         if let Some(key) = self.which.key {
             check_key(key)?;
         }
-        if self.ids.is_empty() && self.alarm_runs.is_empty() {
+        if self.ids.is_empty() && self.task_ids.is_empty() && self.alarm_runs.is_empty() {
             let Some(found) = self.search().await? else { return Ok(None) };
             self.select(found);
         }
         let mut page = Page::default();
         if self.options.is_dry_run {
             let alarms: usize = self.alarm_runs.drain(..).map(|run| run.len()).sum();
-            self.progress.changed += (self.ids.len() + alarms) as u64;
+            self.progress.changed += (self.ids.len() + self.task_ids.len() + alarms) as u64;
             self.ids.clear();
+            self.task_ids.clear();
         } else if !self.ids.is_empty() {
-            let ids: Vec<_> = self.ids.drain(..self.limit.min(self.ids.len())).collect();
+            let ids = take_first(&mut self.ids, self.limit);
             page.rows = self.tables.apply(self.operation(), self.which.kind, &ids).await?;
+        } else if !self.task_ids.is_empty() {
+            let ids = take_first(&mut self.task_ids, self.limit);
+            page.rows = self.tables.apply(Operation::SetAsideTasks, self.which.kind, &ids).await?;
         } else if let Some(run) = self.alarm_runs.pop_front() {
             page.alarms = self.tables.retry_alarms(self.which.kind, &run[0], &run[run.len() - 1]).await?;
         }
@@ -149,10 +155,14 @@ impl Pages<'_> {
     }
 
     fn select(&mut self, found: Vec<Work>) {
+        let spares_results = self.action == Action::SetAside && self.which.id.is_none();
         let mut run = Vec::new();
         for work in found {
             let is_selected = self.decide(&work);
             match work.id {
+                Some(id) if is_selected && spares_results && work.trigger == "task" => {
+                    self.task_ids.push_back(id);
+                }
                 Some(id) if is_selected => self.ids.push_back(id),
                 None if is_selected => run.push(work.key),
                 None if !run.is_empty() => self.alarm_runs.push_back(std::mem::take(&mut run)),
@@ -213,6 +223,10 @@ impl Pages<'_> {
     }
 }
 
+fn take_first(ids: &mut VecDeque<i64>, limit: usize) -> Vec<i64> {
+    ids.drain(..limit.min(ids.len())).collect()
+}
+
 /// Where an action finds its work.
 fn sources(which: &Selection<'_>, action: Action, scope: Scope) -> Vec<Source> {
     if let Some(id) = which.id {
@@ -257,6 +271,7 @@ impl Admin {
             options,
             limit: limit.max(1),
             ids: VecDeque::new(),
+            task_ids: VecDeque::new(),
             alarm_runs: VecDeque::new(),
             key_with_dead_letter: None,
             progress: Progress::default(),
