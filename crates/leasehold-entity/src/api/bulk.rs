@@ -62,7 +62,8 @@ impl Storage {
     ///
     /// # Errors
     /// Those of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`]. [`StorageError::Invalid`] for an invalid key or
-    /// message, and for a position that repeats the one before it. [`StorageError::Config`] if the lease has sent to another kind.
+    /// message, and for a page that has the given position, or one position twice in a row.
+    /// [`StorageError::Config`] if the lease has sent to another kind.
     /// After any error, a later call goes on behind the last message that was committed.
     pub async fn send_to_many<To, P, F>(
         &self,
@@ -191,7 +192,9 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         while !self.saved.is_done {
             if rows.len() == 0 {
                 let Some(page) = unless_stopped(term, source(self.saved.after.clone())).await? else { break };
-                rows = page?.into_iter();
+                let page = page?;
+                self.check_positions(page.iter().map(|(position, ..)| position))?;
+                rows = page.into_iter();
             }
             if rows.len() == 0 {
                 self.finish().await?;
@@ -202,6 +205,22 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             }
         }
         Ok(BulkSend { sent: self.saved.sent, is_done: self.saved.is_done })
+    }
+
+    /// Refuses a page before any of it is sent. A source that ignores the position would otherwise send its rows again and again.
+    fn check_positions<'p>(&'p self, positions: impl Iterator<Item = &'p P>) -> Result<(), StorageError> {
+        let last_sent = self.saved.after.as_ref();
+        let mut previous = None;
+        for position in positions.map(Some) {
+            if position == last_sent || position == previous {
+                return Err(stopped(
+                    self.saved.sent,
+                    "its source has repeated a position, but must return only rows behind the given one, each with its own",
+                ));
+            }
+            previous = position;
+        }
+        Ok(())
     }
 
     async fn until_backlog_is_short(&mut self) {
@@ -232,15 +251,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         rows: &mut impl Iterator<Item = (P, String, To::Protocol)>,
     ) -> Result<(), StorageError> {
         let sent_before = self.saved.sent;
-        let invalid = |why: &str| {
-            StorageError::Invalid(format!("a bulk send has stopped after {sent_before} messages: {why}"))
-        };
         for (position, key, message) in rows.take(PAGE) {
-            if self.saved.after.as_ref() == Some(&position) {
-                return Err(invalid(
-                    "its source has repeated a position, but must return only rows behind the given one, each with its own",
-                ));
-            }
             self.checkpoint.send::<To>(key, message);
             self.saved.after = Some(position);
             self.saved.sent += 1;
@@ -249,7 +260,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             }
         }
         match self.checkpoint.save(VERSION, &self.saved).await {
-            Err(StorageError::Invalid(why)) => return Err(invalid(&why)),
+            Err(StorageError::Invalid(why)) => return Err(stopped(sent_before, &why)),
             saved => saved?,
         }
         self.log_progress(None);
@@ -273,6 +284,10 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let Saved { kind, sent, .. } = &self.saved;
         tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, error, "a bulk send is under way");
     }
+}
+
+fn stopped(sent: u64, why: &str) -> StorageError {
+    StorageError::Invalid(format!("a bulk send has stopped after {sent} messages: {why}"))
 }
 
 /// Awaits `work`. Returns `None` if the term is asked to stop first, and fails if it is lost.
