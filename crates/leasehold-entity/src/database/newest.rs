@@ -22,13 +22,16 @@ pub(crate) async fn highest_id(database: &dyn Database) -> Result<i64, Fault> {
     Ok(Columns::read_all(rows, Columns::get)?.pop().unwrap_or(0))
 }
 
-/// The keys of the newest messages that have not failed, the newest first.
-pub(crate) async fn keys(database: &dyn Database, search: NewestSearch<'_>) -> Result<Vec<String>, Fault> {
+/// The key and the id of each of the newest messages that have not failed, the newest first.
+pub(crate) async fn keys(
+    database: &dyn Database,
+    search: NewestSearch<'_>,
+) -> Result<Vec<(String, i64)>, Fault> {
     // A message is left out if the one that is `$5` places newer has the same transaction. That passes over the rows of a large
     // transaction, and finds those that others have sent between them. The window yields its rows in order, so the limit ends the scan.
     // A limit bounds the rows that are read, because SQLite ignores a range of ids in a table that was small at its last analysis.
-    const NEWEST: &str = "SELECT key FROM (
-            SELECT key, own, lag(own, CAST($5 AS integer)) OVER () AS of_newer FROM (
+    const NEWEST: &str = "SELECT key, id FROM (
+            SELECT key, id, own, lag(own, CAST($5 AS integer)) OVER () AS of_newer FROM (
                 SELECT id, kind, key, slot, name, due_at, failures, @transaction AS own FROM @message ORDER BY id DESC
                 LIMIT coalesce((SELECT abs(id - CAST($4 AS bigint)) FROM @message ORDER BY id DESC LIMIT 1), 0)
             ) newest
@@ -43,5 +46,5 @@ pub(crate) async fn keys(database: &dyn Database, search: NewestSearch<'_>) -> R
         &search.of_transaction.to_string(),
         &search.limit.to_string(),
     ];
-    Columns::read_all(database.query(NEWEST, &values).await?, Columns::get)
+    Columns::read_all(database.query(NEWEST, &values).await?, |row| (row.get(), row.get()))
 }

@@ -5,11 +5,14 @@
 //! it misses.
 
 use super::Kind;
-use crate::database::{
-    Fault,
-    newest::{self, NewestSearch},
+use crate::{
+    commit::Sort,
+    database::{
+        Fault,
+        newest::{self, NewestSearch},
+    },
 };
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 /// The shortest time between two searches. The circle asks much more often, and each search reads [`OVERLAP`] rows again.
@@ -26,6 +29,9 @@ const MAX_OF_TRANSACTION: u32 = 8;
 pub(super) struct Newest {
     /// The highest id at the last search that has found all it was looking for.
     seen: i64,
+    /// The ids that the last search has found, and whose keys were woken for them. A message behind a failing one is found again and
+    /// again, and must wake its key only once.
+    woken: BTreeSet<i64>,
     searched_at: Option<Instant>,
 }
 
@@ -58,10 +64,16 @@ impl Newest {
             of_transaction: MAX_OF_TRANSACTION,
             limit,
         };
-        let keys = newest::keys(database, search).await?;
-        if keys.len() < limit {
+        let found = newest::keys(database, search).await?;
+        if found.len() < limit {
             self.seen = highest;
         }
+        let new = found.iter().filter(|(_, id)| !self.woken.contains(id));
+        let mut keys: Vec<_> = new.map(|(key, _)| key.clone()).collect();
+        // The page of an open key may be older than the message, which therefore stays new for the next search.
+        kind.due.remove_open(Sort::Announced, &mut keys);
+        let woken = found.iter().filter(|(key, id)| self.woken.contains(id) || keys.contains(key));
+        self.woken = woken.map(|(_, id)| *id).collect();
         Ok(keys)
     }
 }

@@ -1,11 +1,14 @@
 //! Sends to many keys and to all, and live messages beside a backlog. The faults of replicas and servers are in the simulation.
 
-use crate::cluster::{Cluster, Database, MINUTE, SHARDS, group, network, on_both};
+use crate::cluster::{Cluster, Database, MINUTE, SECOND, SHARDS, group, network, on_both};
 use leasehold::{
     BoxError, Node, Term,
     shards::{Layout, Shards},
 };
-use leasehold_entity::{BulkSend, Entities, Entity, Storage, Turn, extension::admin::Admin};
+use leasehold_entity::{
+    BulkSend, Entities, Entity, Storage, Turn,
+    extension::{self, Fate, Verb, admin::Admin},
+};
 use leasehold_service::{Reply, call, protocol};
 use leasehold_testkit::steps::{TTL, count_down, eventually};
 use serde::{Deserialize, Serialize};
@@ -15,8 +18,12 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::{Duration, UNIX_EPOCH},
 };
-use tokio::sync::{Semaphore, oneshot};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    time::sleep,
+};
 
 on_both!(
     #[ignore = "takes long"]
@@ -242,6 +249,10 @@ async fn a_bad_source_stops_the_send_and_a_mended_one_goes_on(cluster: Cluster) 
         inclusive.contains("after 2 messages") && inclusive.contains("repeated a position"),
         "{inclusive}"
     );
+    // This source begins anew. It ends by itself, so that a send which does not notice fails this test, and does not hang.
+    let anew =
+        send(|after| Ok(if after == Some(3) { Vec::new() } else { page(None, 3, 9) })).await.unwrap_err();
+    assert!(anew.contains("after 2 messages") && anew.contains("repeated a position"), "{anew}");
     let no_key =
         send(|_| Ok(vec![(3, "c3".into(), Msg::Add), (4, String::new(), Msg::Add)])).await.unwrap_err();
     assert!(no_key.contains("after 2 messages") && no_key.contains("key of a receiver"), "{no_key}");
@@ -357,11 +368,46 @@ async fn a_live_message_passes_the_backlog_of_one_large_transaction(cluster: Clu
     assert_eq!(world.until_live(&later).await, LET_PASS, "I21");
 }
 
+/// So many stuck keys look like a backlog, and the messages behind their failing ones like live messages.
+#[tokio::test(start_paused = true)]
+async fn messages_behind_a_pause_do_not_keep_waking_their_keys() {
+    let (storage, _, sql) = extension::in_memory(UNIX_EPOCH).await.unwrap();
+    let reads = Arc::new(AtomicUsize::new(0));
+    let counted = reads.clone();
+    let storage = extension::intercept(&storage, move |request| {
+        counted.fetch_add(usize::from(request.verb == Verb::Read), SeqCst);
+        Fate { runs_after: Some(Duration::ZERO), answers_after: Duration::ZERO, failure: None }
+    });
+    let cluster = Cluster::new(Database::Memory(storage));
+    let world = World::new(0);
+    let service = Service::start::<1>(&cluster, "a", &world).await;
+    let send_to_each = |due_at: u64, failures: u32| {
+        let row = |id| {
+            let key = format!("c{id}");
+            format!("('customer', '{key}', {}, '\"Add\"', 1, {due_at}, {failures})", slot_of(&key))
+        };
+        let rows = (0..300).map(row).collect::<Vec<_>>().join(",");
+        sql(&[&format!(
+            "INSERT INTO @message (kind, key, slot, body, sent_at, due_at, failures) VALUES {rows}"
+        )])
+        .unwrap();
+    };
+    send_to_each(3_600_000, 1);
+    send_to_each(1, 0);
+    // The search pauses for at most a second.
+    sleep(2 * SECOND).await;
+    let first_reads = reads.load(SeqCst);
+    sleep(2 * SECOND).await;
+    assert_eq!(reads.load(SeqCst), first_reads);
+    service.send_live("live").await;
+    world.until_live("live").await;
+    assert_eq!(sql(&["SELECT count(*) FROM @state WHERE kind = 'customer'"]).unwrap(), Some(0), "I23");
+}
+
 /// Imports `LEASEHOLD_IMPORT_KEYS` keys, by default a million, and sends live messages by SQL from its start to its end.
 #[cfg(feature = "_all-tests")]
 mod extended {
     use super::*;
-    use std::time::Duration;
     use tokio::time::Instant;
 
     /// A live message can wait for a second before the next search, in which no machine handles more imports than this.
