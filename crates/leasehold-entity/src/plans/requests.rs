@@ -395,11 +395,14 @@ impl<'a, O: Observer> Requests<'a, O> {
         let limit = LIMIT as usize;
         for kind in ["k", "idle"] {
             ok(samples::list_last_states(&*self.database, kind, limit).await);
-            ok(samples::list_rows(&*self.database, kind, 700, limit).await);
             let rows = ok(samples::list_first_rows(&*self.database, kind, limit).await);
             ok(samples::read_rows(&*self.database, kind, &rows[..limit]).await);
             self.check("sample the rows of a kind", LOOKUP).await;
         }
+        // SQLite ignores a range of ids in a table that had one row at its last analysis. No start sends this.
+        let most_reads = if O::IS_POSTGRES { LOOKUP } else { ROWS };
+        ok(samples::list_rows(&*self.database, "k", 700, limit).await);
+        self.check("list all rows for a check", most_reads).await;
     }
 
     async fn counts(&mut self) {
@@ -411,6 +414,9 @@ impl<'a, O: Observer> Requests<'a, O> {
             self.admin.stuck("idle", order, 1).await.unwrap();
             self.check("find no stuck keys", LOOKUP).await;
         }
+        let tables = Tables { database: &*self.database };
+        ok(tables.worst_keys(Revision::CURRENT, "k", "", Order::Oldest, 1).await);
+        self.check("find the oldest keys", WHOLE_KIND).await;
         ok(Tables { database: &*self.database }.stuck(Revision::CURRENT, "k", &self.cold).await);
         self.check("describe a stuck key", LOOKUP).await;
     }
@@ -440,6 +446,9 @@ impl<'a, O: Observer> Requests<'a, O> {
         let limit = LIMIT as usize;
         let id = self.admin.send("k", &self.cold, "0").await.unwrap();
         self.check("send a message", LOOKUP).await;
+        // Only a failing message is compared with the dead letters of its key.
+        let update = Some(Update::failure(id, 1, "", Some(HOUR)));
+        self.commit_mail("fail a message", &self.cold.clone(), Mail { update, ..Mail::default() }).await;
         self.admin.act(&Selection { kind: "k", key: None, id: Some(id) }, Action::Drop, limit).await.unwrap();
         self.check("drop a row by its id", LOOKUP).await;
 

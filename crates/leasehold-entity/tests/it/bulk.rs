@@ -404,7 +404,8 @@ async fn messages_behind_a_pause_do_not_keep_waking_their_keys() {
     assert_eq!(sql(&["SELECT count(*) FROM @state WHERE kind = 'customer'"]).unwrap(), Some(0), "I23");
 }
 
-/// Imports `LEASEHOLD_IMPORT_KEYS` keys, by default a million, and sends live messages by SQL from its start to its end.
+/// Imports `LEASEHOLD_IMPORT_KEYS` keys, by default 40,000, and sends live messages by SQL from its start to its end. The benchmarks
+/// measure a million.
 #[cfg(feature = "_all-tests")]
 mod extended {
     use super::*;
@@ -414,7 +415,7 @@ mod extended {
     const MOST_PASSING: usize = 50_000;
 
     fn size() -> usize {
-        std::env::var("LEASEHOLD_IMPORT_KEYS").map_or(1_000_000, |keys| keys.parse().unwrap())
+        std::env::var("LEASEHOLD_IMPORT_KEYS").map_or(40_000, |keys| keys.parse().unwrap())
     }
 
     async fn send_live_until_imported(cluster: &Cluster, world: &World) {
