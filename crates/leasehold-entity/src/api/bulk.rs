@@ -4,8 +4,9 @@ use super::checkpoint::{SEPARATOR, while_held};
 use crate::{
     Checkpoint, Entity, Storage, StorageError, TARGET,
     database::{
-        CHECKPOINT,
+        CHECKPOINT, Fault, group_of,
         messages::{Message, MessageSearch, Position},
+        rename::unfinished_command,
         retry_pauses, states,
     },
 };
@@ -63,7 +64,7 @@ impl Storage {
     /// # Errors
     /// Those of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`]. [`StorageError::Invalid`] for an invalid key or
     /// message, and for a page that has the given position, or one position twice in a row.
-    /// [`StorageError::Config`] if the lease has sent to another kind.
+    /// [`StorageError::Config`] if the lease has sent to another kind. If that kind has been renamed, the job goes on under the new name.
     /// After any error, a later call goes on behind the last message that was committed.
     pub async fn send_to_many<To, P, F>(
         &self,
@@ -87,7 +88,7 @@ impl Storage {
     /// * The turn stores a state that was [upgraded](Entity::upgrade), even if the handler changes nothing.
     ///
     /// # Errors
-    /// Like [`send_to_many`](Self::send_to_many).
+    /// Like [`send_to_many`](Self::send_to_many). [`StorageError::Config`] if the database does not have the kind, or is renaming it.
     ///
     /// # Example
     /// ```
@@ -120,7 +121,7 @@ impl Storage {
     ) -> Result<BulkSend, BoxError> {
         let message = &message;
         let source = move |after: Option<String>| async move {
-            let keys = self.keys_after(To::KIND, after.unwrap_or_default()).await;
+            let keys = self.keys_after(To::KIND, after.unwrap_or_default()).await?;
             let row = |key: String| (key.clone(), key.clone(), message(&key));
             Ok(keys.into_iter().map(row).collect())
         };
@@ -128,11 +129,20 @@ impl Storage {
     }
 
     /// The next page of the keys that have a state. While the database fails, this waits.
-    async fn keys_after(&self, kind: &str, after: String) -> Vec<String> {
+    async fn keys_after(&self, kind: &str, after: String) -> Result<Vec<String>, StorageError> {
+        let database = &**self.database();
         let mut pauses = None;
         loop {
-            let fault = match states::versions(&**self.database(), kind, &after, PAGE).await {
-                Ok(states) => return states.into_iter().map(|state| state.key).collect(),
+            // A renaming marks the kind before it moves a state. So the page lacks no key if the kind has no mark afterwards.
+            let read = async {
+                let states = states::versions(database, kind, &after, PAGE).await?;
+                Ok::<_, Fault>((states, group_of(database, kind).await?))
+            };
+            let fault = match read.await {
+                Ok((states, group)) => {
+                    require_kind(kind, group)?;
+                    return Ok(states.into_iter().map(|state| state.key).collect());
+                }
                 Err(fault) => fault,
             };
             let is_first_failure = pauses.is_none();
@@ -143,6 +153,20 @@ impl Storage {
             sleep(pause).await;
         }
     }
+}
+
+/// Fails unless the database has the kind, and is not renaming it. `group` is the kind's row of `assignment`.
+fn require_kind(kind: &str, group: Option<[String; 2]>) -> Result<(), StorageError> {
+    let Some([name, _]) = group else {
+        let why =
+            format!("this database has no entities of the kind `{kind}`: serve it before you send to it");
+        return Err(StorageError::Config(why));
+    };
+    if let Some(command) = unfinished_command(&name) {
+        let why = format!("a bulk send to the kind `{kind}` cannot go on until `{command}` has finished");
+        return Err(StorageError::Config(why));
+    }
+    Ok(())
 }
 
 /// Whether [`Storage::send_to_all`] has sent a row.
@@ -169,15 +193,29 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let checkpoint = storage.named_checkpoint(term, name).await?;
         let at_start = || Saved { kind: To::KIND.to_owned(), sent: 0, after: None, is_done: false };
         let saved = checkpoint.load(VERSION)?.unwrap_or_else(at_start);
-        if saved.kind != To::KIND {
+        let mut job = Self { storage, term, checkpoint, saved, logged_at: Instant::now() };
+        if job.saved.kind != To::KIND {
+            job.follow_renaming(To::KIND).await?;
+        }
+        Ok(job)
+    }
+
+    /// Gives the job to `kind` if its former kind is gone, which only a renaming does. Another lease would send all messages again.
+    async fn follow_renaming(&mut self, kind: &str) -> Result<(), StorageError> {
+        let database = &**self.storage.database();
+        let former = &self.saved.kind;
+        let former_group = group_of(database, former).await?;
+        if former_group.is_some() {
+            require_kind(former, former_group)?;
             return Err(StorageError::Config(format!(
-                "the lease {} has a bulk send to the kind `{}`: give the one to `{}` a lease of its own",
-                term.name(),
-                saved.kind,
-                To::KIND
+                "the lease {} has a bulk send to the kind `{former}`: give the one to `{kind}` a lease of its own, unless you are \
+                 changing `KIND`, which needs `leasehold entity rename`",
+                self.term.name()
             )));
         }
-        Ok(Self { storage, term, checkpoint, saved, logged_at: Instant::now() })
+        require_kind(kind, group_of(database, kind).await?)?;
+        kind.clone_into(&mut self.saved.kind);
+        self.checkpoint.save(VERSION, &self.saved).await
     }
 
     async fn run<To: Entity, F>(

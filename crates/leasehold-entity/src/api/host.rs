@@ -123,6 +123,7 @@ impl<E: Entity> Host<E> {
     ///
     /// [`serve`](Self::serve) then also fails if a sample of the rows has such a field, or a version, variant or type of task that the
     /// program cannot read. A message from SQL is only logged there. The sample can miss rare rows; [`Storage::check`] reads all.
+    /// It fails too if the kind is new, and a group that this one [replaces](Self::replacing), or is replaced by, has another kind.
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.is_strict = is_strict;
         self
@@ -191,6 +192,7 @@ impl<E: Entity> Host<E> {
         let store = shards.node().store_handle();
         let applicant =
             Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
+        applicant.check_related_groups(store, is_strict).await?;
         let mut mismatches = Mismatches::new(E::KIND);
         mismatches.is_strict = is_strict;
         mismatches.metric = Some((Instruments::of(shards.node()), layout.name().clone()));

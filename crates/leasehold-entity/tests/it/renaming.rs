@@ -1,13 +1,14 @@
 //! A changed `KIND` is noticed, and an operator renames the kind.
 
 use crate::cluster::{Cluster, MINUTE, SECOND, group, network, on_both};
+use leasehold::Term;
 use leasehold_entity::{
-    Entities, ServeError,
+    BulkSend, Entities, ServeError,
     extension::admin::{Admin, Renamed},
     prelude::*,
 };
 use leasehold_service::extension::Readiness;
-use leasehold_testkit::steps::eventually;
+use leasehold_testkit::steps::{TTL, eventually};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex};
 use tokio::time::sleep;
@@ -19,6 +20,8 @@ on_both!(
     every_column_with_a_kind_is_renamed_also_after_an_interruption,
     running_owners_are_fenced_and_running_senders_lose_nothing,
     a_renaming_that_cannot_work_changes_nothing,
+    a_bulk_send_goes_on_under_the_new_name,
+    a_send_to_all_does_not_end_because_the_states_have_moved,
 );
 
 #[derive(Serialize, Deserialize)]
@@ -239,6 +242,118 @@ async fn a_renaming_that_cannot_work_changes_nothing(cluster: Cluster) {
     }
     assert_eq!(cluster.sql("SELECT * FROM @assignment ORDER BY kind"), "old|plans|2\nother|others|2");
     assert_eq!(call!(old.plans.key("ada"), Msg::Add, 1), Ok(vec![1]));
+}
+
+/// Runs one term of a bulk send.
+async fn run_job<F>(
+    cluster: &Cluster,
+    job: impl FnOnce(Storage, Term) -> F + Send + 'static,
+) -> Result<u64, String>
+where
+    F: Future<Output = Result<BulkSend, BoxError>> + Send + 'static,
+{
+    let storage = cluster.storage().await;
+    let work = move |term| async move {
+        let result = job(storage, term).await;
+        Ok::<_, BoxError>(result.map(|progress| progress.sent).map_err(|error| error.to_string()))
+    };
+    cluster.node("sender").await.lease("job").ttl(TTL).hold(work).await.unwrap().output
+}
+
+/// Sends the items from 1 to 3. The source fails if it is asked for the item `fails_at`.
+async fn import<const NAME: usize>(cluster: &Cluster, fails_at: u32) -> Result<u64, String> {
+    let source = move |after: Option<u32>| {
+        let item = after.unwrap_or(0) + 1;
+        std::future::ready(match item {
+            _ if item == fails_at => Err(BoxError::from("the source is down")),
+            1..=3 => Ok(vec![(item, "ada".to_owned(), Msg::Add(item, Reply::none()))]),
+            _ => Ok(Vec::new()),
+        })
+    };
+    run_job(cluster, move |storage, term| async move {
+        storage.send_to_many::<Plan<NAME>, _, _>(&term, source).await
+    })
+    .await
+}
+
+async fn a_bulk_send_goes_on_under_the_new_name(cluster: Cluster) {
+    stop(&cluster, start::<OLD>(&cluster, "plans").await.unwrap(), "plans").await;
+    assert_eq!(import::<OLD>(&cluster, 3).await, Err("the source is down".into()));
+    admin(&cluster).await.rename("old", "new").await.unwrap();
+    let refused = import::<OTHER>(&cluster, 0).await.unwrap_err();
+    assert!(refused.contains("`other`"), "{refused}");
+
+    let new = start::<NEW>(&cluster, "plans").await.unwrap();
+    assert_eq!(import::<NEW>(&cluster, 0).await, Ok(3));
+    cluster.until("SELECT count(*) FROM @message", "0").await;
+    assert_eq!(call!(new.plans.key("ada"), Msg::Add, 4), Ok(vec![1, 2, 3, 4]), "I22");
+    stop(&cluster, new, "plans").await;
+
+    // A job that is done stays so, also when another kind has got its former name.
+    admin(&cluster).await.rename("new", "other").await.unwrap();
+    assert_eq!(import::<OTHER>(&cluster, 0).await, Ok(3));
+    let _new = start::<NEW>(&cluster, "others").await.unwrap();
+    assert_eq!(import::<OTHER>(&cluster, 0).await, Ok(3));
+    assert_eq!(cluster.sql("SELECT count(*) FROM @message"), "0");
+}
+
+async fn send_to_all<const NAME: usize>(cluster: &Cluster) -> Result<u64, String> {
+    run_job(cluster, |storage, term| async move {
+        storage.send_to_all::<Plan<NAME>>(&term, |_| Msg::Add(1, Reply::none())).await
+    })
+    .await
+}
+
+async fn a_send_to_all_does_not_end_because_the_states_have_moved(cluster: Cluster) {
+    stop(&cluster, start::<OLD>(&cluster, "plans").await.unwrap(), "plans").await;
+    cluster.sql(r#"INSERT INTO @state VALUES ('old', 'ada', 1, '{"items":[]}')"#);
+
+    // The renaming fails at the alarms, after it has moved the states.
+    let time = if cluster.url().starts_with("sqlite") { "9000000000000" } else { "timestamptz '2200-01-01'" };
+    cluster.sql(&format!("INSERT INTO @alarm VALUES ('old', 'k', 0, {time}, 0), ('new', 'k', 0, {time}, 0)"));
+    let admin = admin(&cluster).await;
+    admin.rename("old", "new").await.unwrap_err();
+    for refused in [send_to_all::<OLD>(&cluster).await, send_to_all::<NEW>(&cluster).await] {
+        assert!(refused.as_ref().is_err_and(|why| why.contains("entity rename old new")), "{refused:?}");
+    }
+    cluster.sql("DELETE FROM @alarm");
+    admin.rename("old", "new").await.unwrap();
+    assert!(send_to_all::<OLD>(&cluster).await.unwrap_err().contains("the kind `old`"));
+    assert_eq!(send_to_all::<NEW>(&cluster).await, Ok(1));
+}
+
+async fn start_strictly<const NAME: usize>(
+    cluster: &Cluster,
+    group_name: &str,
+    former: Option<&str>,
+) -> Result<Running, ServeError> {
+    let node = cluster.node(group_name).await;
+    let replica = Replica::new(node.clone(), network(&node).await, cluster.storage().await);
+    let mut host = replica.storage.host::<Plan<NAME>>(()).strict(true);
+    if let Some(former) = former {
+        host = host.replacing(former);
+    }
+    let plans = replica.serve_entities(group(&node, group_name, 2), host).await?;
+    Ok(Running { replica, plans })
+}
+
+#[tokio::test]
+async fn a_strict_program_does_not_start_empty_if_the_group_changes_with_the_kind() {
+    let cluster = Cluster::sqlite();
+    stop(&cluster, start::<OLD>(&cluster, "plans").await.unwrap(), "plans").await;
+    let started = start_strictly::<NEW>(&cluster, "more", Some("plans")).await;
+    let refused = started.err().expect("the renaming was forgotten").to_string();
+    assert!(refused.contains("`leasehold entity rename old new`"), "{refused}");
+
+    admin(&cluster).await.rename("old", "new").await.unwrap();
+    let _new = start_strictly::<NEW>(&cluster, "more", Some("plans")).await.unwrap();
+    let store = leasehold::StoreHandle::new(cluster.store.clone());
+    let roster = "plans/successor".try_into().unwrap();
+    eventually("the successor is named", async || !store.candidates(&roster).await.unwrap().is_empty()).await;
+    let started = start_strictly::<OLD>(&cluster, "plans", None).await;
+    let refused = started.err().expect("the rollback has not renamed the kind").to_string();
+    assert!(refused.contains("`leasehold entity rename new old`"), "{refused}");
+    assert_eq!(cluster.sql("SELECT * FROM @assignment"), "new|more|2");
 }
 
 #[derive(Clone, Default)]

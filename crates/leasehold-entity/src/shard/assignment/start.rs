@@ -2,9 +2,9 @@
 
 use super::Assignment;
 use crate::{
-    StorageError,
+    StorageError, TARGET,
     commit::Backend,
-    database::{FaultKind, retry_pauses},
+    database::{FaultKind, rename::kinds_of, retry_pauses},
     shard::Settings,
 };
 use leasehold::{StoreHandle, shards::Layout};
@@ -46,13 +46,47 @@ impl Applicant {
             }
             // A store that has lost its data has forgotten the group, but its successor has not.
             if !has_run {
-                let announced = successor::read(store, &applicant.layout).await;
-                let announced = announced.map_err(|error| StorageError::Database(error.to_string()))?;
-                applicant.has_run = announced.as_ref() == Some(other);
+                applicant.has_run = applicant.successor(store).await?.as_ref() == Some(other);
             }
         }
         applicant.accept(assignment)?;
         Ok(applicant)
+    }
+
+    async fn successor(&self, store: &StoreHandle) -> Result<Option<Layout>, StorageError> {
+        successor::read(store, &self.layout).await.map_err(|error| StorageError::Database(error.to_string()))
+    }
+
+    /// Notices a new kind whose former or later group has another kind, as when `KIND` changes together with the group. The name of a
+    /// former group may be used again on purpose, so only a strict program is refused.
+    pub(crate) async fn check_related_groups(
+        &self,
+        store: &StoreHandle,
+        is_strict: bool,
+    ) -> Result<(), StorageError> {
+        if !self.is_new_kind {
+            return Ok(());
+        }
+        let mut groups = self.replacing.clone();
+        if self.has_run
+            && let Some(later) = self.successor(store).await?
+        {
+            groups.push(later.name().as_str().to_owned());
+        }
+        let kind = self.kind;
+        for group in groups {
+            let kinds = kinds_of(&*self.backend.database, &group).await?;
+            let Some(other) = kinds.iter().find(|other| *other != kind) else { continue };
+            let why = format!(
+                "the kind `{kind}` is new, but its former or later group `{group}` has the kind `{other}`. If you are changing `KIND`, \
+                 stop that group, and first run `leasehold entity rename {other} {kind}`. If not, remove the `.replacing` that links them"
+            );
+            if is_strict {
+                return Err(StorageError::Config(why));
+            }
+            tracing::warn!(target: TARGET, kind, why, "these entities start empty");
+        }
+        Ok(())
     }
 
     fn replaces(&self, other: &Layout) -> bool {
