@@ -50,6 +50,9 @@ pub enum DurationError {
         /// The bound.
         most: Duration,
     },
+    /// The unit is `m`, where months are as likely as minutes.
+    #[error("`m` may mean minutes or months: write `min` or `months`")]
+    MinutesOrMonths,
 }
 
 /// A time to live: [`MIN_TTL`] to [`MAX_TTL`].
@@ -101,8 +104,11 @@ pub fn drain(text: &str) -> Result<Duration, DurationError> {
 /// How long histories are kept: 1 s to 100 years, as for `keep_history`.
 ///
 /// # Errors
-/// [`DurationError`] names the bound.
+/// [`DurationError`] names the bound. The unit `m` is refused, because minutes in place of months would delete a history.
 pub fn retention(text: &str) -> Result<Duration, DurationError> {
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "m") {
+        return Err(DurationError::MinutesOrMonths);
+    }
     between(text, Duration::from_secs(1), MAX_RETENTION)
 }
 

@@ -161,6 +161,8 @@ pub enum EntityVerb {
         waiting: bool,
     },
     /// Put dead letters back into their mailboxes, and print them. A revived timer is due at once.
+    ///
+    /// Do so just before the fix takes effect, or the later messages of a key can come first.
     Revive(OrderedRepair),
     /// Delete dead letters, and print them.
     ///

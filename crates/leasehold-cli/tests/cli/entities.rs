@@ -278,6 +278,7 @@ fn versions_are_counted_and_the_retention_is_corrected(site: &Site) {
     );
     assert_eq!(site.text("entity keep-history cart 1h --shorten"), "extended 0 entries, and shortened 2\n");
     site.fails("entity keep-history cart 90", 64, "the unit is missing");
+    site.fails("entity keep-history cart 6m --shorten", 64, "minutes or months");
     site.fails("entity keep-history cart 101y", 64, "too long");
 }
 

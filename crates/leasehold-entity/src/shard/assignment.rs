@@ -57,7 +57,8 @@ impl Assignment {
         let Some(other) = kinds.iter().find(|other| *other != kind) else { return Ok(assignment) };
         Ok(Self::Barred(format!(
             "the group `{group}` is there to serve the kind `{other}`, not `{kind}`: give each kind a group of its own. If you are \
-             changing `KIND`, stop the group, and run `leasehold entity rename {other} {kind}`"
+             changing `KIND`, stop the group, and run `leasehold entity rename {other} {kind}`. If you have renamed `{kind}` \
+             already, this program is outdated"
         )))
     }
 

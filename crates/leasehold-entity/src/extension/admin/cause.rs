@@ -9,6 +9,8 @@ const PLACEHOLDER: char = '#';
 const COMPARED_BYTES: usize = 200;
 /// A shorter word of the letters a to f may be English.
 const SHORTEST_HEX_ID: usize = 8;
+/// Fewer random letters would not make an id unique.
+const SHORTEST_TOKEN: usize = 10;
 
 /// What the work of one group has in common.
 pub(super) struct Cause {
@@ -66,7 +68,14 @@ fn is_in_word(c: char) -> bool {
 
 fn is_id(word: &str) -> bool {
     let is_hex = word.len() >= SHORTEST_HEX_ID && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_hex || word.bytes().any(|byte| byte.is_ascii_digit())
+    is_hex || word.bytes().any(|byte| byte.is_ascii_digit()) || is_prefixed_token(word)
+}
+
+/// Whether a word is like `cus_NffrFeUfNVxHib`. One in twelve of such random ids has no digit. Names have no mixed case behind an underscore.
+fn is_prefixed_token(word: &str) -> bool {
+    let Some((_, token)) = word.rsplit_once('_') else { return false };
+    let has_mixed_case = token.contains(char::is_uppercase) && token.contains(char::is_lowercase);
+    has_mixed_case && token.len() >= SHORTEST_TOKEN
 }
 
 /// Decimals, times, addresses and lists have several numbers in a row, which become one placeholder.
@@ -94,6 +103,8 @@ mod tests {
             ("items [1, -2, 3] at 2026-12-30T04:40:30Z", "items [#] at #"),
             ("no account `ada@example.com`", "no account `#`"),
             ("ada@example.community is a façade", "ada@example.community is a façade"),
+            ("no customer 'cus_NffrFeUfNVxHib'", "no customer '#'"),
+            ("ConnectionRefused in send_notification", "ConnectionRefused in send_notification"),
             ("missing field `name`", "missing field `name`"),
         ] {
             assert_eq!(pattern(error, "ada@example.com"), expected);

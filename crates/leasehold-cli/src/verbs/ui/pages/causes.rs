@@ -111,7 +111,7 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
 pub(super) fn resume(kind: &str, selection: &str, commands: &Commands) -> Markup {
     html! {
         p {
-            "After you have fixed the fault, run both commands in this order. Otherwise, later messages of a key overtake its dead letters. "
+            "Revive just before your fix takes effect, and retry after that. Otherwise, later messages of a key overtake its dead letters. "
             "With " code { "--dry-run" } ", a command only counts."
         }
         (commands.show("1. Revive dead letters", "entity revive", &[kind], selection))
