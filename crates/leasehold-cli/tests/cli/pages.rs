@@ -73,7 +73,8 @@ fn the_program_accepts_each_command() {
     for line in lines {
         let words = line.split_whitespace().map(|word| match word {
             "URL" | "ADDRESS" => "sqlite:app.db",
-            "ID" => "1",
+            // This is valid as the id of a row, and as that of a group.
+            "ID" => "12345678",
             word => word,
         });
         if let Err(error) = leasehold_cli::cli::command().try_get_matches_from(words) {
