@@ -40,6 +40,8 @@ struct Clinic {
     plans: BTreeMap<Address, Plan>,
     /// By entity: when its plan was committed, within some milliseconds.
     arranged_at: BTreeMap<Address, i64>,
+    /// Some seeds begin with the tables of the last release, which keep no first failures, and upgrade them at any time.
+    began_with_current_tables: bool,
 }
 
 async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
@@ -49,8 +51,10 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     cluster.start(2, async move |replica| Box::pin(service::start(replica, of_replicas.clone())).await).await;
     // Work is late while shards move for balance.
     sleep(3 * SECOND).await;
+    let admin = Admin::beside(&cluster.storage).await?;
     let mut clinic = Clinic {
-        admin: Admin::beside(&cluster.storage).await?,
+        began_with_current_tables: admin.need_current_tables().await.is_ok(),
+        admin,
         wards: KINDS.map(|kind| cluster.network.entities(kind, SHARDS).unwrap()),
         shared,
         plans: Address::all().into_iter().map(|entity| (entity, Plan::choose(rng))).collect(),

@@ -145,19 +145,21 @@ impl Clinic {
         assert!(counts == expected && !found.is_partial, "{found:?} is not {expected:?}");
         let waiting = self.plans_of(side).filter(|(_, plan)| side == 1 && plan.messages > 0);
         let sent: Vec<_> = waiting.map(|(entity, _)| self.arranged_at[&entity]).collect();
-        let first_failures = self.plans_of(side).flat_map(|(entity, plan)| {
-            let failing = plan.works().into_iter().filter(move |work| work.pauses(side));
-            failing.map(move |work| self.shared.attempts(entity, work)[0])
-        });
-        let is_oldest = |oldest: Option<i64>| match oldest {
+        let mut failures = Vec::new();
+        for (entity, plan) in self.plans_of(side) {
+            for work in plan.works().into_iter().filter(|work| work.pauses(side)) {
+                failures.extend(self.shared.attempts(entity, work));
+            }
+        }
+        let is_oldest = |failure: Option<i64>| match sent.iter().copied().chain(failure).min() {
             Some(oldest) => is_about(found.oldest_due_at_ms, oldest),
             None => found.oldest_due_at_ms.is_none(),
         };
-        // The tables of the last release keep no first failures.
-        let is_oldest_right = if self.admin.need_current_tables().await.is_ok() {
-            is_oldest(first_failures.chain(sent).min())
+        let is_oldest_right = if self.began_with_current_tables {
+            is_oldest(failures.into_iter().min())
         } else {
-            is_oldest(sent.into_iter().min())
+            // The age counts from the first failure after the upgrade, if there has been one.
+            is_oldest(None) || failures.into_iter().any(|failure| is_oldest(Some(failure)))
         };
         assert!(is_oldest_right, "{found:?} for {:?}", self.arranged_at);
         Ok(())
