@@ -29,6 +29,7 @@ pub(crate) struct Head {
     pub(crate) sequence: i64,
     /// The expiry of that entry, since 1970. No later entry may expire before this, or the history would have a hole. Only PostgreSQL's functions of release
     /// 0.1.6 take it from here. All others look it up, because an operator may have corrected it since.
+    #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite always looks it up"))]
     pub(crate) expires_at_ms: i64,
 }
 
