@@ -44,6 +44,24 @@ const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # What no comparison finds
+///
+/// * A dropped value that is empty, zero or `false`. It is lost only if the field has another default.
+/// * A field that your code reads and then discards, as in an `upgrade` that parses the field and does not copy it.
+/// * A dropped text, list or object whose value a new field beside it also has. The field counts as renamed.
+/// * A value whose meaning has changed, such as euros to cents.
+/// * Dead letters, which are compared when they are revived, and the values in histories.
+/// * Changed fields beyond the first 64 of a row. In a large row, fewer are compared: 8 at 256 KiB.
+/// * With `panic = "abort"`, the dropped fields of rows that need `upgrade`. A check in a test still finds them.
+///
+/// The keys of maps are shown as `*`. But if you replace a map by a struct, a former key that looks like a name
+/// is shown as a field.
+///
+/// # The sample at a start
+///
+/// A replica that starts lists only the first and the last 500 keys, and up to 2,000 messages, timers and tasks. Of these,
+/// it reads 64 states and 64 other rows, spread over their versions and variants.
 #[must_use = "nothing happens until `run` is called"]
 pub struct Check<E: Entity> {
     storage: Storage,

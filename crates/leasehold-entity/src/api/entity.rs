@@ -75,7 +75,15 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 /// # }
 /// ```
 pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
-    /// Names the rows of this type in the database, so never change it. 1 to 200 bytes, and not `checkpoint`.
+    /// Names the rows of this type in the database, so a program with another name starts with empty entities, unless
+    /// you first run `leasehold entity rename`. 1 to 200 bytes, and not `checkpoint`.
+    ///
+    /// A start with a changed name is refused if the group belongs to another kind. If the group has changed too, and
+    /// `replacing` names the former group, a strict replica is refused, and any other replica warns. Without `replacing`, the
+    /// replica starts, and warns only if another kind has no replica within its first ten minutes.
+    ///
+    /// After a renaming, a sender that still runs can store messages for the old name for up to 20 s, and then its turns
+    /// fail. A sender of release 0.1.6 goes on storing them.
     const KIND: &'static str;
 
     /// The version of the state, which is stored with each row. Raise it when you add or change a field: a program that does
