@@ -53,6 +53,9 @@ pub struct Credit {
 }
 
 /// The events of a service, in order, through all changes of leader. As a [`Stream`], it never ends. Drop it to unsubscribe.
+///
+/// A process keeps the events of its last 16 terms for 10 s, unless it exits. So a subscriber that keeps up misses nothing in a
+/// handoff, or after a broken connection.
 #[must_use = "dropping it unsubscribes"]
 pub struct Subscription<T> {
     relay: Arc<Relay>,
