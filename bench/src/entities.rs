@@ -6,6 +6,7 @@ pub(crate) mod bytes;
 pub(crate) mod history;
 mod load;
 pub(crate) mod messages;
+mod processes;
 mod rates;
 mod row_locks;
 pub(crate) mod snapshot;

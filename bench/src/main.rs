@@ -74,7 +74,7 @@ const TOPICS: [(&str, &[&str]); 16] = [
     ("Histories", &["history"]),
     ("Sustained calls", &["entities-sustained"]),
     ("Messages", &["messages"]),
-    ("Beside a backup", &["snapshot", "snapshot-long"]),
+    ("Beside a backup", &["snapshot"]),
     ("Bytes written and stored", &["bytes"]),
     ("Services", &["services"]),
     ("Round trips", &["round-trips"]),

@@ -99,13 +99,15 @@ impl Entity for Account {
     }
 }
 
-/// Serves until its standard input ends. It answers each line with the number of its commits.
+/// Serves until its standard input ends. It answers each line with the number of its commits, and their time in microseconds.
 #[tokio::main]
 pub(crate) async fn replica(url: &str, keeps_history: bool) -> Result<()> {
     static COMMITS: AtomicU64 = AtomicU64::new(0);
+    static COMMIT_MICROS: AtomicU64 = AtomicU64::new(0);
     let count = |measurement: &Measurement<'_>| {
-        if matches!(measurement, Measurement::EntityCommit { .. }) {
+        if let Measurement::EntityCommit { took, .. } = measurement {
             COMMITS.fetch_add(1, Relaxed);
+            COMMIT_MICROS.fetch_add(took.as_micros() as u64, Relaxed);
         }
     };
     let node = Node::builder(leasehold::connect(url).await?).measure(count).start().await?;
@@ -116,10 +118,17 @@ pub(crate) async fn replica(url: &str, keeps_history: bool) -> Result<()> {
     println!("joined");
     let mut input = BufReader::new(stdin()).lines();
     while input.next_line().await?.is_some() {
-        println!("{}", COMMITS.load(Relaxed));
+        println!("{} {}", COMMITS.load(Relaxed), COMMIT_MICROS.load(Relaxed));
     }
     let _ = node.shutdown(Duration::from_secs(30)).await;
     Ok(())
+}
+
+/// The commits of a replica since its start.
+pub(super) struct Commits {
+    pub(super) count: u32,
+    /// The sum of their times, each from its request to its answer.
+    pub(super) took: Duration,
 }
 
 pub(super) struct Replica {
@@ -139,8 +148,10 @@ impl Replica {
         Ok(Self { process, output })
     }
 
-    pub(super) async fn commits(&mut self) -> Result<u64> {
+    pub(super) async fn commits(&mut self) -> Result<Commits> {
         self.process.write_line("")?;
-        Ok(self.output.next_line().await.context("the replica has ended")?.parse()?)
+        let line = self.output.next_line().await.context("the replica has ended")?;
+        let (count, micros) = line.split_once(' ').context("the replica has not told its commits")?;
+        Ok(Commits { count: count.parse()?, took: Duration::from_micros(micros.parse()?) })
     }
 }

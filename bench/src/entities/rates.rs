@@ -5,15 +5,13 @@ use super::{
     account::Account,
     load::{Side, calls_during},
     median_rate, pause,
+    processes::{Cpu, Processes},
     row_locks::{self, RowLocks},
     statement::{self, Statements},
 };
-use crate::{
-    scale::cpu_of,
-    table::{
-        Figure::{Bytes, Count, Rate, Time},
-        Table, p99,
-    },
+use crate::table::{
+    Figure::{Bytes, Count, Rate, Time},
+    Table, p99,
 };
 use anyhow::{Result, ensure};
 use std::{sync::Arc, time::Duration};
@@ -66,20 +64,18 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
         deposits.push(calls_during(side, 64, KEYS, pause(ROUND / 2)).await?.times.len());
     }
     let before = bench.replica.commits().await?;
-    let replica = bench.replica.process.id().to_string();
-    let mut replica_seconds = 0.0;
+    let processes = Processes::of(&bench);
+    let mut cpu = [Cpu::default(); 3];
     for at in (0..sides.len()).cycle().take(sides.len() * ROUNDS) {
-        let seconds_before = cpu_of(&replica, false)?;
+        let cpu_before = processes.cpu()?;
         let calls = calls_during(&sides[at].1, callers, keys, pause(round)).await?;
-        // The first side is that of the entities.
-        if at == 0 {
-            replica_seconds += cpu_of(&replica, false)? - seconds_before;
-        }
+        cpu[at].add_interval(cpu_before, processes.cpu()?);
         rates[at].push(calls.rate());
         deposits[at] += calls.times.len();
         times[at].extend(calls.times);
     }
-    let commits = bench.replica.commits().await? - before;
+    let after = bench.replica.commits().await?;
+    let commits = after.count - before.count;
     let rates: Vec<_> = rates.into_iter().take(sides.len()).map(median_rate).collect();
     let compare = |table: &mut Table, label, ours| {
         for (at, (yardstick, ..)) in sides.iter().enumerate().skip(1) {
@@ -90,14 +86,21 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
         }
     };
     compare(table, label, rates[0]);
-    if matches!(name, "1" | "64") {
-        let of_call = Duration::from_secs_f64(replica_seconds / times[0].len() as f64);
-        table.figure("the replica's processor time for such a call", Time(of_call));
+    if matches!(name, "1" | "64" | "512") && sides.len() > 1 {
+        // The first side is that of the entities, and the second that of row locks.
+        let of_call =
+            |at: usize, seconds: f64| Time(Duration::from_secs_f64(seconds / times[at].len() as f64));
+        let [ours, theirs, _] = cpu;
+        let yardstick = sides[1].0;
+        table.figure("processor time for a call: the replica", of_call(0, ours.replica));
+        table.compare("the server", of_call(0, ours.server), yardstick, of_call(1, theirs.server));
+        table.compare("the callers", of_call(0, ours.callers), yardstick, of_call(1, theirs.callers));
+        table.figure("time of a commit", Time((after.took - before.took) / commits));
+        table.figure("calls in a commit", Count(times[0].len() as f64 / f64::from(commits)));
     }
     if name == "64" && sides.len() > 1 {
         times.iter_mut().for_each(|times| times.sort_unstable());
-        table.compare("their 99th percentile", Time(p99(&times[0])), sides[1].0, Time(p99(&times[1])));
-        table.figure("their calls for each commit", Count(times[0].len() as f64 / commits as f64));
+        table.compare("99th percentile of a call", Time(p99(&times[0])), sides[1].0, Time(p99(&times[1])));
     }
     if name == "sustained" {
         // No setting keeps a receipt for less than five minutes.

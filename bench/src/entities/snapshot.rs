@@ -5,16 +5,14 @@ use super::{
     account::Msg,
     load::{Side, key},
     messages::Run,
+    processes::Processes,
     row_locks::{self, connect},
 };
-use crate::{
-    scale::cpu_of,
-    table::{
-        Figure::{Rate, Time},
-        Table,
-    },
+use crate::table::{
+    Figure::{Rate, Time},
+    Table,
 };
-use anyhow::{Context, Result};
+use anyhow::Result;
 use leasehold_service::call;
 use std::{num::NonZero, time::Duration};
 use tokio::{task::JoinSet, time::interval};
@@ -68,11 +66,12 @@ async fn before_and_beside(has_row_locks: bool, are_transfers: bool, divisor: u3
 #[tokio::main]
 pub(crate) async fn cost(table: &mut Table, divisor: NonZero<u32>) -> Result<()> {
     let bench = Bench::start(KEYS).await?;
+    let processes = Processes::of(&bench);
     let _backup = open_snapshot(&bench).await?;
     let (mut ticks, mut costs) = (interval(Duration::from_secs(1) / STEADY_RATE), Vec::new());
     let (minutes, each) = (LONG_MINUTES.div_ceil(divisor.get()), 60 * STEADY_RATE);
     for minute in 0..minutes {
-        let (before, mut calls) = (server_cpu(&bench)?, JoinSet::new());
+        let (before, mut calls) = (processes.cpu()?.server, JoinSet::new());
         for number in minute * each..(minute + 1) * each {
             ticks.tick().await;
             // A prime step visits all keys.
@@ -80,21 +79,11 @@ pub(crate) async fn cost(table: &mut Table, divisor: NonZero<u32>) -> Result<()>
             calls.spawn(async move { call!(account, Msg::Deposit, 1) });
         }
         calls.join_all().await.into_iter().try_for_each(|result| result.map(drop))?;
-        let cost = Time(Duration::from_secs_f64(server_cpu(&bench)? - before) / each);
+        let cost = Time(Duration::from_secs_f64(processes.cpu()?.server - before) / each);
         eprintln!("minute {}: {cost}", minute + 1);
         costs.push(cost);
     }
     let what = format!("the server's processor time for a call, in minute {minutes} of a snapshot");
     table.compare(what, costs[costs.len() - 1], "in its first minute", costs[0]);
     bench.check_sum(STATES, (minutes * each) as usize)
-}
-
-/// In seconds, of all its processes.
-fn server_cpu(bench: &Bench) -> Result<f64> {
-    let postmaster = bench.server.sql("SELECT split_part(pg_read_file('postmaster.pid'), E'\\n', 1)");
-    let children = std::fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"))
-        .context("the server's processes are read from /proc")?;
-    // One that has just ended counts for its parent, which is read last.
-    let of_children: f64 = children.split_whitespace().filter_map(|child| cpu_of(child, false).ok()).sum();
-    Ok(of_children + cpu_of(&postmaster, true)?)
 }
