@@ -17,13 +17,11 @@ mod reader;
 pub(crate) mod room;
 pub(crate) mod upkeep;
 
-pub(crate) use batcher::BusyKey;
 pub(crate) use change::{Lineage, Rejection, Writes};
 pub(crate) use destinations::Receiver;
 pub(crate) use owner::{Owner, Served, new_sequence};
 
 use crate::database::{Database, Swept};
-use batcher::BusyKeys;
 use change::Change;
 use destinations::{Destinations, count_backlogs};
 use health::Health;
@@ -68,7 +66,6 @@ pub(crate) struct Backend {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) health: Arc<Health>,
     pub(crate) destinations: Destinations,
-    pub(crate) busy_keys: BusyKeys,
     uncommitted: Arc<Room>,
     changes: UnboundedSender<Change>,
     readings: UnboundedSender<Reading>,
@@ -78,11 +75,9 @@ impl Backend {
     /// Starts the tasks that serve commits and reads, on the current runtime.
     pub(crate) fn start(database: Arc<dyn Database>) -> Arc<Self> {
         let health = Health::start();
-        let busy_keys = BusyKeys::default();
         Arc::new(Self {
             readings: reader::start(database.clone(), &health),
-            changes: batcher::start(database.clone(), &health, busy_keys.clone()),
-            busy_keys,
+            changes: batcher::start(database.clone(), &health),
             uncommitted: Room::new(UNCOMMITTED_BYTES),
             destinations: Destinations::default(),
             database,

@@ -24,13 +24,7 @@ use crate::{
 };
 use leasehold::{extension::Instruments, store::backoff::Backoff};
 use std::{
-    sync::{
-        Arc,
-        atomic::{
-            AtomicUsize,
-            Ordering::{Relaxed, SeqCst},
-        },
-    },
+    sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
 use tokio::{
@@ -53,46 +47,17 @@ const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
 /// The pause between attempts while all keys fail. Each key pauses only for itself, so many keys would leave the database no rest.
 const WIDESPREAD_PAUSE: Duration = Duration::from_millis(250);
 
-/// Counts the keys that have work, and so may be about to submit a change.
-#[derive(Clone, Default)]
-pub(crate) struct BusyKeys(Arc<AtomicUsize>);
-
-/// A key that counts as busy until this is dropped.
-pub(crate) struct BusyKey(BusyKeys);
-
-impl BusyKeys {
-    pub(crate) fn enter(&self) -> BusyKey {
-        self.0.fetch_add(1, Relaxed);
-        BusyKey(self.clone())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.0.load(Relaxed) == 0
-    }
-}
-
-impl Drop for BusyKey {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Relaxed);
-    }
-}
-
-pub(super) fn start(
-    database: Arc<dyn Database>,
-    health: &Arc<Health>,
-    busy_keys: BusyKeys,
-) -> mpsc::UnboundedSender<Change> {
+pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<Change> {
     let (sender, changes) = mpsc::unbounded_channel();
     // After a panic, the next batcher takes the channel over.
     let changes = Arc::new(Mutex::new(changes));
     health.supervise("commits", move |check| {
         let database = database.clone();
         let changes = changes.clone();
-        let busy_keys = busy_keys.clone();
         async move {
             let mut changes = changes.lock().await;
             let queue = Queue::new(&mut changes, check, BATCH_CHANGES);
-            Batcher::new(database, queue).run(&busy_keys).await;
+            Batcher::new(database, queue).run().await;
         }
     });
     sender
@@ -153,7 +118,7 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    async fn run(mut self, busy_keys: &BusyKeys) {
+    async fn run(mut self) {
         loop {
             // The next steps can end changes, which must not overtake those that are written.
             if !self.doubts.is_empty() || self.queue.has_isolated_items() {
@@ -180,11 +145,8 @@ impl<'a> Batcher<'a> {
                 if !is_open {
                     return;
                 }
-                // The first change of a burst must not take a commit for itself while the other turns are ready to run. A yield wakes
-                // another thread, which a lone call can do without.
-                if !busy_keys.is_empty() {
-                    tokio::task::yield_now().await;
-                }
+                // The first change of a burst must not take a commit for itself while the other turns are ready to run.
+                tokio::task::yield_now().await;
             }
         }
     }

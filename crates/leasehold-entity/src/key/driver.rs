@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     TARGET,
-    commit::{BusyKey, Lineage, room::Share},
+    commit::{Lineage, room::Share},
     database::messages::{Message, trace_text},
     error::turn_error,
     shard::{Shard, Suspect},
@@ -50,7 +50,6 @@ pub(super) struct Driver {
     estimates: Mutex<Vec<(Option<&'static str>, Estimate)>>,
     /// The latest call, until it is in `estimates`. Most drivers end after one call, and so need no estimate.
     sample: Option<Sample>,
-    _busy: BusyKey,
 }
 
 /// How long the handler of a call has taken.
@@ -71,16 +70,7 @@ struct FinishedTurn {
 
 impl Driver {
     pub(super) fn new(keys: Arc<Keys>, lineage: Arc<Lineage>) -> Self {
-        let busy = keys.shard.kind.backend.busy_keys.enter();
-        Self {
-            keys,
-            lineage,
-            page: None,
-            preparing: None,
-            estimates: Mutex::default(),
-            sample: None,
-            _busy: busy,
-        }
+        Self { keys, lineage, page: None, preparing: None, estimates: Mutex::default(), sample: None }
     }
 
     pub(super) async fn run(&mut self) {
