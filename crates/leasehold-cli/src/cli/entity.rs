@@ -162,7 +162,8 @@ pub enum EntityVerb {
     },
     /// Put dead letters back into their mailboxes, and print them. A revived timer is due at once.
     ///
-    /// Do so just before the fix takes effect, or the later messages of a key can come first.
+    /// Do so just before the fix takes effect, or the later messages of a key can come first. If the fix takes longer than the
+    /// attempts of a message, it becomes a dead letter again. Revive work that ends its process only after the fix.
     Revive(OrderedRepair),
     /// Delete dead letters, and print them.
     ///

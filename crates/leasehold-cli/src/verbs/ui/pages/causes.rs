@@ -112,6 +112,8 @@ pub(super) fn resume(kind: &str, selection: &str, commands: &Commands) -> Markup
     html! {
         p {
             "Revive just before your fix takes effect, and retry after that. Otherwise, later messages of a key overtake its dead letters. "
+            "If the fix takes longer than the attempts of a message, it becomes a dead letter again. "
+            "Revive work that ends its process only after the fix. "
             "With " code { "--dry-run" } ", a command only counts."
         }
         (commands.show("1. Revive dead letters", "entity revive", &[kind], selection))
