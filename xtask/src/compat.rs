@@ -47,7 +47,11 @@ pub(crate) fn released_benchmarks() -> Result<PathBuf> {
     ensure!(LAST.is_in_history(), "the git history is missing; use a full clone, or `git fetch --unshallow`");
     let source = LAST.source()?;
     let products = source.join("target");
-    crate::step::run(release::cargo(&source, &products).args(crate::bench::BUILD))?;
+    // Both releases must have the same profile.
+    let config = crate::root().join(".cargo/config.toml");
+    crate::step::run(
+        release::cargo(&source, &products).args(crate::bench::BUILD).arg("--config").arg(config),
+    )?;
     Ok(products.join(crate::bench::PROGRAM))
 }
 

@@ -86,7 +86,13 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
         }
     };
     compare(table, label, rates[0]);
+    if name == "64" && sides.len() > 1 {
+        times.iter_mut().for_each(|times| times.sort_unstable());
+        table.compare("their 99th percentile", Time(p99(&times[0])), sides[1].0, Time(p99(&times[1])));
+    }
     if matches!(name, "1" | "64" | "512") && sides.len() > 1 {
+        table.figure("their calls for each commit", Count(times[0].len() as f64 / f64::from(commits)));
+        table.figure("time of a commit", Time((after.took - before.took) / commits));
         // The first side is that of the entities, and the second that of row locks.
         let of_call =
             |at: usize, seconds: f64| Time(Duration::from_secs_f64(seconds / times[at].len() as f64));
@@ -95,12 +101,6 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
         table.figure("processor time for a call: the replica", of_call(0, ours.replica));
         table.compare("the server", of_call(0, ours.server), yardstick, of_call(1, theirs.server));
         table.compare("the callers", of_call(0, ours.callers), yardstick, of_call(1, theirs.callers));
-        table.figure("time of a commit", Time((after.took - before.took) / commits));
-        table.figure("calls in a commit", Count(times[0].len() as f64 / f64::from(commits)));
-    }
-    if name == "64" && sides.len() > 1 {
-        times.iter_mut().for_each(|times| times.sort_unstable());
-        table.compare("99th percentile of a call", Time(p99(&times[0])), sides[1].0, Time(p99(&times[1])));
     }
     if name == "sustained" {
         // No setting keeps a receipt for less than five minutes.
