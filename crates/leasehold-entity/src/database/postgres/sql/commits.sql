@@ -351,24 +351,32 @@ CREATE OR REPLACE FUNCTION @schema@.append_history(unwritten bigint[], y_part bi
 RETURNS void LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
 DECLARE
   moment timestamptz := clock_timestamp();
+  -- For each entry, the number of the first entry of its key in this batch.
+  first_numbers bigint[] := y_sequence;
   ignored text;
 BEGIN
   -- An erasure comes here without entries, and needs no right to append.
   IF cardinality(y_part) = 0 THEN
     RETURN;
   END IF;
+  -- The entries of a key follow each other.
+  FOR n IN 2..cardinality(y_part) LOOP
+    IF y_part[n] = y_part[n - 1] AND y_key[n] = y_key[n - 1] THEN
+      first_numbers[n] := first_numbers[n - 1];
+    END IF;
+  END LOOP;
   -- This waits for a step of `correct_expiries`, whose changes the next statement then sees.
   ignored := pg_advisory_xact_lock_shared(hashtextextended('leasehold expiries @name@', 0));
-  -- The second lookup is for the first entry of a key, and for its further ones in this batch. It costs more, because it checks all
-  -- entries of the key on a page of the index.
+  -- The second lookup is needed only where a history begins, or has a gap. It costs more, because it checks all entries of the key on
+  -- a page of the index.
   INSERT INTO @schema@.history
     SELECT y.sequence, moment,
       greatest(moment + y.millis * interval '1 ms', coalesce(
-        (SELECT expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key AND sequence = y.sequence - 1),
-        (SELECT expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key AND sequence < y.sequence ORDER BY sequence DESC LIMIT 1))),
+        (SELECT expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key AND sequence = y.first_number - 1),
+        (SELECT expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key AND sequence < y.first_number ORDER BY sequence DESC LIMIT 1))),
       coalesce(octet_length(y.recorded), 0), y.kind, y.key, y.trigger, y.variant, y.sender_kind, y.sender_key, y.trace_id, y.recorded::json
     FROM (SELECT unnest(y_part), unnest(y_kind), unnest(y_key), unnest(y_sequence), unnest(y_trigger), unnest(y_variant),
-      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis))
-      y(part, kind, key, sequence, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis)
+      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis), unnest(first_numbers))
+      y(part, kind, key, sequence, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis, first_number)
     WHERE y.part <> ALL (unwritten);
 END $$;
