@@ -59,6 +59,18 @@ fn ok<T>(answer: Result<T, Fault>) -> T {
     answer.map_err(|fault| fault.why).unwrap()
 }
 
+fn entry(sequence: i64) -> Arc<NewEntry> {
+    Arc::new(NewEntry {
+        head: Head { sequence, expires_at_ms: 0 },
+        trigger: "call",
+        variant: None,
+        sender: None,
+        trace_id: None,
+        recorded: None,
+        keep: HOUR,
+    })
+}
+
 pub(super) struct Requests<'a, O> {
     database: Arc<dyn Database>,
     admin: Admin,
@@ -187,19 +199,10 @@ impl<'a, O: Observer> Requests<'a, O> {
 
     /// A call of a key that changes its state, and keeps a history.
     fn call(&self, key: &Arc<str>, id: &str) -> Part {
-        let entry = NewEntry {
-            head: Head { sequence: new_number(), expires_at_ms: 0 },
-            trigger: "call",
-            variant: None,
-            sender: None,
-            trace_id: None,
-            recorded: None,
-            keep: HOUR,
-        };
         Part {
             states: vec![(key.clone(), Some(State { version: 1, json: "0".into() }))],
             receipts: vec![(key.clone(), Receipt { id: id.into(), reply: "0".into(), keep: HOUR })],
-            entries: vec![(key.clone(), Arc::new(entry))],
+            entries: vec![(key.clone(), entry(new_number()))],
             ..self.next_part()
         }
     }
@@ -208,7 +211,21 @@ impl<'a, O: Observer> Requests<'a, O> {
         for key in [self.cold.clone(), HOT.into()] {
             self.commit("commit a lone call", self.call(&key, &new_number().to_string())).await;
         }
+        self.write_busy_key().await;
         self.write_cold_key().await;
+    }
+
+    /// No entry may pass over those that the same batch has added.
+    async fn write_busy_key(&mut self) {
+        const ENTRIES: u32 = 500;
+        /// One descent of the index, and one page of the table.
+        const READS_OF_ENTRY: u64 = 4;
+        let key: Arc<str> = format!("5 busy {}", new_number()).into();
+        let entries = (1..=ENTRIES).map(|sequence| (key.clone(), entry(sequence.into()))).collect();
+        let part = Part { entries, ..self.next_part() };
+        self.sequence = part.sequence;
+        assert!(ok(self.database.commit([part].into()).await).is_empty());
+        self.check("commit many entries of one key", u64::from(ENTRIES) * READS_OF_ENTRY).await;
     }
 
     /// Gives the cold key a state, an alarm that has failed, two messages, a dead letter, a timer and a task.
