@@ -64,7 +64,7 @@ Usage: cargo xtask <VERB>
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
   servers         install all servers of the tests into target/tools
-  bench [PART…]   measure, print the tables, and keep them in docs/performance.md; takes about an hour for all parts
+  bench [PART…]   measure, print the tables, and keep them in docs/performance.md; takes about 40 minutes for all parts
   bench --compare [PART…]
                   measure the last release and this one in turn, and print them side by side; by default calls and messages
   help            this text
