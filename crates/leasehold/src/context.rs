@@ -65,6 +65,12 @@ impl Context {
         self.clock.now()
     }
 
+    /// The time in which a replica usually learns of a release and takes the lease. To learn of it takes one `wake_up`, and twice
+    /// that keeps the order of waiters under load.
+    pub(crate) fn stride(&self) -> Duration {
+        self.store.capabilities().wake_up * 2
+    }
+
     /// A resource has accepted a higher fence than that of `claim`. Later fences must be above it, also those of other processes.
     pub(crate) fn on_outranked(&self, claim: &Claim, stale: Stale) {
         // An implausibly high fence is ignored, because one damaged mark would otherwise exhaust the fences.

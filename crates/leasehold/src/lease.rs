@@ -19,7 +19,7 @@ use crate::{
         event::WorkerOutcome,
         standing::{Standings, Stood},
     },
-    queue::{LeaseChoice, Ticket},
+    queue::{Caller, LeaseChoice, Ticket},
     term::Term,
     worker::{ResultSlot, SharedError, TaskFactory, WorkResult, once},
 };
@@ -220,8 +220,9 @@ impl Lease {
         let ((feed, standings), stop) = (Standings::open(), inbox.stop_handle());
         // Taken here, because tasks do not start in the order of their callers.
         let ticket = wait.map(|wait| {
-            let (queues, offer) = (self.node.queues(), inbox.address(Msg::Offer));
-            Ticket::take(ctx, queues, &wanted, options.priority, options.timing.ttl(), wait, offer)
+            let on_offer = inbox.address(Msg::Offer);
+            let caller = Caller { priority: options.priority, ttl: options.timing.ttl(), wait, on_offer };
+            Ticket::take(ctx, self.node.queues(), &wanted, caller)
         });
         let task = task::run(inbox, ticket, wanted, options, settings, feed, site);
         let task = ctx.own.spawn(task.in_current_span());

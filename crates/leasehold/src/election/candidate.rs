@@ -118,8 +118,7 @@ impl Candidate {
             me: ctx.replica.clone(),
             timing: options.timing,
             patience: options.patience,
-            // Learning of a winner takes one `wake_up`. Twice that keeps the order under load.
-            stride: ctx.store.capabilities().wake_up * 2,
+            stride: ctx.stride(),
             floor: ctx.floors.get(&options.name),
             seed: seed::of(id),
         });
@@ -267,7 +266,7 @@ impl Candidate {
     fn request(&mut self, fresh: bool, floor: Option<Fence>) {
         let attempt = match self.attempt {
             Some(attempt) if !fresh => attempt,
-            _ => queue::attempt_of(self.id),
+            _ => queue::new_attempt(self.id),
         };
         (self.attempt, self.is_fresh) = (Some(attempt), fresh);
         let request = AcquireRequest {

@@ -1,14 +1,29 @@
-//! What a queue knows about one lease. It only decides when to ask; the store decides who holds.
+//! What a queue knows about one lease. That only decides when to ask; the store decides who holds.
 
 use leasehold_core::{AttemptId, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId};
 use std::time::Duration;
 
-/// A term, and how far it has come: held, reserved for a successor, over.
-type Progress = (Option<Fence>, u8);
-const OVER: u8 = 2;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// A point in the life of a lease. Answers and records arrive in any order, and the higher version is the later one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Version {
+    term: Option<Fence>,
+    stage: Stage,
+}
+
+/// The stages of a term, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Held,
+    /// It has ended in favour of another replica.
+    Reserved,
+    Over,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+enum State {
     Free {
         since: Moment,
     },
@@ -19,14 +34,28 @@ pub(super) enum State {
     Reading,
 }
 
+/// Where a record comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Watch,
+    Read,
+}
+
+/// An offer to a waiter of this node, until its request is over.
+#[derive(Debug, Clone, Copy)]
+struct OpenOffer {
+    waiter: AttemptId,
+    /// What was known when it was made.
+    version: Version,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Place {
-    pub(super) state: State,
-    /// The waiter of this node that asks for it, and what was known when its turn came.
-    asker: Option<(AttemptId, Progress)>,
-    progress: Progress,
-    /// The term of this node that has not ended yet.
-    pub(super) ours: Option<Fence>,
+    state: State,
+    version: Version,
+    offer: Option<OpenOffer>,
+    /// The term of this queue that has not ended yet.
+    own_term: Option<Fence>,
     /// Grows while the store says that the same term expires at once, which would otherwise be a hot loop.
     pause: Duration,
 }
@@ -36,104 +65,140 @@ impl Place {
     pub(super) const fn unknown(now: Moment) -> Self {
         Self {
             state: State::Free { since: now },
-            asker: None,
-            progress: (None, 0),
-            ours: None,
+            version: Version { term: None, stage: Stage::Held },
+            offer: None,
+            own_term: None,
             pause: Duration::ZERO,
         }
     }
 
+    /// The latest known term.
     pub(super) const fn term(&self) -> Option<Fence> {
-        self.progress.0
+        self.version.term
     }
 
-    /// Since when it is free, unless a waiter of this node asks for it already.
-    pub(super) const fn free_since(&self) -> Option<Moment> {
-        match (self.state, &self.asker) {
-            (State::Free { since }, None) => Some(since),
+    /// Since when it is free, unless it is offered to a waiter already.
+    pub(super) const fn available_since(&self) -> Option<Moment> {
+        match self.state {
+            State::Free { since } if self.offer.is_none() => Some(since),
             _ => None,
         }
     }
 
     /// For how long it has been free.
-    pub(super) fn idle(&self, now: Moment) -> Duration {
+    pub(super) fn idle_for(&self, now: Moment) -> Duration {
         if let State::Free { since } = self.state { now.since(since) } else { Duration::ZERO }
     }
 
-    /// Whether this node holds it or asks for it.
+    /// When it becomes free if it is not renewed.
+    pub(super) const fn expiry(&self) -> Option<Moment> {
+        if let State::Taken { until } = self.state { Some(until) } else { None }
+    }
+
+    pub(super) const fn has_own_term(&self) -> bool {
+        self.own_term.is_some()
+    }
+
+    /// Whether this queue holds it or asks for it, and so needs no watch to learn what becomes of it.
     pub(super) fn is_local(&self) -> bool {
-        self.asker.is_some() || self.ours.is_some_and(|ours| self.progress == (Some(ours), 0))
+        self.offer.is_some() || self.is_held_here()
     }
 
-    /// Whether the latest known term is this one of our own, and no waiter asks for the next one yet.
+    /// Whether this term of our own still holds it, and no waiter asks for the next one yet.
     pub(super) fn can_pass_on(&self, fence: Fence) -> bool {
-        self.asker.is_none() && self.ours == Some(fence) && self.progress == (Some(fence), 0)
+        self.offer.is_none() && self.own_term == Some(fence) && self.is_held_here()
     }
 
-    pub(super) const fn ask(&mut self, waiter: AttemptId) {
-        self.asker = Some((waiter, self.progress));
+    fn is_held_here(&self) -> bool {
+        self.has_own_term() && self.version == Version { term: self.own_term, stage: Stage::Held }
     }
 
-    pub(super) fn is_asked_by(&self, waiter: AttemptId) -> bool {
-        self.asker.is_some_and(|(asker, _)| asker == waiter)
+    pub(super) const fn offer_to(&mut self, waiter: AttemptId) {
+        self.offer = Some(OpenOffer { waiter, version: self.version });
     }
 
-    /// The request is over. `held` is the term that the store named, if it did.
+    pub(super) fn is_offered_to(&self, waiter: AttemptId) -> bool {
+        self.offer.is_some_and(|offer| offer.waiter == waiter)
+    }
+
+    /// The request is over. `held` is the term that the store has named, if any.
     pub(super) fn on_answer(&mut self, now: Moment, held: Option<&Held>) {
-        let (Some((_, known)), Some(held)) = (self.asker.take(), held) else { return };
-        let progress = (Some(held.fence), held.reserved.into());
+        let Some(offer) = self.offer.take() else { return };
+        let Some(held) = held else { return };
+        let stage = if held.reserved { Stage::Reserved } else { Stage::Held };
+        let version = Version { term: Some(held.fence), stage };
         // The watch may have overtaken the answer (B98). If not, an older term means that the store has lost its counter.
-        if self.progress == known || progress >= self.progress {
-            self.set_taken(now, progress, held.remaining);
+        if self.version == offer.version || version >= self.version {
+            self.set_taken(now, version, held.remaining);
         }
     }
 
-    /// This node's term is over.
+    pub(super) const fn on_term_begun(&mut self, fence: Fence) {
+        self.own_term = Some(fence);
+    }
+
     pub(super) fn on_term_ended(&mut self, now: Moment, fence: Fence) {
-        self.ours.take_if(|ours| *ours == fence);
+        if self.own_term == Some(fence) {
+            self.own_term = None;
+        }
         if self.term() <= Some(fence) {
-            self.set_free(now, (Some(fence), OVER));
+            self.set_free(now, Version { term: Some(fence), stage: Stage::Over });
         }
     }
 
-    /// Returns whether the record counts. An older one does only if it `is_read` for lack of news, or shows an emptied store.
+    pub(super) const fn begin_read(&mut self) {
+        self.state = State::Reading;
+    }
+
+    /// The lease then counts as free, because a request for it is repeated and reports its failures.
+    pub(super) fn on_read_failed(&mut self, now: Moment) {
+        if self.state == State::Reading {
+            self.state = State::Free { since: now };
+        }
+    }
+
+    /// Returns whether the record counts.
     pub(super) fn on_record(
         &mut self,
         now: Moment,
         record: &LeaseRecord,
         me: &ReplicaId,
-        is_read: bool,
+        source: Source,
     ) -> bool {
-        let step = match &record.state {
-            LeaseState::Held { .. } => 0,
-            LeaseState::Reserved { successor, .. } if successor != me => 1,
-            LeaseState::Reserved { .. } | LeaseState::Vacant => OVER,
+        let stage = match &record.state {
+            LeaseState::Held { .. } => Stage::Held,
+            LeaseState::Reserved { successor, .. } if successor != me => Stage::Reserved,
+            LeaseState::Reserved { .. } | LeaseState::Vacant => Stage::Over,
         };
-        let progress = (record.counter, step);
-        if progress < self.progress && record.counter.is_some() && !(is_read && self.state == State::Reading)
-        {
+        let version = Version { term: record.counter, stage };
+        // In these two cases, an older version is not late: the store has lost data.
+        let is_emptied = record.counter.is_none();
+        let is_awaited = source == Source::Read && self.state == State::Reading;
+        if version < self.version && !is_emptied && !is_awaited {
             return false;
         }
-        match step {
-            OVER => self.set_free(now, progress),
-            _ => self.set_taken(now, progress, record.remaining()),
+        match stage {
+            Stage::Held | Stage::Reserved => self.set_taken(now, version, record.remaining()),
+            Stage::Over => self.set_free(now, version),
         }
         true
     }
 
-    fn set_free(&mut self, now: Moment, progress: Progress) {
-        if self.term() != progress.0 || !matches!(self.state, State::Free { .. }) {
+    fn set_free(&mut self, now: Moment, version: Version) {
+        let is_known = self.term() == version.term && matches!(self.state, State::Free { .. });
+        if !is_known {
             self.state = State::Free { since: now };
         }
-        self.progress = progress;
+        self.version = version;
     }
 
-    fn set_taken(&mut self, now: Moment, progress: Progress, remaining: Duration) {
-        self.pause = match self.term() == progress.0 && remaining <= self.pause {
-            true => (self.pause * 2).clamp(Duration::from_millis(1), Duration::from_secs(1)),
-            false => Duration::from_millis(1),
+    fn set_taken(&mut self, now: Moment, version: Version, remaining: Duration) {
+        self.pause = if self.term() == version.term && remaining <= self.pause {
+            (self.pause * 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+        } else {
+            SHORTEST_PAUSE
         };
         self.state = State::Taken { until: now.after(remaining.max(self.pause)) };
-        self.progress = progress;
+        self.version = version;
     }
 }

@@ -1,0 +1,56 @@
+//! The values that the tests give to arbiters. Nodes, waiters and terms are small numbers, and times are milliseconds.
+
+use crate::queue::{arbiter::Config, id::QueueId};
+use leasehold_core::{
+    AttemptId, Candidacy, Claim, Fence, LeaseName, LeaseRecord, LeaseState, Moment, Predecessor, ReplicaId,
+};
+use std::time::Duration;
+
+pub(super) const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+pub(super) fn at(millis: u64) -> Moment {
+    Moment::from_nanos(millis * 1_000_000)
+}
+
+pub(super) fn fence(term: u64) -> Fence {
+    Fence::new(term).unwrap()
+}
+
+pub(super) fn replica(node: usize) -> ReplicaId {
+    format!("node-{node}").as_str().try_into().unwrap()
+}
+
+pub(super) fn id(node: usize, waiter: usize) -> AttemptId {
+    AttemptId::from_bytes((((node as u128) << 96) | ((waiter as u128) << 64)).to_be_bytes())
+}
+
+pub(super) fn config(node: usize, places: usize) -> Config {
+    Config { id: QueueId::of(id(node, 0)), replica: replica(node), places, stride: ms(10) }
+}
+
+fn name() -> LeaseName {
+    LeaseName::new("lease").unwrap()
+}
+
+pub(super) fn entry(node: usize, waiter: usize) -> Candidacy {
+    Candidacy { name: name(), replica: replica(node), id: id(node, waiter), priority: 0 }
+}
+
+pub(super) fn extension(node: usize, window: Duration) -> Candidacy {
+    let id = QueueId::of(id(node, 0)).extension(id(0, 0), window);
+    Candidacy { id, priority: i32::MIN, ..entry(node, 0) }
+}
+
+/// The record after this term. Zero stands for none.
+pub(super) fn vacant(term: u64) -> LeaseRecord {
+    let counter = (term > 0).then(|| fence(term));
+    LeaseRecord { name: name(), counter, state: LeaseState::Vacant, predecessor: Predecessor::None }
+}
+
+pub(super) fn held(term: u64, by: &Candidacy, remaining: Duration) -> LeaseRecord {
+    let claim = Claim { name: name(), replica: by.replica.clone(), attempt: by.id, fence: fence(term) };
+    let state = LeaseState::Held { claim, remaining, held_for: Duration::ZERO, crash_witness: false };
+    LeaseRecord { state, ..vacant(term) }
+}

@@ -1,0 +1,20 @@
+//! What the callers of a queue wait for.
+
+use leasehold_core::LeaseName;
+use std::sync::Arc;
+
+/// Leases of which a caller wants any one. A plain lease is a choice with one place.
+#[derive(Debug, Clone)]
+pub(crate) struct LeaseChoice {
+    /// The name that the caller has given.
+    pub(crate) name: LeaseName,
+    /// The name under which its waiters are listed.
+    pub(crate) roster: LeaseName,
+    pub(crate) places: Arc<[LeaseName]>,
+}
+
+impl From<LeaseName> for LeaseChoice {
+    fn from(name: LeaseName) -> Self {
+        Self { roster: name.clone(), places: Arc::new([name.clone()]), name }
+    }
+}

@@ -1,0 +1,105 @@
+//! What the ids of roster entries and attempts say. This is a stored format.
+//!
+//! | id | bytes 0 to 3 | bytes 4 to 15; the rest is random |
+//! |---|---|---|
+//! | waiter | its queue | 4 of its own |
+//! | waiter with a long window | its queue | 4 of its own, `trn`, 2 of milliseconds |
+//! | attempt | its queue | the 4 of its waiter |
+//! | extension | its queue | `extend`, 2 of milliseconds |
+//!
+//! So every claim shows which waiter has left, and the others move up without a request.
+
+use super::window::SHORTEST_WINDOW;
+use leasehold_core::{AttemptId, Candidacy};
+use std::time::Duration;
+
+const QUEUE_BYTES: usize = 4;
+const WAITER_BYTES: usize = 8;
+const EXTENSION_MARK: &[u8] = b"extend";
+const LONG_WINDOW_MARK: &[u8] = b"trn";
+
+/// An extension comes last, so that releases which take it for a waiter do not wait for it.
+pub(super) const EXTENSION_PRIORITY: i32 = i32::MIN;
+
+/// The part of an id that all entries and attempts of one queue share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct QueueId([u8; QUEUE_BYTES]);
+
+/// The part of an id that a waiter shares with its attempts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct WaiterId([u8; WAITER_BYTES]);
+
+impl QueueId {
+    pub(super) fn of(id: AttemptId) -> Self {
+        Self(std::array::from_fn(|at| id.as_bytes()[at]))
+    }
+
+    /// The id for the entry of a waiter. A node that learns of releases late names its window from the start.
+    pub(super) fn waiter(self, random: AttemptId, window: Duration) -> AttemptId {
+        let id = overwrite(random, 0, &self.0);
+        if window > SHORTEST_WINDOW { write_window(id, WAITER_BYTES, LONG_WINDOW_MARK, window) } else { id }
+    }
+
+    /// The id for an extension.
+    pub(super) fn extension(self, random: AttemptId, window: Duration) -> AttemptId {
+        write_window(overwrite(random, 0, &self.0), QUEUE_BYTES, EXTENSION_MARK, window)
+    }
+}
+
+impl WaiterId {
+    pub(super) fn of(id: AttemptId) -> Self {
+        Self(std::array::from_fn(|at| id.as_bytes()[at]))
+    }
+}
+
+/// A fresh attempt of the waiter or candidate whose entry has this id.
+pub(crate) fn new_attempt(entry: AttemptId) -> AttemptId {
+    overwrite(AttemptId::random(), 0, &WaiterId::of(entry).0)
+}
+
+/// The window that the entry asks for, if it is an extension.
+pub(super) fn window_of_extension(entry: &Candidacy) -> Option<Duration> {
+    if entry.priority != EXTENSION_PRIORITY {
+        return None;
+    }
+    read_window(entry.id, QUEUE_BYTES, EXTENSION_MARK)
+}
+
+/// The window that the entry asks for, if it is a waiter with a long one.
+pub(super) fn window_of_waiter(entry: &Candidacy) -> Option<Duration> {
+    read_window(entry.id, WAITER_BYTES, LONG_WINDOW_MARK)
+}
+
+fn read_window(id: AttemptId, at: usize, mark: &[u8]) -> Option<Duration> {
+    let millis = id.as_bytes()[at..].strip_prefix(mark)?.first_chunk()?;
+    Some(Duration::from_millis(u16::from_be_bytes(*millis).into()))
+}
+
+fn write_window(id: AttemptId, at: usize, mark: &[u8], window: Duration) -> AttemptId {
+    let millis = u16::try_from(window.as_millis()).unwrap_or(u16::MAX);
+    overwrite(overwrite(id, at, mark), at + mark.len(), &millis.to_be_bytes())
+}
+
+fn overwrite(id: AttemptId, at: usize, bytes: &[u8]) -> AttemptId {
+    let mut id = *id.as_bytes();
+    id[at..at + bytes.len()].copy_from_slice(bytes);
+    AttemptId::from_bytes(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_have_the_bytes_that_earlier_releases_read() {
+        let queue = QueueId(*b"QQQQ");
+        let random = AttemptId::from_bytes(*b"0123456789abcdef");
+        let waiter = queue.waiter(random, Duration::from_millis(100));
+        assert_eq!(waiter.as_bytes(), b"QQQQ456789abcdef");
+        assert_eq!(queue.waiter(random, Duration::from_secs(2)).as_bytes(), b"QQQQ4567trn\x07\xd0def");
+        assert_eq!(queue.extension(random, Duration::from_secs(2)).as_bytes(), b"QQQQextend\x07\xd0cdef");
+        assert_eq!(queue.extension(random, Duration::from_secs(99)).as_bytes(), b"QQQQextend\xff\xffcdef");
+        assert!(new_attempt(waiter).as_bytes().starts_with(b"QQQQ4567"));
+        assert_ne!(new_attempt(waiter), new_attempt(waiter));
+    }
+}

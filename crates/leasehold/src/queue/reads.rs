@@ -1,0 +1,78 @@
+//! When a queue has read its roster. It has at most one read in flight.
+
+use leasehold_core::Moment;
+use std::time::Duration;
+
+/// How long a read is relied on. So a caller in a loop pays for one read in this time, and can only overtake waiters that have come
+/// since.
+const STALE_AFTER: Duration = Duration::from_millis(50);
+const AGING_AFTER: Duration = Duration::from_millis(25);
+
+/// How far a waiter can rely on the last read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freshness {
+    Fresh,
+    /// It still counts, but should be repeated now, so that the next caller need not wait for that.
+    Aging,
+    /// It is too old, or there is none.
+    Stale,
+    /// It began before the waiter came, and so may lack others that are ahead.
+    BeforeArrival,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Read {
+    at: Moment,
+    /// How many waiters had come when it began.
+    arrivals: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    /// The read in flight, with the time of its request.
+    in_flight: Option<Read>,
+    /// The last read, with the time of its answer.
+    last: Option<Read>,
+    /// How long the last successful read took.
+    pub(super) latency: Duration,
+    /// Whether the roster is known to have changed, or will be needed soon.
+    pub(super) is_wanted: bool,
+}
+
+impl Reads {
+    pub(super) const fn begin(&mut self, now: Moment, arrivals: u64) {
+        self.in_flight = Some(Read { at: now, arrivals });
+        self.is_wanted = false;
+    }
+
+    /// A failed read counts as a read, because the lease matters more than the order.
+    pub(super) fn on_answer(&mut self, now: Moment, has_succeeded: bool) {
+        let Some(read) = self.in_flight.take() else { return };
+        self.last = Some(Read { at: now, ..read });
+        if has_succeeded {
+            self.latency = now.since(read.at);
+        }
+    }
+
+    pub(super) const fn forget_last(&mut self) {
+        self.last = None;
+    }
+
+    pub(super) fn in_flight_since(&self) -> Option<Moment> {
+        self.in_flight.map(|read| read.at)
+    }
+
+    pub(super) fn last_at(&self) -> Option<Moment> {
+        self.last.map(|read| read.at)
+    }
+
+    /// `arrival` is the number of the waiter. It matters only if other nodes want the lease too.
+    pub(super) fn freshness(&self, now: Moment, arrival: u64, is_contended: bool) -> Freshness {
+        match self.last {
+            Some(read) if is_contended && read.arrivals < arrival => Freshness::BeforeArrival,
+            Some(read) if now.since(read.at) < AGING_AFTER => Freshness::Fresh,
+            Some(read) if now.since(read.at) < STALE_AFTER => Freshness::Aging,
+            _ => Freshness::Stale,
+        }
+    }
+}

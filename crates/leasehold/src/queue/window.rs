@@ -1,0 +1,43 @@
+//! A *window* is the time that a node has to take a free lease before the nodes behind it may.
+//!
+//! A node that keeps missing its window asks for a longer one, by a roster entry called an *extension*. So only the living get more
+//! time.
+
+use leasehold_core::Moment;
+use std::time::Duration;
+
+pub(super) const SHORTEST_WINDOW: Duration = Duration::from_millis(100);
+/// A window that is missed doubles up to this. Only slow requests make it longer.
+const LONGEST_WINDOW: Duration = Duration::from_secs(10);
+/// The requests that must fit into a window: one to learn of the release, two reads of the roster, and three for the lease.
+const REQUESTS_IN_A_WINDOW: u32 = 6;
+
+/// The window that this node needs.
+#[derive(Debug)]
+pub(super) struct OwnWindow {
+    length: Duration,
+    /// If this node is still overtaken then, its window is too short.
+    extend_at: Option<Moment>,
+}
+
+impl OwnWindow {
+    pub(super) const fn new(length: Duration) -> Self {
+        Self { length, extend_at: None }
+    }
+
+    pub(super) const fn on_granted(&mut self) {
+        self.extend_at = None;
+    }
+
+    /// A waiter from behind this node's own has begun a term. Returns the longer window to ask for, if it is time for that.
+    pub(super) fn on_overtaken(&mut self, now: Moment, latency: Duration) -> Option<Duration> {
+        let extend_at = *self.extend_at.get_or_insert_with(|| now.after(self.length));
+        if now < extend_at {
+            return None;
+        }
+        self.length = (self.length * 2).min(LONGEST_WINDOW).max(latency * REQUESTS_IN_A_WINDOW);
+        // It takes one window for the extension to take effect, and one to use it.
+        self.extend_at = Some(now.after(self.length * 2));
+        Some(self.length)
+    }
+}
