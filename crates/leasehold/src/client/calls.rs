@@ -1,43 +1,44 @@
 //! The calls to the store that an actor has in flight.
 
-use crate::support::reply::OnDrop;
+use leasehold_core::sync::AbortOnDrop;
 use tokio::task::{AbortHandle, JoinSet};
 
 /// An actor's calls in flight, each in a task of its own. Dropping it aborts them.
 #[derive(Default)]
 pub(crate) struct Calls {
+    /// Those that were started since the last drain began. The latest stays here even if it has ended.
     tasks: JoinSet<()>,
-    // Counted separately from `tasks`: a task that reported its end may not have been joined yet.
-    under_way: usize,
+    /// Owns the earlier ones.
+    drain: Option<AbortOnDrop>,
 }
 
 impl Calls {
-    /// Starts a call. `tell` runs when the call ends for any reason, and must make the actor call
-    /// [`Calls::one_ended`].
-    pub(crate) fn start(
-        &mut self,
-        call: impl Future<Output = ()> + Send + 'static,
-        tell: impl FnMut() + Send + 'static,
-    ) -> AbortHandle {
-        self.under_way += 1;
-        // Boxed, or the task would have room for it twice, and each step of the spawn would copy that.
-        let (ended, call) = (OnDrop(tell), Box::pin(call));
-        self.tasks.spawn(async move {
-            let _ended = ended;
-            call.await;
-        })
-    }
-
-    pub(crate) fn on_call_ended(&mut self) {
-        self.under_way -= 1;
+    pub(crate) fn start(&mut self, call: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         while self.tasks.try_join_next().is_some() {}
+        // It is boxed, so that a task which has ended keeps little memory until the next start.
+        self.tasks.spawn(Box::pin(call))
     }
 
-    pub(crate) const fn are_over(&self) -> bool {
-        self.under_way == 0
+    /// Returns whether all calls have ended, and the actor has handled what they have sent it.
+    ///
+    /// If not, `tell` runs after the calls so far. It must make the actor call [`Self::on_drained`], and then this again.
+    pub(crate) fn drain(&mut self, tell: impl FnOnce() + Send + 'static) -> bool {
+        if self.drain.is_none() && !self.tasks.is_empty() {
+            let mut tasks = std::mem::take(&mut self.tasks);
+            let drain = tokio::spawn(async move {
+                while tasks.join_next().await.is_some() {}
+                tell();
+            });
+            self.drain = Some(drain.into());
+        }
+        self.drain.is_none()
+    }
+
+    pub(crate) fn on_drained(&mut self) {
+        self.drain = None;
     }
 
     pub(crate) fn abort(&mut self) {
-        self.tasks.abort_all();
+        *self = Self::default();
     }
 }

@@ -24,7 +24,6 @@ use std::{
 };
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
-    task::AbortHandle,
     time::timeout,
 };
 
@@ -78,7 +77,8 @@ pub(crate) enum MessengerMsg {
         name: LeaseName,
         done: Reply<Option<Vec<Candidacy>>>,
     },
-    TaskEnded,
+    /// The tasks that `Close` waits for have ended.
+    Drained,
     /// Withdraw all candidacies, then reply.
     Close {
         done: Reply<()>,
@@ -168,7 +168,7 @@ impl Actor for Messenger {
             MessengerMsg::Received(message) => messaging.on_message(&message),
             MessengerMsg::Send { to, message } => messaging.send(to, message),
             MessengerMsg::Candidates { name, done } => messaging.candidates(name, done),
-            MessengerMsg::TaskEnded => messaging.on_task_ended(),
+            MessengerMsg::Drained => messaging.on_drained(),
             MessengerMsg::Close { done } => messaging.close(done),
         }
         Ok(())
@@ -206,7 +206,7 @@ impl Messaging {
         {
             names.entry(candidacy.name.clone()).or_default().push(candidacy.id);
         }
-        let task = self.spawn(async move {
+        let task = self.calls.start(async move {
             let mut should_retry = false;
             if let Some((first, _)) = fresh.first()
                 && let Err(error) = store.announce(&fresh).await
@@ -227,7 +227,7 @@ impl Messaging {
 
     fn withdraw(&mut self, candidacy: Candidacy) {
         let store = self.store.clone();
-        self.spawn(async move {
+        self.calls.start(async move {
             // An entry that could not be withdrawn expires.
             if let Err(error) = store.withdraw(&candidacy).await {
                 telemetry::roster_request_failed(&candidacy.name, &error);
@@ -259,7 +259,7 @@ impl Messaging {
             self.last_news.retain(|_, sent| sent.try_recv() == Err(TryRecvError::Empty));
             previous = self.last_news.insert(to.clone(), sent);
         }
-        self.spawn(async move {
+        self.calls.start(async move {
             let _sending = sending;
             if let Some(previous) = previous {
                 let _ = timeout(NEWS_WAIT, previous).await;
@@ -272,7 +272,7 @@ impl Messaging {
 
     fn candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
         let store = self.store.clone();
-        self.spawn(async move {
+        self.calls.start(async move {
             let line = store.candidates(&name).await;
             done.send(match line {
                 Ok(line) => Some(line),
@@ -284,18 +284,14 @@ impl Messaging {
         });
     }
 
-    fn spawn(&mut self, call: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        let me = self.me.clone();
-        self.calls.start(call, move || drop(me.cast(MessengerMsg::TaskEnded)))
-    }
-
-    fn on_task_ended(&mut self) {
-        self.calls.on_call_ended();
+    fn on_drained(&mut self) {
+        self.calls.on_drained();
         self.finish_closing();
     }
 
     fn finish_closing(&mut self) {
-        if self.calls.are_over() {
+        let me = self.me.clone();
+        if self.calls.drain(move || drop(me.cast(MessengerMsg::Drained))) {
             self.closing.drain(..).for_each(|done| done.send(()));
         }
     }

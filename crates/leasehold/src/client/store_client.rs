@@ -88,8 +88,8 @@ pub(crate) enum StoreClientMsg {
         name: LeaseName,
         answer: Result<LeaseRecord, StoreError>,
     },
-    /// A task has ended.
-    TaskEnded,
+    /// The tasks that `Close` waits for have ended.
+    Drained,
     /// Accept no more requests, and reply when the last one has ended. Undone attempts are checked a last time, at least 250
     /// ms after they were given up. Overdue releases are repeated at once, and then for as long as that can help. The reply
     /// says whether the store has confirmed every release.
@@ -166,7 +166,7 @@ impl Actor for StoreClient {
             StoreClientMsg::Outranked(claim) => in_flight.on_outranked(claim),
             StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
             StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),
-            StoreClientMsg::TaskEnded => in_flight.task_ended(),
+            StoreClientMsg::Drained => in_flight.on_drained(),
             StoreClientMsg::Close { done } => in_flight.close(done),
         }
         Ok(())

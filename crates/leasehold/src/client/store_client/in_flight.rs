@@ -217,18 +217,20 @@ impl InFlight {
     fn task(&mut self, call: impl Future<Output = ()> + Send + 'static) {
         // The number of tasks needs no limit: each lease has one request, renewal or release in flight, and each of them has a
         // timeout.
-        let me = self.me.clone();
-        self.calls.start(call, move || drop(me.cast(StoreClientMsg::TaskEnded)));
+        self.calls.start(call);
     }
 
-    pub(super) fn task_ended(&mut self) {
-        self.calls.on_call_ended();
+    pub(super) fn on_drained(&mut self) {
+        self.calls.on_drained();
         self.reply_if_closed();
     }
 
     fn reply_if_closed(&mut self) {
-        if self.calls.are_over() && self.acquiring.is_empty() && !self.renewals.is_due() {
-            let settled = !self.shared.unconfirmed.load(Ordering::Relaxed);
+        self.send_renewals();
+        let me = self.me.clone();
+        if self.calls.drain(move || drop(me.cast(StoreClientMsg::Drained))) {
+            // An acquire is left only if its task has panicked.
+            let settled = self.acquiring.is_empty() && !self.shared.unconfirmed.load(Ordering::Relaxed);
             self.closing.drain(..).for_each(|done| done.send(settled));
         }
     }
