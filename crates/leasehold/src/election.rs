@@ -16,7 +16,6 @@ mod pacer;
 mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
-pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win};
 pub use handle::{Election, Position};
 pub(crate) use handle::{end_search, stop_for_shutdown};
 pub use leader::Leader;
@@ -24,7 +23,8 @@ pub(crate) use pacer::Pacer;
 pub(crate) use succession::WarmUp;
 
 use crate::{
-    client::{messenger::MessengerMsg, store_client::AcquireMode, watcher::Following},
+    acquisition::{AcquireOptions, Win},
+    client::{messenger::MessengerMsg, watcher::Following},
     context::Context,
     handoff::Asker,
     health::Health,
@@ -36,9 +36,10 @@ use crate::{
     },
     stopped::{Stopped, WorstEnd},
     support::{alarm::Alarm, reply::Callback, seed, supervision::ended_child},
+    term::{Leadership, Term, WorkState},
     worker::WorkerFactory,
 };
-use candidate::log_giving_up;
+use candidate::{CampaignMsg, Candidate};
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leasehold_core::{
@@ -99,7 +100,10 @@ impl ractor::Message for ElectionMsg {}
 
 pub(crate) struct ElectionArgs {
     pub(crate) ctx: Context,
-    pub(crate) options: CampaignOptions,
+    pub(crate) options: AcquireOptions,
+    pub(crate) priority: i32,
+    /// Set for the shards of a group.
+    pub(crate) pacer: Option<Pacer>,
     pub(crate) settings: Settings,
     pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) standings: StandingFeed,
@@ -109,6 +113,12 @@ pub(crate) struct ElectionArgs {
     pub(crate) preference: Option<Preference>,
     pub(crate) health: Health,
     pub(crate) last_end: WorstEnd,
+}
+
+impl ElectionArgs {
+    const fn is_shard(&self) -> bool {
+        self.pacer.is_some()
+    }
 }
 
 pub(crate) struct ElectionActor;
@@ -320,12 +330,12 @@ impl Electing {
     fn campaign(&mut self, me: &ActorRef<ElectionMsg>) {
         // Only the first campaign belongs to the trace that started the election. Later ones may begin months after it.
         let trace = std::mem::take(&mut self.args.options.trace);
-        let options = CampaignOptions { trace, begun: self.args.ctx.now(), ..self.args.options.clone() };
+        let options = AcquireOptions { trace, begun: self.args.ctx.now(), ..self.args.options.clone() };
         self.args.ctx.events.emit(&options.name, None, Happening::Campaigning);
-        let (me, alarm) = (me.clone(), alarm(me, || CampaignMsg::Wake.into()));
+        let me = me.clone();
         let me = Callback::new(move |msg: CampaignMsg| drop(me.cast(msg.into())));
-        let (ctx, health) = (self.args.ctx.clone(), self.args.health.clone());
-        let candidate = Candidate::begin(ctx, me, alarm, options, None, Some(health), AcquireMode::Plain);
+        let ElectionArgs { ctx, priority, health, pacer, .. } = &self.args;
+        let candidate = Candidate::begin(ctx.clone(), me, options, *priority, health.clone(), pacer.clone());
         self.phase = Phase::Campaigning(Box::new(candidate));
         // The new campaign has its own subscription.
         self.following = None;
@@ -353,9 +363,10 @@ impl Electing {
         match candidate.on(msg) {
             None => {}
             // Boxed, because an actor's task reserves memory for its largest future as long as it lives.
-            Some(Verdict::Won(win)) => Box::pin(self.lead(me, win)).await?,
-            Some(Verdict::Defeated(defeat)) => {
-                log_giving_up(&self.args.options.name, &defeat);
+            Some(Ok(win)) => Box::pin(self.lead(me, win)).await?,
+            Some(Err(defeat)) => {
+                let lease = &self.args.options.name;
+                tracing::error!(%lease, cause = %defeat, "this replica has stopped campaigning for the lease, because a retry cannot succeed");
                 if !self.args.position.is_closed() {
                     let why =
                         format!("the election for lease {} has failed: {defeat}", self.args.options.name);
@@ -384,23 +395,23 @@ impl Electing {
     }
 
     async fn lead(&mut self, me: &ActorRef<ElectionMsg>, win: Win) -> Result<(), ActorProcessingErr> {
-        let fence = win.scope.grant.fence();
-        self.record_change(fence, win.scope.predecessor.end_reason());
+        let fence = win.claim.grant.fence();
+        self.record_change(fence, win.claim.predecessor.end_reason());
         let ctx = &self.args.ctx;
-        ctx.store.incidents().on_elected(&self.args.options.name, &ctx.replica, &win.scope.predecessor);
-        if let Some(warmed) = self.succession.take_warmed() {
-            win.scope.give_warmed(warmed);
-        }
+        ctx.store.incidents().on_elected(&self.args.options.name, &ctx.replica, &win.claim.predecessor);
+        let warmed = self.succession.take_warmed();
         let assumed_in = self.succession.on_acquired(fence);
-        if !assumed_in.is_none() {
-            let _ = win.scope.assumed_in.set(assumed_in);
-        }
-        let _ = win.scope.health.set(self.args.health.clone());
+        let owner = me.clone();
+        let on_started =
+            Callback::new(move |()| drop(owner.cast(ElectionMsg::Term(TermNews::Started(fence)))));
+        let leadership = Leadership::new(self.args.health.clone(), warmed, assumed_in, on_started);
+        let work = WorkState::new(ctx.clock.clone(), ctx.app.clone(), Some(leadership));
+        let term = Term::new(win.claim, Arc::new(work));
         let owner = me.clone();
         let args = HolderArgs {
             ctx: self.args.ctx.clone(),
             settings: self.args.settings.clone(),
-            scope: win.scope.clone(),
+            term: term.clone(),
             standings: self.args.standings.clone(),
             sent: win.sent,
             remaining: win.remaining,
@@ -410,7 +421,7 @@ impl Electing {
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
         self.start_preference_checks(me);
-        self.start_health_checks(me, win.scope);
+        self.start_health_checks(me, term.claim);
         self.replay_follow_requests();
         // Assumed until the term's report arrives, because the holder may be killed before it can report.
         self.args.last_end.add(Stopped::Unconfirmed);
@@ -465,7 +476,7 @@ impl Electing {
             // The lease was lost. Campaign again at once, with some jitter, even if the worker noticed the
             // loss first and gave up.
             _ if !report.cause.is_voluntary() => self.rest.jitter(spread),
-            WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) if self.args.options.pacer.is_some() => {
+            WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) if self.args.is_shard() => {
                 self.rest.next_delay().min(LONGEST_SHARD_REST)
             }
             // The worker ended by itself: it had nothing to do, or failed. The growing pause prevents a hot
@@ -480,7 +491,7 @@ impl Electing {
     /// A term has begun on some replica.
     fn record_change(&mut self, fence: Fence, before: EndReason) {
         // A group hands its shards over by plan, several times in a rolling restart.
-        let is_planned = self.args.options.pacer.is_some() && before == EndReason::HandedOff;
+        let is_planned = self.args.is_shard() && before == EndReason::HandedOff;
         if !is_planned && let Some(flapping) = self.changes.record(self.args.ctx.now(), fence, before) {
             let Flapping { changes, within, cause } = flapping;
             let what = Happening::Flapping { changes, within, cause };

@@ -20,12 +20,10 @@ pub use stop_request::StopRequest;
 use crate::{
     ElectionBuilder, Node, Term,
     observe::{Measurement, measurement::Meters, telemetry::Traces},
+    term::{Interceptor, Leadership},
 };
 use leasehold_core::{LeaseName, ReplicaId, SharedStore, TraceContext};
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tracing::Span;
 
@@ -33,22 +31,25 @@ use tracing::Span;
 #[must_use]
 pub fn intercept(term: &Term, gate: Arc<dyn Gate>) -> mpsc::UnboundedReceiver<Intercepted> {
     let (sender, receiver) = mpsc::unbounded_channel();
-    let _ = term.scope.interceptor.set(sender);
-    let _ = term.scope.gate.set(gate);
+    if let Some(leadership) = term.work.leadership() {
+        let _ = leadership.interceptor.set(Interceptor::new(gate, sender));
+    }
     receiver
 }
 
 /// Says that the term ends with work unfinished, so that its stop is [`Interrupted`](crate::Stopped::Interrupted). A task of
 /// the term can still call this when it is dropped.
 pub fn interrupted(term: &Term) {
-    term.scope.interrupted.store(true, Ordering::Relaxed);
+    if let Some(leadership) = term.work.leadership() {
+        leadership.mark_interrupted();
+    }
 }
 
 /// From now on, this replica is unfit for the term's election, or for its whole group, while `check` says so. This outlasts the term.
 /// It has no effect on a lease that is held once.
 pub fn needs(term: &Term, check: watch::Receiver<Option<Unfit>>) {
-    if let Some(health) = term.scope.health.get() {
-        health.need(check);
+    if let Some(leadership) = term.work.leadership() {
+        leadership.health.need(check);
     }
 }
 
@@ -61,20 +62,19 @@ pub const fn node_of(election: &ElectionBuilder) -> &Node {
 /// The store that has granted a term. `None` under a session lock, and when its node has ended.
 #[must_use]
 pub fn store_of(term: &Term) -> Option<SharedStore> {
-    term.scope.store.as_ref()?.upgrade()
+    term.claim.store.as_ref()?.upgrade()
 }
 
 /// The name of the semaphore, if the term is one of its places.
 #[must_use]
 pub fn semaphore_of(term: &Term) -> Option<&str> {
-    let (semaphore, _) = term.name().as_str().rsplit_once("/place/")?;
-    term.scope.is_place.load(Ordering::Relaxed).then_some(semaphore)
+    Some(term.claim.place.as_ref()?.semaphore.as_str())
 }
 
 /// The span in which to pass an intercepted `Quiesce` on.
 #[must_use]
 pub fn quiesce_span(term: &Term) -> Span {
-    term.scope.replace_quiesce_span(None).unwrap_or_else(Span::none)
+    term.work.leadership().and_then(Leadership::take_quiesce_span).unwrap_or_else(Span::none)
 }
 
 /// Turns `true` when a shutdown has ended all terms. The shutdown then waits until the receiver is dropped.

@@ -14,7 +14,6 @@ pub use witness::Witnesses;
 use crate::{
     handoff::{Asker, Progress},
     support::reply::Callback,
-    term::Scope,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
@@ -190,7 +189,11 @@ impl Health {
     }
 
     /// Asks for a handoff again and again while this replica is unfit.
-    pub(crate) async fn step_aside(self, term: Arc<Scope>, hand_off: impl Fn(Box<Ask>, Asker)) {
+    pub(crate) async fn step_aside(
+        self,
+        store_latency: impl Fn() -> Duration,
+        hand_off: impl Fn(Box<Ask>, Asker),
+    ) {
         let (mut pause, mut slow) = (backoff(RETRY.0, RETRY.1), Vec::new());
         let mut latency_before = Duration::ZERO;
         let reason = || self.refusal().filter(|_| *self.0.has_successor.borrow());
@@ -204,7 +207,7 @@ impl Health {
             let mut turn = self.0.handoffs.acquire().await.ok();
             let Some(reason) = reason() else { continue };
             // One late renewal must not give a silent candidate minutes, in which no other is asked.
-            let latency = term.latency().min(std::mem::replace(&mut latency_before, term.latency()));
+            let latency = store_latency().min(std::mem::replace(&mut latency_before, store_latency()));
             // A candidate that was too slow among others gets all the time when it is asked alone.
             let to = slow.pop().map_or(To::Anyone, To::Replica);
             // A long search, or one for a single replica, says nothing about the candidates of now.

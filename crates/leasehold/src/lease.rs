@@ -1,35 +1,47 @@
 //! A lease that is held once, while one future runs.
+//!
+//! | file | its job |
+//! |---|---|
+//! | `handle` | the caller's end of the task |
+//! | `task`, `inbox` | the task of one hold, and what wakes it |
+//! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
+//! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
+//! | `semaphore` | the same hold, with a choice of leases |
+//! | `nesting` | the warning for work that waits for itself |
 
+mod handle;
+mod holding;
 mod inbox;
 mod nesting;
+mod request;
 mod scoped;
+mod semaphore;
 mod task;
 mod waiting;
 
 pub(crate) use inbox::StopHandle;
+pub use semaphore::Semaphore;
 
 use crate::{
-    election::CampaignOptions,
+    acquisition::AcquireOptions,
     error::{ConfigError, HoldError},
     finished::Finished,
-    holding::holder::{Settings, TermReport},
+    holding::holder::Settings,
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
-    observe::{
-        event::WorkerOutcome,
-        standing::{Standings, Stood},
-    },
+    observe::standing::Standings,
     queue::{Caller, LeaseChoice, Ticket},
     term::Term,
-    worker::{ResultSlot, SharedError, TaskFactory, WorkResult, once},
+    worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
+use handle::HoldHandle;
+use holding::WorkSite;
 use inbox::{Inbox, Msg};
-use leasehold_core::{LeaseName, Lost, Standing, campaign::Patience};
+use leasehold_core::{LeaseName, Moment, campaign::Patience};
 use nesting::Nesting;
 use std::{sync::Arc, time::Duration};
-use task::{Outcome, WorkSite};
-use tokio::{sync::oneshot, task::JoinHandle};
-use tracing::Instrument;
+use task::HoldTask;
+use tokio::sync::oneshot;
 
 /// A lease before it is acquired. Created by [`Node::lease`].
 ///
@@ -47,26 +59,38 @@ pub struct Lease {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Wait {
+enum Wait {
     Forever,
+    /// With zero, the caller asks once, and does not queue.
     For(Duration),
-    Not,
+}
+
+impl Wait {
+    const fn limit(self) -> Duration {
+        match self {
+            Self::Forever => Duration::MAX,
+            Self::For(limit) => limit,
+        }
+    }
+
+    fn patience(self, now: Moment) -> Patience {
+        match self {
+            Self::Forever => Patience::Forever,
+            Self::For(Duration::ZERO) => Patience::Try,
+            Self::For(limit) => Patience::Until(now.after(limit)),
+        }
+    }
 }
 
 impl Lease {
-    lease_option_setters!();
+    lease_option_setters!(options);
 
-    pub(crate) const fn any_of(
-        node: Node,
-        wanted: Result<LeaseChoice, ConfigError>,
-        options: LeaseOptions,
-        wait: Wait,
-    ) -> Self {
-        Self { node, wanted, options, wait }
+    fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
+        Self { node, wanted, options: LeaseOptions::default(), wait: Wait::Forever }
     }
 
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
-        Self::any_of(node, Ok(name.into()), options, Wait::Forever)
+        Self { options, ..Self::new(node, Ok(name.into())) }
     }
 
     /// Waits at most this long for the lease. Default: no limit. Zero is [`try_once`](Self::try_once).
@@ -83,9 +107,8 @@ impl Lease {
     ///
     /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) is watched for at most its ttl first. If the
     /// answer is lost, the request is repeated for at most 5 s, to learn its outcome.
-    pub const fn try_once(mut self) -> Self {
-        self.wait = Wait::Not;
-        self
+    pub const fn try_once(self) -> Self {
+        self.wait(Duration::ZERO)
     }
 
     /// Acquires the lease, runs `work`, and releases the lease after the work has ended. Tasks that the work started
@@ -112,7 +135,7 @@ impl Lease {
         let node = self.node.clone();
         async move {
             let held = self.hold_as(work, |_| ()).await;
-            // Kept until here, because a node and its leases end with its last handle.
+            // It is kept until here, because a node and its leases end with its last handle.
             drop(node);
             held
         }
@@ -145,88 +168,93 @@ impl Lease {
         Fut: Future<Output = Result<T, E>>,
     {
         let _keeps_node = self.node.clone();
-        let (lend, lent) = oneshot::channel();
+        let (term_sender, term) = oneshot::channel();
         let nesting = self.nesting();
-        let holding = self.begin(WorkSite::Caller(lend))?;
+        let mut hold = self.begin(WorkSite::Caller(term_sender))?;
         let mut has_begun = false;
         let work = |term| {
             has_begun = true;
             nesting.enclose(term, work)
         };
-        let returned = match lent.await {
-            Ok(lent) => lent.run(work).await,
+        let returned = match term.await {
+            Ok(term) => term.run(work).await,
             Err(_) => None,
         };
-        let ended = holding.join().await;
+        let ended = hold.join().await;
         let returned = returned.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        ended.and_then(|ended| conclude(ended, returned.map(Ok))).map_err(|error| error.with_begun(has_begun))
+        ended
+            .and_then(|ended| ended.into_result(returned.map(Ok)))
+            .map_err(|error| error.with_begun(has_begun))
     }
 
-    /// Like [`hold`](Self::hold). `begun` receives a handle to stop it.
+    /// Like [`hold`](Self::hold). `on_start` receives a handle to stop it. It does not keep the node alive.
     pub(crate) async fn hold_as<R, F, Fut>(
         self,
         work: F,
-        begun: impl FnOnce(&StopHandle),
+        on_start: impl FnOnce(&StopHandle),
     ) -> Result<Finished<R::Output>, HoldError>
     where
         R: WorkResult<Output: Send + 'static>,
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        let (returned, nesting) = (ResultSlot::new(), self.nesting());
-        let work = move |term| nesting.enclose(term, work);
-        let holding = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
-        begun(&holding.stop);
-        let ended = holding.join().await;
+        let returned = ResultSlot::new();
+        let nesting = self.nesting();
+        let work = once(move |term| nesting.enclose(term, work), &returned);
+        let mut hold = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))))?;
+        on_start(&hold.stop);
+        let ended = hold.join().await;
         // The worker of a node that was killed may still be on its way.
         let has_begun = !returned.take_start();
-        ended.and_then(|ended| conclude(ended, returned.take())).map_err(|error| error.with_begun(has_begun))
+        ended
+            .and_then(|ended| ended.into_result(returned.take()))
+            .map_err(|error| error.with_begun(has_begun))
     }
 
     /// The terms around this call. Logs if the call would wait for one of them.
     fn nesting(&self) -> Nesting {
         let nesting = Nesting::here(self.node.context());
         if let Ok(wanted) = &self.wanted
-            && !matches!(self.wait, Wait::Not | Wait::For(Duration::ZERO))
+            && !self.wait.limit().is_zero()
         {
             nesting.check(wanted);
         }
         nesting
     }
 
-    /// Starts the task of the hold. It does not depend on its caller, so that a dropped call is still settled.
-    fn begin(self, site: WorkSite) -> Result<HoldTask, HoldError> {
-        let (wanted, ctx) = (self.wanted?, self.node.context());
-        let name = wanted.name.clone();
-        let settings =
-            Settings { is_quiet: matches!(site, WorkSite::Caller(_)), ..self.options.settings(ctx)? };
-        let (patience, wait) = match self.wait {
-            Wait::Forever => (Patience::Forever, Some(Duration::MAX)),
-            Wait::Not | Wait::For(Duration::ZERO) => (Patience::Try, None),
-            Wait::For(at_most) => (Patience::Until(ctx.now().after(at_most)), Some(at_most)),
-        };
-        let options = CampaignOptions {
-            pacer: None,
-            name: name.clone(),
+    /// Checks the settings, joins the queue, and starts the task of the hold.
+    fn begin(self, site: WorkSite) -> Result<HoldHandle, HoldError> {
+        let wanted = self.wanted?;
+        let ctx = self.node.context();
+        let is_quiet = matches!(site, WorkSite::Caller(_));
+        let settings = Settings { is_quiet, ..self.options.settings(ctx)? };
+        let begun = ctx.now();
+        let options = AcquireOptions {
+            name: wanted.name.clone(),
             timing: settings.timing,
-            patience,
-            priority: self.options.priority,
+            patience: self.wait.patience(begun),
             crash_witness: self.options.crash_witness,
             trace: ctx.traces.here(),
-            begun: ctx.now(),
-            is_quiet: settings.is_quiet,
+            begun,
+            is_quiet,
         };
-        let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }.with_begun(false)) };
-        let ((feed, standings), stop) = (Standings::open(), inbox.stop_handle());
-        // Taken here, because tasks do not start in the order of their callers.
-        let ticket = wait.map(|wait| {
-            let on_offer = inbox.address(Msg::Offer);
-            let caller = Caller { priority: options.priority, ttl: options.timing.ttl(), wait, on_offer };
-            Ticket::take(ctx, self.node.queues(), &wanted, caller)
-        });
-        let task = task::run(inbox, ticket, wanted, options, settings, feed, site);
-        let task = ctx.own.spawn(task.in_current_span());
-        Ok(HoldTask { name, task, standings, stop })
+        let Some(inbox) = Inbox::open(ctx) else {
+            return Err(HoldError::Stopped { name: wanted.name }.with_begun(false));
+        };
+        let mut ticket = None;
+        if options.patience != Patience::Try {
+            let caller = Caller {
+                priority: self.options.priority,
+                ttl: settings.timing.ttl(),
+                wait: self.wait.limit(),
+                on_offer: inbox.callback(Msg::Offer),
+            };
+            // It is taken here, because tasks do not start in the order of their callers.
+            ticket = Some(Ticket::take(ctx, self.node.queues(), &wanted, caller));
+        }
+        let (feed, standings) = Standings::open();
+        let task = HoldTask { ticket, wanted, options, settings, standings: feed, inbox };
+        Ok(HoldHandle::spawn(task, site, standings))
     }
 }
 
@@ -234,60 +262,6 @@ impl Node {
     /// Sets up a lease that is held once, while a future runs. An invalid name is reported when the lease is used.
     pub fn lease(&self, name: impl AsRef<str>) -> Lease {
         let wanted = LeaseName::new(name.as_ref()).map(LeaseChoice::from).map_err(ConfigError::from);
-        Lease::any_of(self.clone(), wanted, LeaseOptions::default(), Wait::Forever)
-    }
-}
-
-/// What the caller of [`Lease::hold`] waits for.
-struct HoldTask {
-    name: LeaseName,
-    task: JoinHandle<Outcome>,
-    standings: Standings,
-    stop: StopHandle,
-}
-
-type HoldReport = (LeaseName, TermReport, Vec<Stood>);
-
-impl HoldTask {
-    async fn join(mut self) -> Result<HoldReport, HoldError> {
-        let (name, report) = match (&mut self.task).await {
-            Ok(Some(Ok(held))) => held,
-            Ok(Some(Err(defeat))) => return Err(HoldError::NotAcquired { name: self.name.clone(), defeat }),
-            Ok(None) | Err(_) => return Err(HoldError::Stopped { name: self.name.clone() }),
-        };
-        let mut standings = Vec::new();
-        while let Some(change) = self.standings.next().await {
-            let is_last = matches!(change.standing, Standing::Lost { .. });
-            standings.push(change);
-            if is_last {
-                break;
-            }
-        }
-        Ok((name, *report, standings))
-    }
-}
-
-/// The caller has dropped its future. The result is not needed any more, so the work gets no time.
-impl Drop for HoldTask {
-    fn drop(&mut self) {
-        self.stop.stop(Duration::ZERO, "its caller", "the future that waited for the work was dropped");
-    }
-}
-
-fn conclude<T>(
-    (name, report, standings): HoldReport,
-    returned: Option<Result<T, SharedError>>,
-) -> Result<Finished<T>, HoldError> {
-    let TermReport { fence, worker, cause, release, .. } = report;
-    let lost = (!cause.is_voluntary()).then_some(cause);
-    match (returned, lost, worker) {
-        (Some(Ok(output)), lost, _) => Ok(Finished { output, fence, lost, release, standings }),
-        (Some(Err(error)), lost, _) => {
-            let held = Box::new(Finished { output: (), fence, lost, release, standings });
-            Err(HoldError::Failed { name, held, error })
-        }
-        (None, _, WorkerOutcome::Failed(message)) => Err(HoldError::Panicked { name, message }),
-        (None, Some(cause), _) => Err(HoldError::Lost(Lost { name, fence, cause })),
-        (None, None, _) => Err(HoldError::Stopped { name }),
+        Lease::new(self.clone(), wanted)
     }
 }

@@ -71,34 +71,34 @@ impl LeaseOptions {
     }
 }
 
-/// The setters that the builders share.
+/// The setters that the builders share. The argument is the path of their `LeaseOptions`.
 macro_rules! lease_option_setters {
-    () => {
+    ($($options:ident).+) => {
         /// How long the store keeps the lease without a renewal: 50 ms to 24 h, rounded up to whole milliseconds.
         /// Default 10 s. Other replicas wait this long after a crash. The work may take longer than the ttl, because
         /// the lease is renewed.
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
-            self.options.ttl = ttl;
+            self.$($options).+.ttl = ttl;
             self
         }
 
         /// How long before the lease expires at the store this replica stops trusting it. Default ttl/10, at least 5
         /// ms. The margin covers the difference in clock rate between this host and the store.
         pub fn margin(mut self, margin: std::time::Duration) -> Self {
-            self.options.margin = Some(margin);
+            self.$($options).+.margin = Some(margin);
             self
         }
 
         /// The time from one renewal to the next. Default ttl/3.
         pub fn renew_every(mut self, every: std::time::Duration) -> Self {
-            self.options.renew_every = Some(every);
+            self.$($options).+.renew_every = Some(every);
             self
         }
 
         /// If renewals fail, how long before the end of trust the worker is asked to stop. Default zero: the worker is
         /// notified that the lease is in jeopardy, and is dropped at the end of trust.
         pub fn grace(mut self, grace: std::time::Duration) -> Self {
-            self.options.grace = grace;
+            self.$($options).+.grace = grace;
             self
         }
 
@@ -106,20 +106,20 @@ macro_rules! lease_option_setters {
         /// ttl. Use it with fenced resources. A process that is only paused keeps its lease until the ttl is over.
         /// Default off.
         pub fn crash_witness(mut self, on: bool) -> Self {
-            self.options.crash_witness = on;
+            self.$($options).+.crash_witness = on;
             self
         }
 
         /// The priority among waiting candidates. The highest is first. Default 0.
         pub fn priority(mut self, priority: i32) -> Self {
-            self.options.priority = priority;
+            self.$($options).+.priority = priority;
             self
         }
 
         /// After the worker was killed, how long to wait for its end before an `overrun` event is emitted. Default 2
         /// s. The lease is not released before the worker has ended, however long that takes. It expires meanwhile.
         pub fn join_within(mut self, within: std::time::Duration) -> Self {
-            self.options.join_within = within;
+            self.$($options).+.join_within = within;
             self
         }
 
@@ -131,7 +131,7 @@ macro_rules! lease_option_setters {
         /// its runtime, give renewals [their own runtime](crate::NodeBuilder::renew_on). Otherwise nothing can run
         /// that ends the process.
         pub fn abort_on_overrun(mut self, on: bool) -> Self {
-            self.options.abort_on_overrun = on;
+            self.$($options).+.abort_on_overrun = on;
             self
         }
 
@@ -146,7 +146,7 @@ macro_rules! lease_option_setters {
         /// Default: no limit. A worker may wait for any time, and loses its lease only if it *blocks its thread* for a
         /// ttl. Calls of [`Term::spawn_blocking`](crate::Term::spawn_blocking) are not observed in either case.
         pub fn max_silence(mut self, max: std::time::Duration) -> Self {
-            self.options.max_silence = Some(max);
+            self.$($options).+.max_silence = Some(max);
             self
         }
     };

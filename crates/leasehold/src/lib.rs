@@ -54,6 +54,7 @@
 //! | test a service under seeded faults, and replay a failure | the crate `leasehold-test-cluster` |
 //! | write a store or a tool | [`store`] |
 
+mod acquisition;
 mod client;
 #[doc(hidden)]
 mod compat;
@@ -77,7 +78,6 @@ pub mod observe;
 pub mod presence;
 mod queue;
 pub mod schedule;
-mod semaphore;
 #[cfg(feature = "postgres")]
 pub mod session_lock;
 pub mod shards;
@@ -99,6 +99,7 @@ pub use error::{ConfigError, HoldError, StartError};
 pub use fenced::Fenced;
 pub use finished::Finished;
 pub use lease::Lease;
+pub use lease::Semaphore;
 pub use leasehold_core as store;
 pub use leasehold_core::{
     Defeat, EncodeError, EndReason, Fence, FencedError, Grant, Held, LeaseName, Lost, LostCause, Mark,
@@ -112,7 +113,6 @@ pub use node::{Node, NodeBuilder};
 pub use presence::RosterEntry;
 /// The version that [`Worker`]s are written for.
 pub use ractor;
-pub use semaphore::Semaphore;
 pub use stopped::Stopped;
 pub use term::{Notice, Term};
 pub use worker::{BoxError, WorkResult, Worker};

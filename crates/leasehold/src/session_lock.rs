@@ -19,14 +19,12 @@ pub use leasehold_postgres_locks::{
 
 use crate::{
     holding::renewer::{KillOnDrop, WorkerCell},
-    term::{Scope, Term, panic_text},
+    term::{ClaimState, Term, WorkState, panic_text},
     worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
 use futures_util::FutureExt;
 use holder::{LockHolder, LockHolderArgs, LockHolderMsg, Report};
-use leasehold_core::{
-    AttemptId, BootClock, Claim, Fence, GrantWriter, LeaseName, Predecessor, ReplicaId, TraceContext, causes,
-};
+use leasehold_core::{AttemptId, BootClock, Claim, Clock, Fence, GrantWriter, LeaseName, ReplicaId, causes};
 use ractor::{Actor, ActorRef};
 use std::{
     error::Error,
@@ -119,8 +117,8 @@ where
         let claim =
             Claim { name: name(&lock), replica: ReplicaId::generate(), attempt: AttemptId::random(), fence };
         let grant = GrantWriter::new(claim, lock.trusted_until(), clock.clone());
-        let scope =
-            Arc::new(Scope::new(grant, Predecessor::None, None, 0, TraceContext::NONE, clock, app.clone()));
+        let claim = ClaimState::new(grant, clock.now());
+        let term = Term::new(claim, Arc::new(WorkState::new(clock, app.clone(), None)));
         // Also catches a panic of the closure itself.
         let work = |term| {
             let done = AssertUnwindSafe(async move { work(term).await.into_result() }).catch_unwind();
@@ -132,9 +130,9 @@ where
         let (report, reported) = oneshot::channel();
         let factory = Box::new(TaskFactory::new(once(work, &ended)));
         let slot = Arc::<WorkerCell>::default();
-        let holder = LockHolder::new(KillOnDrop::new(slot, scope.clone()));
+        let holder = LockHolder::new(KillOnDrop::new(slot, term.clone()));
         let broke = Arc::<OnceLock<Arc<str>>>::default();
-        let args = LockHolderArgs { lock, scope, factory, app, report, broke: broke.clone() };
+        let args = LockHolderArgs { lock, term, factory, app, report, broke: broke.clone() };
         let (holder, _) = Actor::spawn(None, holder, args).await.map_err(|_| SessionHoldError::Stopped)?;
         let _leaving = Leaving(holder);
         let Report { lost } = reported.await.map_err(|_| SessionHoldError::Stopped)?;

@@ -1,16 +1,27 @@
 //! A term: what a worker receives, and what it can rely on.
+//!
+//! A term is a claim and a work. `claim` has what belongs to the lease: the grant, the predecessor and the notes. `work` has what
+//! belongs to the user's code: its `children`, its `liveness`, the request to `quiesce`, and in an election, its `leadership`.
 
-mod belongings;
+mod children;
+mod claim;
 mod interception;
+mod leadership;
+mod liveness;
 mod notice;
-mod progress;
-mod scope;
+mod panic;
+mod quiesce;
 mod supervised;
+mod work;
 
+pub(crate) use claim::{ClaimState, SemaphorePlace};
+pub(crate) use interception::Interceptor;
 pub use interception::{Gate, Intercepted};
+pub(crate) use leadership::{Leadership, WarmUpOutput};
 pub use notice::{Notice, Pulse};
-pub(crate) use scope::{Scope, WarmUpOutput};
+pub use panic::panic_text;
 pub(crate) use supervised::Supervised;
+pub(crate) use work::WorkState;
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
 use leasehold_core::{
@@ -18,15 +29,7 @@ use leasehold_core::{
     Predecessor, ReplicaId, TraceContext, UnreadableNote, WorkEnd, Writer,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{any::Any, fmt, sync::Arc, time::Duration};
-
-/// The message of a panic, if it is a string.
-#[must_use]
-pub fn panic_text(whose: &str, panic: &(dyn Any + Send)) -> Arc<str> {
-    let words =
-        panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("{whose} panicked: {}", words.unwrap_or("without a message")).into()
-}
+use std::{fmt, sync::Arc, time::Duration};
 
 /// The time during which this replica holds a lease without a break, under one fence token. Each worker is given its
 /// term.
@@ -48,36 +51,50 @@ pub fn panic_text(whose: &str, panic: &(dyn Any + Send)) -> Arc<str> {
 ///   `tokio::spawn`, `tokio::task::spawn_blocking` and `Actor::spawn_linked`.
 #[derive(Clone)]
 pub struct Term {
-    pub(crate) scope: Arc<Scope>,
+    pub(crate) claim: Arc<ClaimState>,
+    pub(crate) work: Arc<WorkState>,
 }
 
 impl Term {
-    pub(crate) const fn new(scope: Arc<Scope>) -> Self {
-        Self { scope }
+    pub(crate) fn new(claim: ClaimState, work: Arc<WorkState>) -> Self {
+        Self { claim: Arc::new(claim), work }
+    }
+
+    /// The parent of the spans of the worker's start.
+    pub(crate) fn start_trace(&self) -> &TraceContext {
+        match self.work.leadership() {
+            Some(leadership) if !leadership.assumed_in.is_none() => &leadership.assumed_in,
+            _ => &self.claim.acquired_in,
+        }
+    }
+
+    /// The service that stands between the term and its actor, if any.
+    pub(crate) fn interceptor(&self) -> Option<&Interceptor> {
+        self.work.leadership()?.interceptor.get()
     }
 
     /// The name of the lease.
     #[must_use]
     pub fn name(&self) -> &LeaseName {
-        self.scope.grant.name()
+        self.claim.grant.name()
     }
 
     /// The replica that holds the lease, which is this one.
     #[must_use]
     pub fn replica(&self) -> &ReplicaId {
-        self.scope.grant.replica()
+        self.claim.grant.replica()
     }
 
     /// The fence token, to be sent with every write.
     #[must_use]
     pub fn fence(&self) -> Fence {
-        self.scope.grant.fence()
+        self.claim.grant.fence()
     }
 
     /// How long the lease can be trusted without another renewal. Zero if it is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.scope.grant.remaining()
+        self.claim.grant.remaining()
     }
 
     /// Checks that the lease can be trusted now. This compares the clock with the end of trust at the moment of the
@@ -86,7 +103,7 @@ impl Term {
     /// # Errors
     /// [`Lost`] if the lease can no longer be trusted.
     pub fn check(&self) -> Result<Permit, Lost> {
-        self.scope.grant.check()
+        self.claim.grant.check()
     }
 
     /// Returns permission to begin an operation that takes at most `op_budget`.
@@ -95,13 +112,13 @@ impl Term {
     /// [`PermitError`] if the lease is lost, or if it may expire before the operation has finished. Do not begin the
     /// operation then.
     pub fn permit(&self, op_budget: Duration) -> Result<Permit, PermitError> {
-        self.scope.grant.permit(op_budget)
+        self.claim.grant.permit(op_budget)
     }
 
     /// The grant behind this term, for code that only has to check the lease.
     #[must_use]
     pub fn grant(&self) -> &Grant {
-        self.scope.grant.grant()
+        self.claim.grant.grant()
     }
 
     /// How the previous term ended.
@@ -111,7 +128,7 @@ impl Term {
     ///   token keeps its writes out.
     #[must_use]
     pub fn predecessor(&self) -> &Predecessor {
-        &self.scope.predecessor
+        &self.claim.predecessor
     }
 
     /// The trace in which the lease was acquired. Spans of the work can link to it. Use it as a parent only for what
@@ -119,13 +136,13 @@ impl Term {
     /// [propagator](crate::observe::Propagator).
     #[must_use]
     pub fn trace(&self) -> &TraceContext {
-        &self.scope.acquired_in
+        &self.claim.acquired_in
     }
 
     /// The note that the previous term left, if there is one.
     #[must_use]
     pub fn inherited(&self) -> Option<&Note> {
-        self.scope.inherited.as_ref()
+        self.claim.inherited.as_ref()
     }
 
     /// The value that the previous term left with [`Self::leave_as`], if there is one. `version` is the version of its
@@ -146,7 +163,7 @@ impl Term {
     /// `T`. Later calls return `None`.
     #[must_use]
     pub fn take_warmed<T: Send + 'static>(&self) -> Option<T> {
-        self.scope.take_warmed()
+        self.work.leadership()?.take_warmed()
     }
 
     /// Waits until this worker is asked to stop, and returns how long it has for that. If the worker has not ended by
@@ -154,7 +171,7 @@ impl Term {
     ///
     /// Once the worker was asked, every call returns at once, unless the request was [taken back](Self::is_quiescing).
     pub async fn quiescing(&self) -> Duration {
-        self.scope.quiescing().await
+        self.work.quiesce.wait().await
     }
 
     /// Waits until the term is over, for any reason: its worker has ended, or is being killed. This is for code
@@ -172,7 +189,7 @@ impl Term {
     /// its current unit of work can continue, and [wait for the next request](Self::quiescing).
     #[must_use]
     pub fn is_quiescing(&self) -> bool {
-        self.scope.is_quiescing()
+        self.work.quiesce.is_asked()
     }
 
     /// Leaves a note for the next term. The note is stored when the lease is released. A later note replaces an
@@ -183,19 +200,20 @@ impl Term {
     /// # Errors
     /// [`NoteTooLarge`] above 256 KiB, on Kubernetes above 184 KiB. An earlier note is kept.
     pub fn leave_note(&self, bytes: impl Into<Arc<[u8]>>) -> Result<(), NoteTooLarge> {
-        self.scope.leave_note(Note::new(self.fence(), bytes)?.within(self.scope.max_note)?);
-        Ok(())
+        self.claim.leave_note(Note::new(self.fence(), bytes)?)
     }
 
     /// Sets how the work ended, if its return value does not show it. For example, a command ends with an exit status.
     /// The next term is [told how the work ended](Predecessor::work). You do not need this for work that returns an
     /// error, panics or is killed.
     pub fn work_ended(&self, how: WorkEnd) {
-        self.scope.work_ended(how);
+        self.work.set_end(how);
     }
 
     pub(crate) fn keeping_note(self, keeps: bool) -> Self {
-        self.scope.keeps_note.store(keeps, std::sync::atomic::Ordering::Relaxed);
+        if let Some(leadership) = self.work.leadership() {
+            leadership.keep_note_after_failure(keeps);
+        }
         self
     }
 
@@ -203,7 +221,7 @@ impl Term {
     /// how the previous work [had ended](Predecessor::work). Without this call, only one term gets them. A note that
     /// this term leaves replaces the earlier one.
     pub fn pass_on(&self) {
-        self.scope.pass_on();
+        self.claim.pass_on();
     }
 
     /// Leaves a value for the next term, as [`Self::leave_note`] does, together with the version of its schema. See
@@ -212,7 +230,7 @@ impl Term {
     /// # Errors
     /// [`EncodeError`] if the value cannot be written as JSON, or is too large. An earlier note is kept.
     pub fn leave_as<T: Serialize + ?Sized>(&self, version: u32, value: &T) -> Result<(), EncodeError> {
-        self.scope.leave_note(Note::encode(self.fence(), version, value)?.within(self.scope.max_note)?);
+        self.claim.leave_note(Note::encode(self.fence(), version, value)?)?;
         Ok(())
     }
 
@@ -224,7 +242,7 @@ impl Term {
     /// the task's spans are children of the current span, which is not kept open for that. Outside of any span, they are
     /// linked to the start of the term.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.scope.belongings.spawn(task);
+        self.work.children.spawn(task);
     }
 
     /// Runs code that blocks, such as a synchronous database client, on its own thread, and waits for the result. The
@@ -252,9 +270,9 @@ impl Term {
         F: FnOnce(Permit) -> T + Send + 'static,
     {
         let grant = self.grant().clone();
-        let called = self.scope.belongings.spawn_blocking(move || grant.check().map(call));
+        let called = self.work.children.spawn_blocking(move || grant.check().map(call));
         let over = || {
-            let cause = self.scope.grant.cause().cloned().unwrap_or(LostCause::Released);
+            let cause = self.claim.grant.cause().cloned().unwrap_or(LostCause::Released);
             Lost { name: self.name().clone(), fence: self.fence(), cause }
         };
         match called.ok_or_else(over)?.await {
@@ -279,7 +297,7 @@ impl Term {
         actor: A,
         args: A::Arguments,
     ) -> Result<ractor::ActorRef<A::Msg>, ractor::SpawnErr> {
-        self.scope.belongings.spawn_actor(actor, args, None)
+        self.work.children.spawn_actor(actor, args, None)
     }
 
     /// Like [`spawn_actor`](Self::spawn_actor), but a failure of the actor does not end the term. `on_end` is called once
@@ -297,7 +315,7 @@ impl Term {
         args: A::Arguments,
         on_end: impl FnOnce(WorkerOutcome) + Send + 'static,
     ) -> Result<ractor::ActorRef<A::Msg>, ractor::SpawnErr> {
-        self.scope.belongings.spawn_actor(actor, args, Some(Reply::new(on_end)))
+        self.work.children.spawn_actor(actor, args, Some(Reply::new(on_end)))
     }
 
     /// Reports that the worker makes progress. You need this in two cases, in which the worker would otherwise be
@@ -307,7 +325,7 @@ impl Term {
     /// * with [`max_silence`](crate::ElectionBuilder::max_silence), a future, or a single message of an actor, that
     ///   takes longer than that.
     pub fn heartbeat(&self) {
-        self.scope.progress.heartbeat();
+        self.work.liveness.heartbeat();
     }
 
     /// Reports that a fenced resource refused this term's fence token as stale. The term ends now.
@@ -316,13 +334,13 @@ impl Term {
     /// that the resource has accepted. This repairs a store that has lost its counter. If that token is absurdly high,
     /// the resource's mark is damaged, and must be repaired by hand.
     pub fn outranked(&self, stale: leasehold_core::Stale) {
-        self.scope.report_outranked(stale);
+        self.claim.report_outranked(stale);
     }
 }
 
 impl fmt::Debug for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Term({:?}, after {:?})", self.scope.grant, self.scope.predecessor.end_reason())
+        write!(f, "Term({:?}, after {:?})", self.claim.grant, self.claim.predecessor.end_reason())
     }
 }
 

@@ -1,10 +1,11 @@
 //! Setting up an election.
 
 use super::{
-    CampaignOptions, Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp,
+    Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp,
     handle::{Observations, stop_for_shutdown},
 };
 use crate::{
+    acquisition::AcquireOptions,
     error::{ConfigError, StartError},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
@@ -44,7 +45,7 @@ pub enum ElectError {
 }
 
 impl ElectionBuilder {
-    lease_option_setters!();
+    lease_option_setters!(options);
 
     /// Lets this replica hand leadership over to a candidate of higher [`priority`](Self::priority) while it leads.
     /// The [`Preference`] has the rules that keep leadership from flapping. While leading, the replica reads the list
@@ -144,16 +145,14 @@ impl ElectionBuilder {
         let name = self.name.map_err(ConfigError::from)?;
         let ctx = self.node.context();
         let settings = self.options.settings(ctx)?;
-        let options = CampaignOptions {
+        let options = AcquireOptions {
             name: name.clone(),
             timing: settings.timing,
             patience: Patience::Forever,
-            priority: self.options.priority,
             crash_witness: self.options.crash_witness,
             trace: ctx.traces.here(),
             begun: ctx.now(),
             is_quiet: false,
-            pacer: self.group.as_ref().map(|(_, pacer)| pacer.clone()),
         };
         let (standings, stream) = Standings::open();
         let (position, watched) = watch::channel(Position::Campaigning);
@@ -167,6 +166,8 @@ impl ElectionBuilder {
         let args = ElectionArgs {
             ctx,
             options,
+            priority: self.options.priority,
+            pacer: self.group.as_ref().map(|(_, pacer)| pacer.clone()),
             settings,
             factory,
             standings,

@@ -11,7 +11,7 @@ use crate::{
         alarm::Alarm,
         reply::{Callback, Reply},
     },
-    term::Scope,
+    term::ClaimState,
 };
 use leasehold_core::{
     Candidacy, Message, ReplicaId, TraceContext,
@@ -144,7 +144,7 @@ impl Electing {
         let now = self.args.ctx.now();
         self.preference_check = self.args.preference.map(|preference| {
             let (every, mut alarm) = (preference.read_every(), alarm(me, || ElectionMsg::ReadRoster));
-            let preferring = Preferring::begin(preference, self.args.options.priority, now);
+            let preferring = Preferring::begin(preference, self.args.priority, now);
             self.args.ctx.set_alarm(&mut alarm, now.after(every));
             PreferenceCheck { preferring, every, alarm }
         });
@@ -194,16 +194,20 @@ impl Electing {
         self.args.preference.unwrap_or_default().stay
     }
 
-    pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>, term: Arc<Scope>) {
+    pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>, claim: Arc<ClaimState>) {
         let me = me.clone();
         let hand_off = move |ask, asker| drop(me.cast(ElectionMsg::HandOff { ask, asker }));
-        self.health_check.get_or_insert_default().spawn(self.args.health.clone().step_aside(term, hand_off));
+        let checks = self.args.health.clone().step_aside(move || claim.latency(), hand_off);
+        self.health_check.get_or_insert_default().spawn(checks);
     }
 }
 
 /// Keeps the leader and the candidates of a service in a ring, so that they knock at each other.
 pub(super) fn keep_ring(args: &ElectionArgs) -> Option<JoinSet<()>> {
-    let ring = args.health.witnesses().filter(|_| args.options.pacer.is_none())?.ring();
+    if args.is_shard() {
+        return None;
+    }
+    let ring = args.health.witnesses()?.ring();
     let (ctx, name, leader) = (args.ctx.clone(), args.options.name.clone(), args.leader.subscribe());
     let mut task = JoinSet::new();
     task.spawn(async move {

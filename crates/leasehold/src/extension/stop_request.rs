@@ -16,7 +16,7 @@ impl StopRequest {
     /// That of a term.
     #[must_use]
     pub fn of(term: &Term) -> Self {
-        Self(term.scope.halfway().subscribe())
+        Self(term.work.quiesce.halfway().subscribe())
     }
 
     /// Whether the term is asked to stop now. A handoff that is called off ends that.

@@ -80,7 +80,6 @@ impl Actor for LeaseHolder {
         let me = Callback::new(move |msg| drop(me.cast(msg)));
         let mut term = HeldTerm::new(me.clone(), Alarm::calling(move || me.call(HolderMsg::Wake)), args);
         term.watch();
-        term.report_start();
         Ok(term)
     }
 

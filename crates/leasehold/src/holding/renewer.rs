@@ -23,7 +23,7 @@ use crate::{
         seed,
         supervision::{join_actor, outcome_of, start_failure},
     },
-    term::{Notice, Scope, Term},
+    term::{Notice, Term},
     worker::{SpawnedWorker, WorkerFactory},
 };
 use leasehold_core::{
@@ -59,7 +59,7 @@ pub(crate) enum Order {
 pub(crate) struct RenewerArgs {
     pub(crate) ctx: Context,
     pub(crate) timing: Timing,
-    pub(crate) scope: Arc<Scope>,
+    pub(crate) term: Term,
     pub(crate) holder: Callback<RenewerNews>,
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
@@ -96,7 +96,7 @@ impl Actor for Renewer {
         me: ActorRef<RenewerMsg>,
         args: RenewerArgs,
     ) -> Result<RenewerState, ActorProcessingErr> {
-        args.scope.belongings.supervised_by(me.get_cell());
+        args.term.work.children.supervised_by(me.get_cell());
         let me = Callback::new(move |msg| drop(me.cast(msg)));
         Ok(RenewerState::new(me.clone(), Alarm::calling(move || me.call(RenewerMsg::Guard)), args))
     }
@@ -135,19 +135,19 @@ impl Actor for Renewer {
 
 impl Renewer {
     fn spawn_worker(&self, me: ActorCell, args: &RenewerArgs) -> Option<Callback<Notice>> {
-        let RenewerArgs { ctx, scope, holder, .. } = args;
+        let RenewerArgs { ctx, term, holder, .. } = args;
         let holder = holder.clone();
-        match self.factory.spawn_worker(Term::new(scope.clone()), me, &ctx.app) {
+        match self.factory.spawn_worker(term.clone(), me, &ctx.app) {
             Ok(SpawnedWorker { cell, join, notify }) => {
                 self.guard.fill(cell);
-                if let Some(note) = &scope.inherited {
+                if let Some(note) = &term.claim.inherited {
                     notify.call(Notice::Inherited { note: note.clone() });
                 }
-                let scope = scope.clone();
+                let term = term.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if the tree is killed.
                 ctx.own.spawn(async move {
                     let not_started = join_actor(join).await;
-                    scope.join_tasks().await;
+                    term.work.join().await;
                     holder.call(RenewerNews::WorkerJoined { not_started });
                 });
                 Some(notify)
@@ -164,8 +164,8 @@ impl Renewer {
 impl RenewerState {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`RenewerMsg::Guard`].
     pub(crate) fn new(me: Callback<RenewerMsg>, alarm: Alarm, args: RenewerArgs) -> Self {
-        let (renewer, ctx, claim) = (me.clone(), args.ctx.clone(), args.scope.grant.claim().clone());
-        args.scope.on_outranked(move |stale| {
+        let (renewer, ctx, claim) = (me.clone(), args.ctx.clone(), args.term.claim.grant.claim().clone());
+        args.term.claim.on_outranked(move |stale| {
             // Not in the renewer, because this counts even after the term was lost.
             ctx.on_outranked(&claim, stale);
             renewer.call(RenewerMsg::Outranked(stale));
@@ -179,7 +179,7 @@ impl RenewerState {
         start: impl FnOnce(&RenewerArgs) -> Option<Callback<Notice>>,
     ) -> Result<(), ActorProcessingErr> {
         let args = &self.args;
-        let seed = seed::of(args.scope.grant.claim().attempt);
+        let seed = seed::of(args.term.claim.grant.claim().attempt);
         let (tenure, begun) = Tenure::begin(args.timing, args.sent, args.remaining, args.ctx.now(), seed);
         let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
         if !tenure.is_over()
@@ -196,13 +196,13 @@ impl RenewerState {
     }
 
     pub(crate) fn on(&mut self, msg: RenewerMsg) -> Result<(), ActorProcessingErr> {
-        self.args.scope.supervise(self.args.ctx.now());
+        self.args.term.claim.check_in(self.args.ctx.now());
         match msg {
             RenewerMsg::Guard => self.guard(),
             RenewerMsg::Actions(todo) => self.perform(todo),
             RenewerMsg::Outranked(stale) => self.end(LostCause::Stale(stale)),
             RenewerMsg::Recheck => {
-                let attempt = self.args.scope.grant.claim().attempt;
+                let attempt = self.args.term.claim.grant.claim().attempt;
                 Ok(self.args.ctx.store_client.cast(StoreClientMsg::Recheck { attempt })?)
             }
         }
@@ -210,10 +210,10 @@ impl RenewerState {
 
     /// Lets the store client renew the claim from now on.
     fn keep(&self, tenure: Tenure, begun: Vec<Action>) -> Result<(), ActorProcessingErr> {
-        let RenewerArgs { ctx, scope, holder, standings, timing, max_silence, sent, .. } = &self.args;
+        let RenewerArgs { ctx, term, holder, standings, timing, max_silence, sent, .. } = &self.args;
         let (me, holder, standings, events) =
             (self.me.clone(), holder.clone(), standings.clone(), ctx.events.clone());
-        let fence = scope.grant.fence();
+        let fence = term.claim.grant.fence();
         let news = Callback::new(move |news| match news {
             // The holder reports this standing, so that observers see it in order with the other events of the term.
             News::Renewed(until) if events.want_renewals() => {
@@ -225,7 +225,7 @@ impl RenewerState {
         let keep = Keep {
             tenure,
             timing: *timing,
-            scope: scope.clone(),
+            term: term.clone(),
             last_seen: LastSeen { strictly: max_silence.is_some(), probe: ctx.probe.clone() },
             renewed: *sent,
             news,
@@ -236,12 +236,12 @@ impl RenewerState {
     /// Enforces the end of trust even without the store or the store client (I4). The store client usually reports it in time; half
     /// of the margin is left to it, and the other half for clocks of different rates.
     fn guard(&mut self) -> Result<(), ActorProcessingErr> {
-        let RenewerArgs { ctx, scope, timing, .. } = &self.args;
-        let (now, end) = (ctx.now(), scope.grant.trusted_until().after(timing.margin() / 2));
-        scope.supervise(now);
+        let RenewerArgs { ctx, term, timing, .. } = &self.args;
+        let (now, end) = (ctx.now(), term.claim.grant.trusted_until().after(timing.margin() / 2));
+        term.claim.check_in(now);
         // If the grant has ended, there is nothing to enforce. The holder is still joining the worker, and the claim is renewed
         // until then.
-        let has_ended = scope.grant.cause().is_some();
+        let has_ended = term.claim.grant.cause().is_some();
         if now >= end && !has_ended {
             return self.end(LostCause::Expired);
         }
@@ -254,11 +254,11 @@ impl RenewerState {
     }
 
     fn perform(&self, todo: Vec<Action>) -> Result<(), ActorProcessingErr> {
-        let RenewerArgs { ctx, scope, holder, .. } = &self.args;
-        let claim = scope.grant.claim();
+        let RenewerArgs { ctx, term, holder, .. } = &self.args;
+        let claim = term.claim.grant.claim();
         for action in todo {
             match action {
-                Action::Extend(until) => scope.grant.extend(until),
+                Action::Extend(until) => term.claim.grant.extend(until),
                 Action::Announce(standing) => {
                     if let (Standing::Jeopardy { until, .. }, Some(notify)) = (&standing, &self.notify) {
                         notify.call(Notice::Jeopardy { remaining: ctx.until(*until) });
@@ -273,8 +273,8 @@ impl RenewerState {
                 }
                 Action::End(cause) => {
                     // First the grant, so that all checks fail; then the tasks; then the worker, which ends with this actor.
-                    scope.grant.end(cause.clone());
-                    scope.abort_tasks();
+                    term.claim.grant.end(cause.clone());
+                    term.work.children.abort();
                     return Err(Box::new(Lost { name: claim.name.clone(), fence: claim.fence, cause }));
                 }
                 // Carried out by the store client.
@@ -287,7 +287,7 @@ impl RenewerState {
 
 impl Drop for RenewerState {
     fn drop(&mut self) {
-        let attempt = self.args.scope.grant.claim().attempt;
+        let attempt = self.args.term.claim.grant.claim().attempt;
         let _ = self.args.ctx.store_client.cast(StoreClientMsg::Forget { attempt });
     }
 }

@@ -1,100 +1,119 @@
 //! What wakes the task of a hold.
 
 use crate::{
+    client::store_client::Acquired,
     context::Context,
-    election::CampaignMsg,
     holding::{
         holder::{HolderMsg, TermNews},
         renewer::{Order, RenewerMsg},
     },
     queue::Offer,
-    support::reply::Callback,
+    support::{
+        mailbox::{Mailbox, Sender},
+        reply::{Callback, Reply},
+    },
 };
-use futures_util::future::OptionFuture;
-use leasehold_core::{Moment, TraceContext};
+use leasehold_core::Moment;
 use ractor::ActorStatus;
-use std::time::Duration;
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinHandle,
-};
+use std::{borrow::Cow, future::pending, time::Duration};
+use tokio::sync::watch;
 
 #[derive(Debug)]
 pub(super) enum Msg {
-    Offer(Offer),
-    Campaign(Box<CampaignMsg>),
-    Holder(HolderMsg),
-    Term(TermNews),
-    /// For the renewer of scoped work, which is a part of this task.
-    Renewer(RenewerMsg),
-    Order(Order),
-    RenewerEnded,
-    /// A deadline may have passed.
+    /// Give up waiting, or give the work this time to finish.
+    Stop {
+        within: Duration,
+        by: Cow<'static, str>,
+        reason: &'static str,
+    },
+    /// The deadline that was given to [`Inbox::next`] may have passed.
     Wake,
+
+    // These two come while the hold waits.
+    Offer(Offer),
+    /// The store's answer. `None` says that the lease is not new.
+    Answer(Option<Box<Acquired>>),
+
+    // The others come during the term.
+    ToHolder(HolderMsg),
+    FromHolder(TermNews),
+    ToRenewer(RenewerMsg),
+    Order(Order),
 }
 
 /// Ends a hold early.
 #[derive(Debug, Clone)]
-pub(crate) struct StopHandle(mpsc::UnboundedSender<Msg>);
+pub(crate) struct StopHandle(Sender<Msg>);
 
 impl StopHandle {
     /// Gives up waiting, or gives the work `within` to finish.
-    pub(crate) fn stop(&self, within: Duration, by: &str, reason: &str) {
-        if !self.0.is_closed() {
-            let _ = self.0.send(leave(within, by, reason));
-        }
+    pub(crate) fn stop(&self, within: Duration, by: Cow<'static, str>, reason: &'static str) {
+        self.0.send(Msg::Stop { within, by, reason });
     }
-}
-
-fn leave(within: Duration, by: &str, reason: &str) -> Msg {
-    Msg::Holder(HolderMsg::Leave { within, by: by.into(), reason: reason.into(), trace: TraceContext::NONE })
 }
 
 pub(super) struct Inbox {
     pub(super) ctx: Context,
-    sender: mpsc::UnboundedSender<Msg>,
-    receiver: mpsc::UnboundedReceiver<Msg>,
+    mailbox: Mailbox<Msg>,
     /// A shutdown waits until this is dropped.
     shutdown: watch::Receiver<Option<Duration>>,
-    pub(super) renewer: Option<JoinHandle<()>>,
 }
 
 impl Inbox {
     /// `None` once the node's shutdown has begun.
     pub(super) fn open(ctx: &Context) -> Option<Self> {
-        let shutdown = ctx.stop_holds.subscribe();
-        let is_open = shutdown.borrow().is_none() && ctx.root.get_status() < ActorStatus::Stopping;
-        let (sender, receiver) = mpsc::unbounded_channel();
-        is_open.then(|| Self { ctx: ctx.clone(), sender, receiver, shutdown, renewer: None })
+        let inbox = Self { ctx: ctx.clone(), mailbox: Mailbox::new(), shutdown: ctx.stop_holds.subscribe() };
+        let is_open = inbox.shutdown.borrow().is_none() && inbox.is_node_alive();
+        is_open.then_some(inbox)
     }
 
     pub(super) fn stop_handle(&self) -> StopHandle {
-        StopHandle(self.sender.clone())
+        StopHandle(self.mailbox.sender())
     }
 
-    pub(super) fn address<T: 'static>(&self, msg: fn(T) -> Msg) -> Callback<T> {
-        let sender = self.sender.clone();
-        Callback::new(move |value| drop(sender.send(msg(value))))
+    /// Takes values, which arrive as this kind of message.
+    pub(super) fn callback<T: 'static>(&self, kind: fn(T) -> Msg) -> Callback<T> {
+        let sender = self.mailbox.sender();
+        Callback::new(move |value| sender.send(kind(value)))
     }
 
-    /// `None` if the node has ended. The task then ends like an actor that is killed with its parent.
+    /// Takes the answer to an acquire request.
+    pub(super) fn reply(&self) -> Reply<Option<Acquired>> {
+        let sender = self.mailbox.sender();
+        Reply::new(move |answer: Option<Acquired>| sender.send(Msg::Answer(answer.map(Box::new))))
+    }
+
+    /// `None` if the node has ended. The task then ends like an actor that is killed with its parent. Cancel safe.
     pub(super) async fn next(&mut self, wake_at: Option<Moment>) -> Option<Msg> {
-        let msg = match self.receiver.try_recv() {
-            Ok(msg) => msg,
-            Err(_) => tokio::select! {
+        let msg = match self.mailbox.try_recv() {
+            Some(msg) => msg,
+            None => tokio::select! {
                 biased;
                 Ok(()) = self.shutdown.changed() => {
-                    leave(self.shutdown.borrow().unwrap_or_default(), "its node", "the node is shutting down")
+                    let within = self.shutdown.borrow().unwrap_or_default();
+                    Msg::Stop { within, by: "its node".into(), reason: "the node is shutting down" }
                 }
-                msg = self.receiver.recv() => msg?,
-                Some(_) = OptionFuture::from(self.renewer.as_mut()) => {
-                    self.renewer = None;
-                    Msg::RenewerEnded
-                }
+                msg = self.mailbox.recv() => msg,
                 _ = self.ctx.root.wait(None) => return None,
-                Some(()) = OptionFuture::from(wake_at.map(|at| tokio::time::sleep(self.ctx.until(at)))) => Msg::Wake,
+                () = sleep_until(&self.ctx, wake_at) => Msg::Wake,
             },
         };
-        (self.ctx.root.get_status() < ActorStatus::Stopping).then_some(msg)
+        self.is_node_alive().then_some(msg)
     }
+
+    pub(super) fn is_node_alive(&self) -> bool {
+        self.ctx.root.get_status() < ActorStatus::Stopping
+    }
+}
+
+async fn sleep_until(ctx: &Context, at: Option<Moment>) {
+    match at {
+        Some(at) => tokio::time::sleep(ctx.until(at)).await,
+        None => pending().await,
+    }
+}
+
+/// The first of the deadlines that are set.
+pub(super) fn earliest<const N: usize>(deadlines: [Option<Moment>; N]) -> Option<Moment> {
+    deadlines.into_iter().flatten().min()
 }

@@ -5,7 +5,7 @@
 use crate::{
     context::Context,
     queue::LeaseChoice,
-    term::{Scope, Term},
+    term::{ClaimState, Term},
 };
 use leasehold_core::LeaseName;
 use ractor::ActorId;
@@ -16,7 +16,7 @@ tokio::task_local! {
 }
 
 /// Each term with the root of its node.
-type Terms = Vec<(ActorId, Weak<Scope>)>;
+type Terms = Vec<(ActorId, Weak<ClaimState>)>;
 
 /// The terms within whose work a hold is called.
 pub(super) struct Nesting {
@@ -41,8 +41,8 @@ impl Nesting {
 
     fn holds(&self, lease: &LeaseName) -> bool {
         let ours = self.terms.iter().filter(|(node, _)| *node == self.node);
-        ours.filter_map(|(_, scope)| scope.upgrade())
-            .any(|scope| scope.grant.name() == lease && scope.grant.cause().is_none())
+        ours.filter_map(|(_, claim)| claim.upgrade())
+            .any(|claim| claim.grant.name() == lease && claim.grant.cause().is_none())
     }
 
     /// The work, within these terms and its own.
@@ -52,8 +52,8 @@ impl Nesting {
         work: impl FnOnce(Term) -> Fut,
     ) -> tokio::task::futures::TaskLocalFuture<Terms, Fut> {
         // Work that starts the next hold before it ends would otherwise make the list ever longer.
-        self.terms.retain(|(_, scope)| scope.strong_count() > 0);
-        self.terms.push((self.node, Arc::downgrade(&term.scope)));
+        self.terms.retain(|(_, claim)| claim.strong_count() > 0);
+        self.terms.push((self.node, Arc::downgrade(&term.claim)));
         ENCLOSING.scope(self.terms, work(term))
     }
 }

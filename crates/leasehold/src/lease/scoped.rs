@@ -1,48 +1,76 @@
-//! Work that runs in its caller's task.
+//! Work that runs in its caller's task. It may borrow, so neither it nor its renewer is an actor.
 
+use super::inbox::{Inbox, Msg};
 use crate::{
     context::Context,
-    holding::renewer::{RenewerNews, WorkerCell},
+    holding::{
+        holder::HeldTerm,
+        renewer::{KillOnDrop, RenewerArgs, RenewerNews, RenewerState, WorkerCell},
+    },
     observe::event::WorkerOutcome,
-    support::reply::Callback,
-    term::{Notice, Scope, Term, panic_text},
+    support::{alarm::Alarm, reply::Callback},
+    term::{Term, panic_text},
 };
 use futures_util::FutureExt;
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc};
+use tokio::sync::oneshot;
+
+/// A renewer that is a part of the hold's task. Its drop ends the work, as the end of an actor ends its child (I5).
+pub(super) struct ScopedRenewer {
+    _guard: KillOnDrop,
+    pub(super) state: RenewerState,
+}
+
+impl ScopedRenewer {
+    /// Gives the term to the caller. `None` if the term is over already.
+    pub(super) fn start(
+        inbox: &Inbox,
+        holder: &mut HeldTerm,
+        caller: oneshot::Sender<ScopedTerm>,
+    ) -> Option<Self> {
+        let (guard, args) = holder.renewer_at(inbox.callback(Msg::Order));
+        let mut state = RenewerState::new(inbox.callback(Msg::ToRenewer), Alarm::default(), args);
+        let mut term = None;
+        let begun = state.begin(|args| {
+            term = Some(ScopedTerm::new(args, holder.worker_cell()));
+            let work = args.term.work.clone();
+            Some(Callback::new(move |notice| work.quiesce.on_notice(notice)))
+        });
+        // The caller is woken last, because tokio keeps the task that was woken last on this thread, and the work may block it.
+        if let Some(term) = term {
+            let _ = caller.send(term);
+        }
+        let renewer = Self { _guard: guard, state };
+        begun.is_ok().then_some(renewer)
+    }
+}
 
 /// A term in the hands of its caller. Only its drop lets the lease be released (I6).
 pub(super) struct ScopedTerm {
     ctx: Context,
-    scope: Arc<Scope>,
-    slot: Arc<WorkerCell>,
+    term: Term,
+    cell: Arc<WorkerCell>,
     holder: Callback<RenewerNews>,
     outcome: WorkerOutcome,
 }
 
 impl ScopedTerm {
-    pub(super) fn new(
-        ctx: Context,
-        scope: Arc<Scope>,
-        slot: Arc<WorkerCell>,
-        holder: Callback<RenewerNews>,
-    ) -> Self {
-        slot.fill_with_none();
+    fn new(args: &RenewerArgs, cell: Arc<WorkerCell>) -> Self {
+        cell.fill_with_none();
         // A caller that has stopped polling must not keep a lease that it knows nothing about.
-        scope.progress.expect();
-        Self { ctx, scope, slot, holder, outcome: WorkerOutcome::Killed }
+        args.term.work.liveness.expect_poll();
+        Self {
+            ctx: args.ctx.clone(),
+            term: args.term.clone(),
+            cell,
+            holder: args.holder.clone(),
+            outcome: WorkerOutcome::Killed,
+        }
     }
 
-    pub(super) fn notices(&self) -> Callback<Notice> {
-        let scope = self.scope.clone();
-        // A hold is never handed over, so a request to stop is never taken back.
-        Callback::new(move |notice| {
-            if let Notice::Quiesce { within, .. } = notice {
-                scope.ask_to_quiesce(within);
-            }
-        })
-    }
-
-    /// The result of the work, or its panic. `None` if the term ended first. The work is dropped before `self`, also if this future is.
+    /// The result of the work, or its panic. `None` if the term has ended first.
+    ///
+    /// The work is dropped before `self`, also if this future is dropped.
     pub(super) async fn run<T, E, Fut>(
         mut self,
         work: impl FnOnce(Term) -> Fut,
@@ -50,15 +78,16 @@ impl ScopedTerm {
     where
         Fut: Future<Output = Result<T, E>>,
     {
-        let scope = &self.scope;
+        let term = &self.term;
         let work = async {
-            scope.begin();
-            work(Term::new(scope.clone())).await
+            term.work.begin();
+            work(term.clone()).await
         };
+        let work = pin!(AssertUnwindSafe(work).catch_unwind());
         let returned = tokio::select! {
             biased;
-            () = self.slot.wait_for_kill() => return None,
-            returned = scope.progress.watch(AssertUnwindSafe(work).catch_unwind()) => returned,
+            () = self.cell.wait_for_kill() => return None,
+            returned = term.work.liveness.watch(work) => returned,
         };
         self.outcome = match &returned {
             Ok(Ok(_)) => WorkerOutcome::Finished,
@@ -72,9 +101,10 @@ impl ScopedTerm {
 impl Drop for ScopedTerm {
     fn drop(&mut self) {
         self.holder.call(RenewerNews::WorkerEnded(self.outcome.clone()));
-        let (scope, holder) = (self.scope.clone(), self.holder.clone());
+        let work = self.term.work.clone();
+        let holder = self.holder.clone();
         let mut joined = Box::pin(async move {
-            scope.join_tasks().await;
+            work.join().await;
             holder.call(RenewerNews::WorkerJoined { not_started: None });
         });
         // Most work starts no tasks.

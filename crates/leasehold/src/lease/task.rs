@@ -1,136 +1,87 @@
-//! The task of a hold. It does what an election and its holder do, for one term and without their actors.
+//! The task of a hold: it waits, and then holds. It does not depend on its caller, so that a dropped call is still settled.
 
 use super::{
+    holding::{Holding, WorkSite},
     inbox::{Inbox, Msg},
-    scoped::ScopedTerm,
-    waiting,
+    request::Abandoned,
+    waiting::{Waiting, WonPlace},
 };
 use crate::{
-    election::{CampaignOptions, Win},
-    holding::{
-        holder::{HeldTerm, HolderArgs, HolderMsg, Settings, TermNews, TermReport},
-        renewer::{KillOnDrop, Order, RenewerMsg, RenewerState},
-    },
+    acquisition::{AcquireOptions, Win},
+    holding::holder::{HolderArgs, Settings, TermReport},
     observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
     queue::{LeaseChoice, Ticket},
-    support::alarm::Alarm,
-    worker::WorkerFactory,
+    term::{SemaphorePlace, Term, WorkState},
 };
-use leasehold_core::{LeaseName, campaign::Defeat};
-use std::{sync::Arc, time::Duration};
-use tokio::sync::oneshot;
+use leasehold_core::LeaseName;
+use std::sync::Arc;
 
-/// A shorter term is over before a watch of its lease could tell it anything.
-const WATCH_AFTER: Duration = Duration::from_millis(100);
-
-/// Where the work runs.
-pub(super) enum WorkSite {
-    /// As the child of a renewer.
-    Worker(Arc<dyn WorkerFactory>),
-    /// In the caller's task.
-    Caller(oneshot::Sender<ScopedTerm>),
+/// The lease that was held, and how its term has ended.
+pub(super) struct HoldReport {
+    pub(super) name: LeaseName,
+    pub(super) term: Box<TermReport>,
 }
 
-/// The lease that was held, and how. `None` if the hold was stopped before it had one, or ended with its node.
-pub(super) type Outcome = Option<Result<(LeaseName, Box<TermReport>), Defeat>>;
-
-pub(super) async fn run(
-    mut inbox: Inbox,
-    ticket: Option<Ticket>,
-    wanted: LeaseChoice,
-    options: CampaignOptions,
-    settings: Settings,
-    standings: StandingFeed,
-    site: WorkSite,
-) -> Outcome {
-    let ctx = inbox.ctx.clone();
-    let left = |lease: &LeaseName| ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
-    ctx.events.emit_routine(&wanted.name, None, Happening::Campaigning, options.is_quiet);
-    // Boxed, so that a waiter does not carry the memory of a holder, and the reverse.
-    let (outcome, ticket) = match Box::pin(waiting::acquire(&mut inbox, ticket, &wanted, options)).await {
-        Some(Ok((win, ticket))) => {
-            let name = win.scope.grant.name().clone();
-            let held = Box::pin(hold(&mut inbox, win, ticket, settings, standings, site)).await;
-            if name != wanted.name {
-                left(&name);
-            }
-            held.map(|(report, ticket)| (Ok((name, report)), ticket)).unzip()
-        }
-        Some(Err(defeat)) => (Some(Err(defeat)), None),
-        None => (None, None),
-    };
-    left(&wanted.name);
-    // Last, because the next caller may hold the lease already, and begins now.
-    drop(ticket);
-    outcome
+pub(super) struct HoldTask {
+    /// `None` for a caller that does not queue.
+    pub(super) ticket: Option<Ticket>,
+    pub(super) wanted: LeaseChoice,
+    pub(super) options: AcquireOptions,
+    pub(super) settings: Settings,
+    pub(super) standings: StandingFeed,
+    /// It is dropped last, because a shutdown waits for that.
+    pub(super) inbox: Inbox,
 }
 
-async fn hold(
-    inbox: &mut Inbox,
-    win: Win,
-    ticket: Option<Ticket>,
-    settings: Settings,
-    standings: StandingFeed,
-    site: WorkSite,
-) -> Option<(Box<TermReport>, Option<Box<Ticket>>)> {
-    let (ctx, Win { sent, remaining, scope }) = (inbox.ctx.clone(), win);
-    let owner = inbox.address(Msg::Term);
-    let args = HolderArgs { ctx: ctx.clone(), settings, scope, standings, sent, remaining, owner };
-    let mut term = HeldTerm::new(inbox.address(Msg::Holder), Alarm::default(), args);
-    term.ticket = ticket.map(Box::new);
-    // Dropping it ends scoped work, as the end of the actor ends a worker.
-    let mut renewer: Option<(KillOnDrop, RenewerState)> = None;
-    let mut renews = true;
-    match site {
-        WorkSite::Worker(factory) => {
-            inbox.renewer = Some(term.start_renewer(factory, ctx.root.clone()).await.ok()?);
+impl HoldTask {
+    /// The ticket is dropped only at the end, because the next caller may hold the lease already, and begins then.
+    pub(super) async fn run(mut self: Box<Self>, site: WorkSite) -> Result<HoldReport, Abandoned> {
+        self.inbox.ctx.events.emit_routine(
+            &self.wanted.name,
+            None,
+            Happening::Campaigning,
+            self.options.is_quiet,
+        );
+        let outcome = self.wait_and_hold(site).await;
+        self.record_leaving(&self.wanted.name);
+        outcome
+    }
+
+    /// Each half is boxed, so that a waiter does not carry the memory of a holder, and the reverse.
+    async fn wait_and_hold(&mut self, site: WorkSite) -> Result<HoldReport, Abandoned> {
+        let waiting = Waiting::new(&mut self.inbox, &self.wanted, &self.options);
+        let won = Box::pin(waiting.acquire(&mut self.ticket)).await?;
+        let name = self.wanted.places[won.place].clone();
+
+        let mut holding = Box::new(Holding::new(&self.inbox, self.holder_args(won), self.ticket.take()));
+        let report = holding.run(&mut self.inbox, site).await;
+        self.ticket = holding.into_ticket();
+        if self.wanted.is_semaphore() {
+            self.record_leaving(&name);
         }
-        WorkSite::Caller(caller) => {
-            let (guard, args) = term.renewer_at(inbox.address(Msg::Order));
-            let (slot, scope, holder) = (term.worker_cell(), args.scope.clone(), args.holder.clone());
-            let mut renewing = RenewerState::new(inbox.address(Msg::Renewer), Alarm::default(), args);
-            let mut lent = None;
-            renews = renewing
-                .begin(|_| {
-                    let work = lent.insert(ScopedTerm::new(ctx.clone(), scope, slot, holder));
-                    Some(work.notices())
-                })
-                .is_ok();
-            renewer = Some((guard, renewing));
-            // Woken last, because tokio keeps the task that was woken last on this thread, and the work may block it.
-            if let Some(lent) = lent {
-                let _ = caller.send(lent);
-            }
+        Ok(HoldReport { name, term: report.ok_or(Abandoned::Stopped)? })
+    }
+
+    fn holder_args(&self, WonPlace { place, win }: WonPlace) -> HolderArgs {
+        let ctx = &self.inbox.ctx;
+        let Win { sent, remaining, mut claim } = *win;
+        if self.wanted.is_semaphore() {
+            claim.place = Some(SemaphorePlace { semaphore: self.wanted.name.clone(), number: place as u32 });
+        }
+        let work = WorkState::new(ctx.clock.clone(), ctx.app.clone(), None);
+        HolderArgs {
+            ctx: ctx.clone(),
+            settings: self.settings.clone(),
+            term: Term::new(claim, Arc::new(work)),
+            standings: self.standings.clone(),
+            sent,
+            remaining,
+            owner: self.inbox.callback(Msg::FromHolder),
         }
     }
-    let mut watch_at = Some(ctx.now().after(WATCH_AFTER));
-    loop {
-        if !renews && renewer.take().is_some() {
-            term.renewer_ended();
-        }
-        let guard_at = renewer.as_ref().and_then(|(_, renewing)| renewing.alarm.at());
-        let mut for_renewer = None;
-        match inbox.next([watch_at, term.alarm.at(), guard_at].into_iter().flatten().min()).await? {
-            Msg::Holder(msg) => term.on(msg),
-            Msg::Term(TermNews::Ended(report)) => return Some((report, term.ticket.take())),
-            Msg::Renewer(msg) => for_renewer = Some(msg),
-            Msg::Order(Order::Recheck) => for_renewer = Some(RenewerMsg::Recheck),
-            Msg::Order(Order::Stop | Order::Kill) => renews = false,
-            Msg::RenewerEnded => term.renewer_ended(),
-            Msg::Wake => {
-                let now = ctx.now();
-                if watch_at.take_if(|at| *at <= now).is_some() {
-                    term.watch();
-                }
-                if term.alarm.take_due(now) {
-                    term.on(HolderMsg::Wake);
-                }
-                for_renewer = Some(RenewerMsg::Guard);
-            }
-            Msg::Term(_) | Msg::Offer(_) | Msg::Campaign(_) => {}
-        }
-        if let (Some(msg), Some((_, renewing))) = (for_renewer, &mut renewer) {
-            renews = renewing.on(msg).is_ok();
-        }
+
+    fn record_leaving(&self, lease: &LeaseName) {
+        let ctx = &self.inbox.ctx;
+        ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
     }
 }

@@ -1,16 +1,16 @@
-//! The first half of a hold: waiting for its turn, and asking.
+//! The first half of a hold: getting one of the wanted leases.
 
-use super::inbox::{Inbox, Msg};
+use super::{
+    inbox::{Inbox, Msg, earliest},
+    request::{Abandoned, Answer, Request, next_unless_stopped},
+};
 use crate::{
+    acquisition::{AcquireOptions, Win},
     client::store_client::AcquireMode,
-    context::Context,
-    election::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win},
-    holding::holder::HolderMsg,
     queue::{LeaseChoice, Offer, Ticket},
-    support::alarm::Alarm,
 };
 use leasehold_core::{
-    AttemptId, Held, Moment,
+    Held, Moment,
     campaign::{Defeat, Obstacle, Patience},
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -18,168 +18,179 @@ use std::{collections::BTreeMap, time::Duration};
 /// How often an overdue lease is requested, which shows whether its holder lives after all.
 const OVERDUE_EVERY: Duration = Duration::from_secs(2);
 /// The least time that the store has for its first answer about a lease, however short the wait is.
-const FIRST_ANSWER: Duration = Duration::from_secs(2);
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A longer wait is logged once.
 const LONG_WAIT: Duration = Duration::from_secs(30);
 
-/// Acquires one of the wanted leases; without a ticket, it asks once for each. `None` if the hold was stopped.
-pub(super) async fn acquire(
-    inbox: &mut Inbox,
-    ticket: Option<Ticket>,
-    wanted: &LeaseChoice,
-    options: CampaignOptions,
-) -> Option<Result<(Win, Option<Ticket>), Defeat>> {
-    let of = |place: usize| CampaignOptions { name: wanted.places[place].clone(), ..options.clone() };
-    let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
-    // A wait is for other holders. If it is too short for the store to answer, it must still get what a single try gets.
-    let answer = FIRST_ANSWER.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2);
-    let first_answer = end.filter(|end| end.since(options.begun) < answer).map(|_| answer);
-    let (mut busy, mut last) = (BTreeMap::new(), None);
-    let mut unasked: Vec<_> = (0..wanted.places.len()).collect();
-    if let Some(mut ticket) = ticket {
-        let mut log_at = Some(options.begun.after(LONG_WAIT));
+/// The lease that a hold has got, with its index among the wanted ones.
+pub(super) struct WonPlace {
+    pub(super) place: usize,
+    pub(super) win: Box<Win>,
+}
+
+pub(super) struct Waiting<'a> {
+    inbox: &'a mut Inbox,
+    wanted: &'a LeaseChoice,
+    options: &'a AcquireOptions,
+    /// The end of a limited wait.
+    end: Option<Moment>,
+    /// Set if the wait is too short for the store to answer. It must still get what a single try gets.
+    first_answer_within: Option<Duration>,
+    /// The places that this caller has asked for, with their holders.
+    refusals: BTreeMap<usize, Held>,
+}
+
+impl<'a> Waiting<'a> {
+    pub(super) fn new(inbox: &'a mut Inbox, wanted: &'a LeaseChoice, options: &'a AcquireOptions) -> Self {
+        let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
+        let within = FIRST_ANSWER_WITHIN.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2);
+        let is_short = end.is_some_and(|end| end.since(options.begun) < within);
+        Self {
+            inbox,
+            wanted,
+            options,
+            end,
+            first_answer_within: is_short.then_some(within),
+            refusals: BTreeMap::new(),
+        }
+    }
+
+    /// Waits in the queue, or without a ticket, asks once for each place. The ticket is dropped when the wait is over in vain.
+    pub(super) async fn acquire(mut self, ticket: &mut Option<Ticket>) -> Result<WonPlace, Abandoned> {
+        let Some(mut queued) = ticket.take() else {
+            return self.try_places((0..self.wanted.places.len()).collect(), None).await;
+        };
+        if let Some(won) = self.wait_in_queue(&queued).await? {
+            queued.on_granted(won.place, won.win.claim.grant.fence(), won.win.remaining);
+            *ticket = Some(queued);
+            return Ok(won);
+        }
+        let obstacle = queued.obstacle();
+        let mut unasked = Vec::new();
+        if self.first_answer_within.is_some() {
+            unasked = queued.free_places();
+            unasked.retain(|place| !self.refusals.contains_key(place));
+        }
+        drop(queued);
+        self.try_places(unasked, obstacle).await
+    }
+
+    /// Asks for each place that the queue offers. `None` if the wait is over.
+    async fn wait_in_queue(&mut self, ticket: &Ticket) -> Result<Option<WonPlace>, Abandoned> {
+        let mut log_at = Some(self.options.begun.after(LONG_WAIT));
         loop {
-            match inbox.next(end.into_iter().chain(log_at).min()).await? {
-                Msg::Offer(Offer { place, mode }) => {
-                    let answer = first_answer.filter(|_| !busy.contains_key(&place));
-                    match ask(inbox, of(place), Some((&ticket, mode)), answer).await? {
-                        Some(Verdict::Won(win)) => {
-                            ticket.on_granted(place, win.scope.grant.fence(), win.remaining);
-                            return Some(Ok((win, Some(ticket))));
-                        }
-                        Some(Verdict::Defeated(Defeat::Busy(held))) => {
-                            busy.insert(place, held.clone());
-                            ticket.on_refused(Some(held));
-                        }
-                        Some(Verdict::Defeated(Defeat::TimedOut { last })) => {
-                            // Without an obstacle of its own, the first request is still unanswered.
-                            let last = last.or_else(|| ticket.obstacle().map(Obstacle::unsettled));
-                            return Some(Err(Defeat::TimedOut { last }));
-                        }
-                        Some(Verdict::Defeated(defeat)) => return Some(Err(defeat)),
-                        None => ticket.on_refused(None),
-                    }
-                }
-                Msg::Holder(HolderMsg::Leave { .. }) => return None,
-                _ => {}
+            if let Msg::Offer(offer) = next_unless_stopped(self.inbox, earliest([self.end, log_at])).await?
+                && let Some(won) = self.accept(offer, ticket).await?
+            {
+                return Ok(Some(won));
             }
-            let now = inbox.ctx.now();
-            if end.is_some_and(|end| now >= end) {
-                break;
+            let now = self.inbox.ctx.now();
+            if self.end.is_some_and(|end| now >= end) {
+                return Ok(None);
             }
             if log_at.take_if(|at| *at <= now).is_some() {
                 match ticket.obstacle() {
-                    Some(Obstacle::Held(held)) => log_long_wait(&inbox.ctx, &options, &held),
-                    // The campaign logs trouble with the store.
+                    Some(Obstacle::Held(held)) => self.log_long_wait(&held),
+                    // The request logs trouble with the store.
                     _ => log_at = Some(now.after(LONG_WAIT)),
                 }
             }
         }
-        (last, unasked) = (ticket.obstacle(), ticket.free_places());
-        unasked.retain(|place| first_answer.is_some() && !busy.contains_key(place));
     }
-    for place in unasked {
-        match ask(inbox, of(place), None, first_answer).await?? {
-            Verdict::Won(win) => return Some(Ok((win, None))),
-            Verdict::Defeated(Defeat::Busy(held)) => {
-                last = Some(Obstacle::Held(held.clone()));
-                busy.insert(place, held);
+
+    async fn accept(&mut self, offer: Offer, ticket: &Ticket) -> Result<Option<WonPlace>, Abandoned> {
+        let Offer { place, mode } = offer;
+        let request = Request { mode, ticket: Some(ticket), ..self.request(place) };
+        match request.send(self.inbox).await {
+            Ok(Answer::Granted(win)) => return Ok(Some(WonPlace { place, win })),
+            Ok(Answer::Held(held)) => {
+                self.refusals.insert(place, held.clone());
+                ticket.on_refused(Some(held));
             }
-            Verdict::Defeated(defeat) => return Some(Err(defeat)),
+            Ok(Answer::NotNew) => ticket.on_refused(None),
+            Err(Abandoned::Defeat(Defeat::TimedOut { last: None })) => {
+                // The request is still unanswered, but the queue may know why.
+                let last = ticket.obstacle().map(Obstacle::unsettled);
+                return Err(Abandoned::Defeat(Defeat::TimedOut { last }));
+            }
+            Err(abandoned) => return Err(abandoned),
         }
+        Ok(None)
     }
-    for (place, held) in &busy {
-        let once = CampaignOptions { patience: Patience::Try, ..of(*place) };
-        match Box::pin(outwait(inbox, once, held.clone())).await? {
-            Verdict::Won(win) => return Some(Ok((win, None))),
-            Verdict::Defeated(Defeat::Busy(_)) => {}
-            Verdict::Defeated(defeat) => return Some(Err(defeat)),
-        }
-    }
-    match end {
-        Some(_) => Some(Err(Defeat::TimedOut { last })),
-        None => busy.pop_last().map(|(_, held)| Err(Defeat::Busy(held))),
-    }
-}
 
-/// To wait for another replica is normal. Callers of one node that wait so long may be waiting for each other.
-fn log_long_wait(ctx: &Context, options: &CampaignOptions, held: &Held) {
-    let (lease, holder, fence) = (&options.name, &held.by, held.fence);
-    let waited_s = ctx.now().since(options.begun).as_secs();
-    if *holder == ctx.replica {
-        tracing::warn!(%lease, %holder, %fence, waited_s, "still waiting for the lease, which this replica itself holds");
-    } else {
-        tracing::info!(%lease, %holder, %fence, waited_s, "still waiting for the lease");
-    }
-}
-
-/// Watches an overdue lease until it expires or is renewed. Otherwise a dead holder would keep out all who ask only once.
-async fn outwait(inbox: &mut Inbox, options: CampaignOptions, mut held: Held) -> Option<Verdict> {
-    let ctx = inbox.ctx.clone();
-    while ctx.store.is_overdue(&options.name).await {
-        let again = ctx.now().after(held.remaining.min(OVERDUE_EVERY));
-        while ctx.now() < again {
-            if let Msg::Holder(HolderMsg::Leave { .. }) = inbox.next(Some(again)).await? {
-                return None;
+    /// Asks once for each of these places, outside of the queue. `last` is the obstacle so far.
+    async fn try_places(
+        &mut self,
+        places: Vec<usize>,
+        mut last: Option<Obstacle>,
+    ) -> Result<WonPlace, Abandoned> {
+        for place in places {
+            match self.request(place).send(self.inbox).await? {
+                Answer::Granted(win) => return Ok(WonPlace { place, win }),
+                Answer::Held(held) => {
+                    last = Some(Obstacle::Held(held.clone()));
+                    self.refusals.insert(place, held);
+                }
+                Answer::NotNew => {}
             }
         }
-        match ask(inbox, options.clone(), None, None).await?? {
-            // With a wrong clock, a renewal looks overdue too, but it adds time.
-            Verdict::Defeated(Defeat::Busy(still)) if still.remaining < held.remaining => held = still,
-            verdict => return Some(verdict),
-        }
-    }
-    Some(Verdict::Defeated(Defeat::Busy(held)))
-}
-
-/// Campaigns until the store grants the lease, or names its holder. `first_answer` may go beyond the end of the wait.
-///
-/// Only an `offer` with [`AcquireMode::IfNew`] can end without a verdict.
-async fn ask(
-    inbox: &mut Inbox,
-    mut options: CampaignOptions,
-    offer: Option<(&Ticket, AcquireMode)>,
-    first_answer: Option<Duration>,
-) -> Option<Option<Verdict>> {
-    let (ticket, mode) = offer.unzip();
-    let me = inbox.address(|msg| Msg::Campaign(Box::new(msg)));
-    let mut end: Option<Moment> = None;
-    if let (Patience::Until(until), Some(answer)) = (&mut options.patience, first_answer) {
-        end = Some(std::mem::replace(until, inbox.ctx.now().after(answer)));
-    }
-    // As a waiter, the candidate leaves the waiting to its caller.
-    let waiter = ticket.map(|ticket| ticket.id).or_else(|| end.map(|_| AttemptId::random()));
-    let mut candidate = Candidate::begin(
-        inbox.ctx.clone(),
-        me,
-        Alarm::default(),
-        options,
-        waiter,
-        None,
-        mode.unwrap_or_default(),
-    );
-    loop {
-        // After the first answer, the wait ends when it should.
-        let end = end.filter(|_| candidate.obstacle().is_some());
-        if end.is_some_and(|end| inbox.ctx.now() >= end) {
-            return Some(Some(Verdict::Defeated(candidate.timed_out())));
-        }
-        let msg = match inbox.next(candidate.alarm.at().into_iter().chain(end).min()).await? {
-            Msg::Campaign(msg) if matches!(*msg, CampaignMsg::Deferred) => {
-                candidate.defer();
-                return Some(None);
+        for (place, held) in std::mem::take(&mut self.refusals) {
+            // It is boxed, because it is rare, and each waiter would have room for it.
+            if let Some(win) = Box::pin(self.wait_if_overdue(place, held.remaining)).await? {
+                return Ok(WonPlace { place, win });
             }
-            Msg::Campaign(msg) => *msg,
-            Msg::Holder(HolderMsg::Leave { .. }) => return None,
-            _ => CampaignMsg::Wake,
-        };
-        // Each step sets it again if it is needed.
-        candidate.alarm.clear();
-        if let Some(verdict) = candidate.on(msg) {
-            return Some(Some(verdict));
         }
-        if let (Some(ticket), Some(obstacle)) = (ticket, candidate.obstacle()) {
-            ticket.on_obstacle(obstacle.clone());
+        Err(Abandoned::Defeat(match last {
+            Some(Obstacle::Held(held)) if self.end.is_none() => Defeat::Busy(held),
+            last => Defeat::TimedOut { last },
+        }))
+    }
+
+    /// Watches an overdue lease until it expires or is renewed. Otherwise a dead holder would keep out all who ask only once.
+    async fn wait_if_overdue(
+        &mut self,
+        place: usize,
+        mut remaining: Duration,
+    ) -> Result<Option<Box<Win>>, Abandoned> {
+        while self.inbox.ctx.store.is_overdue(&self.wanted.places[place]).await {
+            let again = self.inbox.ctx.now().after(remaining.min(OVERDUE_EVERY));
+            while self.inbox.ctx.now() < again {
+                next_unless_stopped(self.inbox, Some(again)).await?;
+            }
+            let mut request = self.request(place);
+            request.options.patience = Patience::Try;
+            match request.send(self.inbox).await? {
+                Answer::Granted(win) => return Ok(Some(win)),
+                // With a wrong clock, a renewal looks overdue too, but it adds time.
+                Answer::Held(held) if held.remaining < remaining => remaining = held.remaining,
+                Answer::Held(_) | Answer::NotNew => break,
+            }
+        }
+        Ok(None)
+    }
+
+    fn request(&self, place: usize) -> Request<'static> {
+        Request {
+            options: AcquireOptions { name: self.wanted.places[place].clone(), ..self.options.clone() },
+            mode: AcquireMode::Plain,
+            ticket: None,
+            first_answer_within: if self.refusals.contains_key(&place) {
+                None
+            } else {
+                self.first_answer_within
+            },
+        }
+    }
+
+    /// To wait for another replica is normal. Callers of one node that wait so long may be waiting for each other.
+    fn log_long_wait(&self, held: &Held) {
+        let Held { by: holder, fence, .. } = held;
+        let lease = &self.wanted.name;
+        let waited_s = self.inbox.ctx.now().since(self.options.begun).as_secs();
+        if *holder == self.inbox.ctx.replica {
+            tracing::warn!(%lease, %holder, %fence, waited_s, "still waiting for the lease, which this replica itself holds");
+        } else {
+            tracing::info!(%lease, %holder, %fence, waited_s, "still waiting for the lease");
         }
     }
 }

@@ -13,6 +13,13 @@ pub(crate) struct LeaseChoice {
     pub(crate) places: Arc<[LeaseName]>,
 }
 
+impl LeaseChoice {
+    /// The places of a semaphore have other names than the semaphore, even if there is only one.
+    pub(crate) fn is_semaphore(&self) -> bool {
+        self.places[0] != self.name
+    }
+}
+
 impl From<LeaseName> for LeaseChoice {
     fn from(name: LeaseName) -> Self {
         Self { roster: name.clone(), places: Arc::new([name.clone()]), name }

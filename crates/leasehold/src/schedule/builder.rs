@@ -54,7 +54,7 @@ const JITTER: Duration = Duration::from_millis(10);
 const MOST_CAUGHT_UP: u32 = 1_000;
 
 impl<P: Promise> ScheduleBuilder<P> {
-    lease_option_setters!();
+    lease_option_setters!(options);
 
     /// Makes the schedule due by a cron expression in a time zone, such as `("0 2 * * *", "Europe/Berlin")`. See
     /// [`Timetable::cron`].

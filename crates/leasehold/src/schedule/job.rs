@@ -49,7 +49,7 @@ impl Job {
         let outcome = self.attempt(run).await;
         // The next attempt needs the state that this one began with.
         if outcome != SlotOutcome::Done
-            && let Some(note) = term.scope.take_note().as_ref().or_else(|| term.inherited())
+            && let Some(note) = term.claim.take_note().as_ref().or_else(|| term.inherited())
         {
             // The store has taken a note of this size before.
             let _ = term.leave_note(note.bytes().to_vec());
@@ -73,7 +73,7 @@ impl Job {
             None => working.await,
         };
         // The worker of the term goes on to record the outcome, so its own result does not show the job's.
-        if !matches!(ended, Ok(Ok(()))) && term.scope.work_end() == WorkEnd::Finished {
+        if !matches!(ended, Ok(Ok(()))) && term.work.end() == WorkEnd::Finished {
             term.work_ended(WorkEnd::Failed);
         }
         match ended {

@@ -64,7 +64,7 @@ impl Lane {
     /// Asks the job to stop within this time.
     pub(super) fn stop(&self, within: Duration, by: &str) {
         if let Self::Trying { hold: Some(hold), .. } = self {
-            hold.stop(within, by, "the schedule is being stopped");
+            hold.stop(within, by.to_owned().into(), "the schedule is being stopped");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     holding::renewer::KillOnDrop,
-    term::{Scope, Term},
+    term::Term,
     worker::{SpawnedWorker, WorkerFactory},
 };
 use leasehold_core::{Lost, LostCause};
@@ -35,7 +35,7 @@ impl ractor::Message for LockHolderMsg {}
 
 pub(super) struct LockHolderArgs {
     pub(super) lock: SessionLock,
-    pub(super) scope: Arc<Scope>,
+    pub(super) term: Term,
     pub(super) factory: Box<dyn WorkerFactory>,
     pub(super) app: Handle,
     pub(super) report: oneshot::Sender<Report>,
@@ -60,7 +60,7 @@ impl LockHolder {
 
 pub(super) struct Holding {
     args: Option<LockHolderArgs>,
-    scope: Arc<Scope>,
+    term: Term,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -74,15 +74,15 @@ impl Actor for LockHolder {
         me: ActorRef<LockHolderMsg>,
         args: LockHolderArgs,
     ) -> Result<Holding, ActorProcessingErr> {
-        let scope = args.scope.clone();
-        scope.belongings.supervised_by(me.get_cell());
+        let term = args.term.clone();
+        term.work.children.supervised_by(me.get_cell());
         let (broke, holder) = (args.broke.clone(), me.clone());
-        scope.belongings.on_panic(move |why| {
+        term.work.children.on_failure(move |why| {
             let _ = broke.set(why);
             holder.stop(None);
         });
-        scope.on_outranked(move |stale| drop(me.cast(LockHolderMsg::Gone(stale.to_string().into()))));
-        Ok(Holding { args: Some(args), scope })
+        term.claim.on_outranked(move |stale| drop(me.cast(LockHolderMsg::Gone(stale.to_string().into()))));
+        Ok(Holding { args: Some(args), term })
     }
 
     /// The worker is spawned here and not in `pre_start`, which runs even if the holder's own spawn is refused.
@@ -91,11 +91,11 @@ impl Actor for LockHolder {
         me: ActorRef<LockHolderMsg>,
         s: &mut Holding,
     ) -> Result<(), ActorProcessingErr> {
-        let Some(LockHolderArgs { lock, scope, factory, app, report, .. }) = s.args.take() else {
+        let Some(LockHolderArgs { lock, term, factory, app, report, .. }) = s.args.take() else {
             return Ok(());
         };
         let SpawnedWorker { cell, join, notify: _ } =
-            match factory.spawn_worker(Term::new(scope.clone()), me.get_cell(), &app) {
+            match factory.spawn_worker(term.clone(), me.get_cell(), &app) {
                 Ok(spawned) => spawned,
                 Err(error) => {
                     self.kill_on_drop.fill_with_none();
@@ -104,13 +104,13 @@ impl Actor for LockHolder {
             };
         self.kill_on_drop.fill(cell);
         let (end, ending) = watch::channel(false);
-        let prover = app.spawn(prove(lock, scope.clone(), me.clone(), ending));
+        let prover = app.spawn(prove(lock, term.clone(), me.clone(), ending));
         // Spawned outside of the supervision tree, so that the lock is released even if the tree is killed, and not too early.
         app.spawn(async move {
             if let Ok(Ok(worker)) = join.await {
                 let _ = worker.await;
             }
-            scope.join_tasks().await;
+            term.work.join().await;
             let _ = end.send(true);
             let lost = give_back(prover).await;
             let _ = report.send(Report { lost });
@@ -127,9 +127,9 @@ impl Actor for LockHolder {
     ) -> Result<(), ActorProcessingErr> {
         // First the grant, so that all checks fail; then the tasks; then the worker, which ends with this actor (I5).
         let cause = LostCause::SessionEnded(why);
-        s.scope.grant.end(cause.clone());
-        s.scope.abort_tasks();
-        let claim = s.scope.grant.claim();
+        s.term.claim.grant.end(cause.clone());
+        s.term.work.children.abort();
+        let claim = s.term.claim.grant.claim();
         Err(Box::new(Lost { name: claim.name.clone(), fence: claim.fence, cause }))
     }
 
@@ -149,7 +149,7 @@ impl Actor for LockHolder {
 /// Owns the lock, and proves it until asked to end. Returns the lock if it was held all the time.
 async fn prove(
     lock: SessionLock,
-    scope: Arc<Scope>,
+    term: Term,
     holder: ActorRef<LockHolderMsg>,
     mut ending: watch::Receiver<bool>,
 ) -> Result<SessionLock, SessionLost> {
@@ -162,7 +162,7 @@ async fn prove(
                 _ = ending.wait_for(|end| *end) => break None,
                 lost = &mut losing => break Some(lost),
                 _ = ticks.tick() => match lock.check() {
-                    Ok(()) => scope.grant.extend(lock.trusted_until()),
+                    Ok(()) => term.claim.grant.extend(lock.trusted_until()),
                     Err(lost) => break Some(lost),
                 },
             }
@@ -170,7 +170,7 @@ async fn prove(
     };
     let Some(lost) = lost else { return Ok(lock) };
     // Every check in this process fails at once, whatever the holder is doing.
-    scope.grant.end(LostCause::SessionEnded(lost.to_string().into()));
+    term.claim.grant.end(LostCause::SessionEnded(lost.to_string().into()));
     let _ = holder.cast(LockHolderMsg::Gone(lost.to_string().into()));
     // The connection stays open while the worker may still run, because the server may not have released the lock yet (I6).
     let _ = ending.wait_for(|end| *end).await;

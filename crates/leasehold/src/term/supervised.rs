@@ -3,7 +3,7 @@
 //! By default, ractor answers any end of a child by stopping the parent in order, which its own supervisor cannot tell from
 //! finished work. So an actor that stops because of a child ends here as that child has.
 
-use super::panic_text;
+use super::panic::panic_text;
 use crate::{
     observe::telemetry::Origin,
     support::{reply::Callback, supervision::is_kill},
@@ -22,8 +22,9 @@ type Outcome<T = ()> = Result<T, ActorProcessingErr>;
 /// A user's actor, with the same messages and state.
 pub(crate) struct Supervised<A> {
     actor: A,
-    /// For the spans of its start, and for later ones.
+    /// The origin of the spans of its start.
     start: Origin,
+    /// The origin of its later spans.
     origin: Origin,
     /// The end of a child that the actor has just handled, until it is known to go on.
     cause: Mutex<Option<Cause>>,
@@ -40,8 +41,14 @@ enum Cause {
 
 impl<A> Supervised<A> {
     pub(crate) fn new(actor: A, origin: &Origin) -> Self {
-        let (start, origin) = (origin.or_here(), origin.clone());
-        Self { actor, start, origin, cause: Mutex::new(None), on_failure: None, on_doubt: None }
+        Self {
+            actor,
+            start: origin.or_here(),
+            origin: origin.clone(),
+            cause: Mutex::new(None),
+            on_failure: None,
+            on_doubt: None,
+        }
     }
 
     /// `report` is called if the actor fails after its `pre_start`, and before anybody can see its end.
@@ -56,10 +63,12 @@ impl<A> Supervised<A> {
 
     async fn run_hook<F: Future<Output = Outcome>>(&self, hook: impl FnOnce() -> F) -> Outcome {
         let ended = self.origin.poll(pin!(AssertUnwindSafe(async { hook().await }).catch_unwind())).await;
-        match (&ended, &self.on_failure) {
-            (Ok(Err(error)), Some(report)) => report.call(error.to_string().into()),
-            (Err(panic), Some(report)) => report.call(panic_text("it", &**panic)),
-            _ => {}
+        if let Some(report) = &self.on_failure {
+            match &ended {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => report.call(error.to_string().into()),
+                Err(panic) => report.call(panic_text("it", &**panic)),
+            }
         }
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
@@ -119,7 +128,9 @@ impl<A: Actor> Actor for Supervised<A> {
     ) -> Outcome {
         if event.actor_cell().is_some_and(|from| from.is_message_type_of::<Never>() == Some(true)) {
             // The probe may be that of an earlier child than the one for which the actor drains.
-            lock(&self.cause).take_if(|_| me.get_status() != ActorStatus::Draining);
+            if me.get_status() != ActorStatus::Draining {
+                *lock(&self.cause) = None;
+            }
             return Ok(());
         }
         let cause = match &event {
@@ -133,7 +144,7 @@ impl<A: Actor> Actor for Supervised<A> {
         if let Some(cause) = cause {
             // An actor that drains may see further children end. The worst end counts.
             let mut known = lock(&self.cause);
-            if !matches!((&*known, &cause), (Some(Cause::Failed(_) | Cause::Killed), Cause::Unexplained)) {
+            if known.is_none() || !matches!(cause, Cause::Unexplained) {
                 *known = Some(cause);
             }
             drop(known);
@@ -146,7 +157,7 @@ impl<A: Actor> Actor for Supervised<A> {
 /// Sends an actor an event that it gets only if it goes on. ractor cannot be asked whether a stop is pending, but a stop overtakes
 /// all events, and an actor that drains gets no new child.
 fn send_probe(to: ActorCell) -> Outcome {
-    let probe = ActorRuntime::spawn_instant(None, Probe, ())?.0;
+    let probe = ActorRuntime::spawn_instant(None, StopProbe, ())?.0;
     probe.link(to.clone());
     probe.notify_supervisor(SupervisionEvent::ActorStarted(probe.get_cell()));
     probe.unlink(to);
@@ -154,7 +165,7 @@ fn send_probe(to: ActorCell) -> Outcome {
     Ok(())
 }
 
-struct Probe;
+struct StopProbe;
 
 /// Tells a probe from the user's actors.
 enum Never {}
@@ -163,7 +174,7 @@ enum Never {}
 impl ractor::Message for Never {}
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
-impl Actor for Probe {
+impl Actor for StopProbe {
     type Msg = Never;
     type State = ();
     type Arguments = ();

@@ -6,10 +6,7 @@ use crate::{
     term::{Supervised, Term},
 };
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
-use std::{
-    marker::PhantomData,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{marker::PhantomData, sync::Arc};
 use tokio::runtime::Handle;
 
 /// Starts a worker for each term.
@@ -60,16 +57,18 @@ where
     F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
 {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
-        let scope = term.scope.clone();
-        scope.is_starting.store(true, Ordering::Relaxed);
-        let startup = Startup::new(&scope, self.local.clone());
+        if let Some(leadership) = term.work.leadership() {
+            leadership.set_actor_starting(true);
+        }
+        let startup = Startup::new(&term, self.local.clone());
+        let work = term.work.clone();
+        let worker = WatchedWorker::new(term.clone(), startup.clone());
+        let worker = Supervised::new(worker, term.work.children.origin()).on_doubt(move || work.doubt_end());
         let make = self.make.clone();
-        let (worker, doubted) = (WatchedWorker::new(scope.clone(), startup.clone()), scope.clone());
-        let worker =
-            Supervised::new(worker, scope.belongings.origin()).on_doubt(move || doubted.doubt_work());
-        let (actor, join) = start(worker, Box::new(move || make(term)), renewer, app)?;
+        let given = term.clone();
+        let (actor, join) = start(worker, Box::new(move || make(given)), renewer, app)?;
         let cell = actor.get_cell();
-        let notify = move |notice| startup.notify::<W>(&scope, &actor, notice);
+        let notify = move |notice| startup.notify::<W>(&term, &actor, notice);
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })
     }
 

@@ -3,7 +3,7 @@
 use super::{Notice, Worker};
 use crate::{
     observe::telemetry::{self, Origin},
-    term::{Intercepted, Scope},
+    term::Term,
 };
 use leasehold_core::{Grant, sync::lock};
 use ractor::{ActorCell, ActorRef, ActorStatus, Message};
@@ -39,25 +39,25 @@ pub(super) struct Startup {
 }
 
 impl Startup {
-    pub(super) fn new(scope: &Scope, local: LocalWorker) -> Arc<Self> {
-        let steps = AtomicU8::new(1 + u8::from(scope.inherited.is_some()));
+    pub(super) fn new(term: &Term, local: LocalWorker) -> Arc<Self> {
+        let steps = AtomicU8::new(1 + u8::from(term.claim.inherited.is_some()));
         Arc::new(Self { steps, local, early: Mutex::new(Some(Vec::new())), stopping: Mutex::default() })
     }
 
     /// For the spans of `post_stop`, where many actors save their state.
-    pub(super) fn stop_origin(&self, scope: &Scope) -> Origin {
-        lock(&self.stopping).take().unwrap_or_else(|| scope.belongings.origin().clone())
+    pub(super) fn stop_origin(&self, term: &Term) -> Origin {
+        lock(&self.stopping).take().unwrap_or_else(|| term.work.children.origin().clone())
     }
 
-    pub(super) fn notify<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>, notice: Notice) {
+    pub(super) fn notify<W: Worker>(&self, term: &Term, actor: &ActorRef<W::Msg>, notice: Notice) {
         if let Some(early) = &mut *lock(&self.early) {
             return early.push((notice, Span::current()));
         }
-        self.deliver::<W>(scope, actor, notice);
+        self.deliver::<W>(term, actor, notice);
     }
 
     /// The actor was made, and gets the notices that have waited for that.
-    pub(super) fn on_created<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>) {
+    pub(super) fn on_created<W: Worker>(&self, term: &Term, actor: &ActorRef<W::Msg>) {
         loop {
             // `Worker::notice` must not run under a lock that the renewer takes. Later notices queue up meanwhile.
             let mut early = lock(&self.early);
@@ -65,42 +65,43 @@ impl Startup {
             *early = Some(Vec::new());
             drop(early);
             for (notice, span) in notices {
-                span.in_scope(|| self.deliver::<W>(scope, actor, notice));
+                span.in_scope(|| self.deliver::<W>(term, actor, notice));
             }
         }
     }
 
-    fn deliver<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>, notice: Notice) {
+    fn deliver<W: Worker>(&self, term: &Term, actor: &ActorRef<W::Msg>, notice: Notice) {
         let is_inherited = matches!(notice, Notice::Inherited { .. });
         match notice {
-            Notice::Quiesce { .. } => *lock(&self.stopping) = Some(scope.belongings.origin().or_here()),
+            Notice::Quiesce { .. } => *lock(&self.stopping) = Some(term.work.children.origin().or_here()),
             Notice::Resume { .. } => *lock(&self.stopping) = None,
             _ => {}
         }
-        if let (Notice::Quiesce { .. } | Notice::Resume { .. }, Some(interceptor)) =
-            (&notice, scope.interceptor.get())
+        if let Notice::Quiesce { .. } | Notice::Resume { .. } = notice
+            && let Some(interceptor) = term.interceptor()
         {
-            scope.replace_quiesce_span(matches!(notice, Notice::Quiesce { .. }).then(Span::current));
-            let _ = interceptor.send(Intercepted::Notice(notice));
+            interceptor.on_notice(notice);
         } else if let Ok(msg) = catch_unwind(AssertUnwindSafe(|| W::wanted_notice(notice))) {
             let _ = msg.map(|msg| actor.cast(msg));
         } else {
-            telemetry::notice_panicked(scope.grant.claim());
+            telemetry::notice_panicked(term.claim.grant.claim());
         }
         if is_inherited {
-            self.step(scope, actor.get_cell());
+            self.step(term, actor.get_cell());
         }
     }
 
-    pub(super) fn step(&self, scope: &Scope, cell: ActorCell) {
+    pub(super) fn step(&self, term: &Term, cell: ActorCell) {
         if self.steps.fetch_sub(1, Ordering::AcqRel) != 1 {
             return;
         }
-        let started = (scope.grant.grant().clone(), cell.clone());
+        let started = (term.claim.grant.grant().clone(), cell.clone());
         *lock(&self.local.0) = Some(started);
-        if let Some(interceptor) = scope.interceptor.get() {
-            let _ = interceptor.send(Intercepted::Started(cell));
+        if let Some(interceptor) = term.interceptor() {
+            interceptor.on_started(cell);
         }
-        scope.report_start();
+        if let Some(leadership) = term.work.leadership() {
+            leadership.on_started.call(());
+        }
     }
 }

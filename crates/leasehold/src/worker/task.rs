@@ -1,10 +1,7 @@
 //! A future as a worker.
 
-use super::{BoxError, Notice, SpawnedWorker, WorkerFactory, factory::start};
-use crate::{
-    support::reply::Callback,
-    term::{Scope, Term},
-};
+use super::{BoxError, SpawnedWorker, WorkerFactory, factory::start};
+use crate::{support::reply::Callback, term::Term};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::{pin::Pin, sync::Arc};
 use tokio::runtime::Handle;
@@ -25,23 +22,18 @@ impl TaskFactory {
 
 impl WorkerFactory for TaskFactory {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
-        let scope = term.scope.clone();
+        let given = term.clone();
         let make = self.work.clone();
         let work: Work = Box::pin(async move {
-            term.scope.begin();
-            make(term).await
+            given.work.begin();
+            make(given).await
         });
-        let (actor, join) = start(TaskWorker, (work, scope.clone()), renewer, app)?;
+        let (actor, join) = start(TaskWorker, (work, term.clone()), renewer, app)?;
         // A future has no start that could be told from its work.
-        scope.report_start();
-        let notify = Callback::new(move |notice| {
-            // A future has no mailbox. It reads these requests from its term.
-            match notice {
-                Notice::Quiesce { within, .. } => scope.ask_to_quiesce(within),
-                Notice::Resume { done } => scope.ask_to_resume(done),
-                _ => {}
-            }
-        });
+        if let Some(leadership) = term.work.leadership() {
+            leadership.on_started.call(());
+        }
+        let notify = Callback::new(move |notice| term.work.quiesce.on_notice(notice));
         Ok(SpawnedWorker { cell: actor.get_cell(), join, notify })
     }
 }
@@ -59,8 +51,8 @@ impl ractor::Message for TaskMsg {}
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for TaskWorker {
     type Msg = TaskMsg;
-    type State = Option<(Work, Arc<Scope>)>;
-    type Arguments = (Work, Arc<Scope>);
+    type State = Option<(Work, Term)>;
+    type Arguments = (Work, Term);
 
     async fn pre_start(
         &self,
@@ -78,11 +70,11 @@ impl Actor for TaskWorker {
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         // Taken out of the state, because ractor may keep the state in a supervision event, but the work must end.
-        if let Some((work, scope)) = state.take() {
+        if let Some((work, term)) = state.take() {
             // This task has just woken the renewer, and tokio schedules a woken task on the same thread. Without
             // this yield, work that blocks immediately would block its own renewal, even if other threads are idle.
             tokio::task::yield_now().await;
-            scope.progress.watch(scope.belongings.origin().poll(work)).await?;
+            term.work.liveness.watch(term.work.children.origin().poll(work)).await?;
         }
         me.stop(None);
         Ok(())

@@ -3,14 +3,14 @@
 use super::{Worker, started::Startup};
 use crate::{
     observe::telemetry,
-    term::{Scope, panic_text},
+    term::{Term, panic_text},
 };
 use futures_util::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
     convert::Infallible,
     panic::AssertUnwindSafe,
-    sync::{Arc, OnceLock, atomic::Ordering},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -20,13 +20,13 @@ const SLOW_START: Duration = Duration::from_secs(10);
 /// The user's actor, with the same messages and state.
 pub(super) struct WatchedWorker<W> {
     worker: OnceLock<W>,
-    scope: Arc<Scope>,
+    term: Term,
     startup: Arc<Startup>,
 }
 
 impl<W> WatchedWorker<W> {
-    pub(super) const fn new(scope: Arc<Scope>, startup: Arc<Startup>) -> Self {
-        Self { worker: OnceLock::new(), scope, startup }
+    pub(super) const fn new(term: Term, startup: Arc<Startup>) -> Self {
+        Self { worker: OnceLock::new(), term, startup }
     }
 
     fn worker(&self) -> &W {
@@ -40,11 +40,11 @@ impl<W> WatchedWorker<W> {
         step: impl Future<Output = Result<T, ActorProcessingErr>>,
     ) -> Result<T, ActorProcessingErr> {
         let step = AssertUnwindSafe(Box::pin(step)).catch_unwind();
-        let origin = self.scope.belongings.origin().or_parent(self.scope.start_trace().clone());
+        let origin = self.term.work.children.origin().or_parent(self.term.start_trace().clone());
         let traced = origin.poll(step);
         let ended = tokio::select! {
             biased;
-            ended = self.scope.progress.watch(traced) => ended,
+            ended = self.term.work.liveness.watch(traced) => ended,
             never = self.warn_while_slow(name) => match never {},
         };
         ended.unwrap_or_else(|panic| Err((*panic_text(name, &*panic)).into()))
@@ -56,7 +56,7 @@ impl<W> WatchedWorker<W> {
             let pause = waited.max(SLOW_START);
             tokio::time::sleep(pause).await;
             waited += pause;
-            telemetry::start_is_slow(self.scope.grant.claim(), step, waited);
+            telemetry::start_is_slow(self.term.claim.grant.claim(), step, waited);
         }
     }
 }
@@ -73,24 +73,26 @@ impl<W: Worker> Actor for WatchedWorker<W> {
         me: ActorRef<W::Msg>,
         make: Self::Arguments,
     ) -> Result<W::State, ActorProcessingErr> {
-        self.scope.begin();
+        self.term.work.begin();
         let (worker, args) =
             self.run_start_step("the closure that makes the worker", async { Ok(make()) }).await?;
         let worker = self.worker.get_or_init(|| worker);
-        self.startup.on_created::<W>(&self.scope, &me);
+        self.startup.on_created::<W>(&self.term, &me);
         self.run_start_step("`pre_start`", worker.pre_start(me, args)).await
     }
 
     async fn post_start(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
         self.run_start_step("`post_start`", self.worker().post_start(me.clone(), state)).await?;
-        self.scope.is_starting.store(false, Ordering::Relaxed);
-        self.startup.step(&self.scope, me.get_cell());
+        if let Some(leadership) = self.term.work.leadership() {
+            leadership.set_actor_starting(false);
+        }
+        self.startup.step(&self.term, me.get_cell());
         Ok(())
     }
 
     async fn post_stop(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
-        let origin = self.startup.stop_origin(&self.scope);
-        self.scope.progress.watch(origin.poll(Box::pin(self.worker().post_stop(me, state)))).await
+        let origin = self.startup.stop_origin(&self.term);
+        self.term.work.liveness.watch(origin.poll(Box::pin(self.worker().post_stop(me, state)))).await
     }
 
     async fn handle(
@@ -99,9 +101,9 @@ impl<W: Worker> Actor for WatchedWorker<W> {
         message: W::Msg,
         state: &mut W::State,
     ) -> Result<(), ActorProcessingErr> {
-        let gate = self.scope.gate.get();
+        let gate = self.term.interceptor().map(|interceptor| &interceptor.gate);
         if gate.is_none_or(|gate| gate.enter(&message)) {
-            self.scope.progress.watch(self.worker().handle(me, message, state)).await?;
+            self.term.work.liveness.watch(self.worker().handle(me, message, state)).await?;
         }
         if let Some(gate) = gate {
             gate.leave();
@@ -116,7 +118,7 @@ impl<W: Worker> Actor for WatchedWorker<W> {
         message: ractor::message::SerializedMessage,
         state: &mut W::State,
     ) -> Result<(), ActorProcessingErr> {
-        self.scope.progress.watch(self.worker().handle_serialized(me, message, state)).await
+        self.term.work.liveness.watch(self.worker().handle_serialized(me, message, state)).await
     }
 
     async fn handle_supervisor_evt(
@@ -125,6 +127,6 @@ impl<W: Worker> Actor for WatchedWorker<W> {
         event: SupervisionEvent,
         state: &mut W::State,
     ) -> Result<(), ActorProcessingErr> {
-        self.scope.progress.watch(self.worker().handle_supervisor_evt(me, event, state)).await
+        self.term.work.liveness.watch(self.worker().handle_supervisor_evt(me, event, state)).await
     }
 }

@@ -3,7 +3,7 @@
 use super::{PendingRelease, Shared, release::ReleaseTask};
 use crate::observe::{measurement::Measurement, telemetry};
 use futures_util::future::join;
-use leasehold_core::{Acquire, AcquireRequest, Moment, Renew, Renewal, TraceContext};
+use leasehold_core::{Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
@@ -21,6 +21,21 @@ pub(crate) enum AcquireMode {
     /// In one step with the release of the previous caller. The answer is held back until that caller has closed the channel, so
     /// that its events come before those of the next term.
     After(Box<PendingRelease>, oneshot::Receiver<()>),
+}
+
+impl AcquireMode {
+    /// The term whose release goes with the request.
+    pub(crate) fn released_term(&self) -> Option<Fence> {
+        if let Self::After(release, _) = self { release.fence() } else { None }
+    }
+
+    /// Leaves the mode of a repetition. That must not overtake waiters either, but a release is sent only once.
+    pub(crate) fn take_for_request(&mut self) -> Self {
+        match self {
+            Self::IfNew => Self::IfNew,
+            Self::Plain | Self::After(..) => std::mem::take(self),
+        }
+    }
 }
 
 /// The answer to an acquire request, and when the request was sent, because trust is counted from then.

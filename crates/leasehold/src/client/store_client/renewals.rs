@@ -15,7 +15,7 @@ use crate::{
         telemetry::{self, Traces},
     },
     support::{alarm::Alarm, reply::Callback},
-    term::Scope,
+    term::Term,
 };
 use leasehold_core::{
     AttemptId, Clock, Moment, Renew, Renewal, Standing, Timing,
@@ -36,7 +36,7 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 pub(crate) struct Keep {
     pub(crate) tenure: Tenure,
     pub(crate) timing: Timing,
-    pub(crate) scope: Arc<Scope>,
+    pub(crate) term: Term,
     /// Determines when the worker last made progress.
     pub(crate) last_seen: LastSeen,
     /// When the last successful request was sent.
@@ -46,7 +46,7 @@ pub(crate) struct Keep {
 
 impl fmt::Debug for Keep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Keep({})", self.scope.grant.claim())
+        write!(f, "Keep({})", self.term.claim.grant.claim())
     }
 }
 
@@ -60,8 +60,8 @@ pub(crate) struct LastSeen {
 }
 
 impl LastSeen {
-    fn at(&self, scope: &Scope, now: Moment) -> Moment {
-        let progress = &scope.progress;
+    fn at(&self, term: &Term, now: Moment) -> Moment {
+        let progress = &term.work.liveness;
         let worker = if self.strictly { progress.last_progress(now) } else { progress.last_yield(now) };
         worker.min(self.probe.workers_seen(now))
     }
@@ -118,7 +118,7 @@ impl Renewals {
 
     /// Renews a claim from now on. `begun` are the first actions of its tenure.
     pub(super) fn keep(&mut self, keep: Box<Keep>, begun: Vec<Action>) {
-        let (attempt, now) = (keep.scope.grant.claim().attempt, self.clock.now());
+        let (attempt, now) = (keep.term.claim.grant.claim().attempt, self.clock.now());
         self.kept.insert(attempt, TrackedClaim { keep, wake_at: now, is_in_jeopardy: false });
         self.perform(attempt, now, begun);
         self.set_timer(now);
@@ -166,11 +166,11 @@ impl Renewals {
         // A renewer checks in once per ttl. If it hangs, it cannot end its worker, so the claim is no longer renewed, and
         // expires.
         let is_trusted = now < keep.tenure.trusted_until();
-        if is_trusted && now.since(keep.scope.last_check_in()) > keep.timing.ttl() * 2 {
-            telemetry::renewer_hangs(keep.scope.grant.claim());
+        if is_trusted && now.since(keep.term.claim.last_check_in()) > keep.timing.ttl() * 2 {
+            telemetry::renewer_hangs(keep.term.claim.grant.claim());
             return self.forget(attempt);
         }
-        keep.tenure.heartbeat(keep.last_seen.at(&keep.scope, now));
+        keep.tenure.heartbeat(keep.last_seen.at(&keep.term, now));
         self.step(attempt, now, event);
     }
 
@@ -201,7 +201,7 @@ impl Renewals {
         let Some(TrackedClaim { keep, wake_at, is_in_jeopardy }) = self.kept.get_mut(&attempt) else {
             return;
         };
-        let grant = &keep.scope.grant;
+        let grant = &keep.term.claim.grant;
         let mut for_renewer = Vec::new();
         for action in todo {
             match action {
@@ -275,13 +275,13 @@ impl Keep {
             let before = std::mem::replace(&mut self.renewed, sent);
             sent.since(before)
         });
-        let (took, ttl, claim) = (now.since(sent), self.timing.ttl(), self.scope.grant.claim());
+        let (took, ttl, claim) = (now.since(sent), self.timing.ttl(), self.term.claim.grant.claim());
         if gap.is_some() {
-            self.scope.set_latency(took);
+            self.term.claim.set_latency(took);
         }
         // A third of the ttl is the usual renewal interval.
         if !is_renewed || took > ttl / 3 {
-            traces.record_renewal(claim, answer, took, &self.scope.acquired_in);
+            traces.record_renewal(claim, answer, took, &self.term.claim.acquired_in);
         }
         if let Some(meters) = meters {
             meters.record(RenewalSample {

@@ -59,8 +59,8 @@ impl HeldTerm {
         }
         self.observers.askers.push(asker);
         if self.end.phase() == Phase::Working && self.end.handoff().is_none() {
-            let (leaves, latency) = (ask.otherwise == Otherwise::Leave, self.scope.latency());
-            let health = self.scope.health.get();
+            let (leaves, latency) = (ask.otherwise == Otherwise::Leave, self.term.claim.latency());
+            let health = self.term.work.leadership().map(|leadership| &leadership.health);
             let is_stuck = health.and_then(Health::unmet_need).is_some();
             self.probes = health.and_then(|health| Probes::new(health, ask.within));
             self.end = self.settings.term_end(self.claim(), latency, leaves, is_stuck);
@@ -168,7 +168,8 @@ impl HeldTerm {
         let done = Reply::new(move |answer: Result<LeaseRecord, StoreError>| {
             me.call(HolderMsg::Inspected(answer.map(Box::new)));
         });
-        let (name, within) = (self.claim().name.clone(), self.settings.read_within(self.scope.latency()));
+        let (name, within) =
+            (self.claim().name.clone(), self.settings.read_within(self.term.claim.latency()));
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });
     }
 
@@ -230,7 +231,7 @@ impl HeldTerm {
         }
         self.observers.followers.notify(&progress);
         if self.cause.is_none() {
-            let grant = &self.scope.grant;
+            let grant = &self.term.claim.grant;
             let standing = Standing::HandingOver { until: grant.trusted_until(), step: step.clone() };
             self.observers.standings.send(grant.fence(), standing);
         }

@@ -1,9 +1,9 @@
 //! The settings of a holder, and the term that it holds.
 
 use super::TermNews;
-use crate::{context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Scope};
+use crate::{context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Term};
 use leasehold_core::{Claim, Moment, Timing, handoff::Plan, term_end::TermEnd};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 /// A message is written, announced, listed, read and removed, and may wait for one other request.
 const REQUESTS_OF_A_MESSAGE: u32 = 6;
@@ -79,7 +79,7 @@ impl Settings {
 pub(crate) struct HolderArgs {
     pub(crate) ctx: Context,
     pub(crate) settings: Settings,
-    pub(crate) scope: Arc<Scope>,
+    pub(crate) term: Term,
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
     pub(crate) sent: Moment,

@@ -14,7 +14,7 @@ use crate::{
     queue::Ticket,
     stopped::Stopped,
     support::{alarm::Alarm, reply::Callback},
-    term::{Notice, Scope},
+    term::{Leadership, Notice, Term},
     worker::WorkerFactory,
 };
 use leasehold_core::{
@@ -23,10 +23,7 @@ use leasehold_core::{
     term_end::{Action, Event, Phase, TermEnd},
 };
 use ractor::{Actor, ActorCell, RpcReplyPort, SpawnErr};
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Span;
 
@@ -34,7 +31,7 @@ pub(crate) struct HeldTerm {
     pub(super) me: Callback<HolderMsg>,
     pub(super) ctx: Context,
     pub(super) settings: Settings,
-    pub(super) scope: Arc<Scope>,
+    pub(super) term: Term,
     acquired_at: Moment,
     /// When the granted request was sent, and the time that the store reported.
     granted: (Moment, Duration),
@@ -49,7 +46,7 @@ pub(crate) struct HeldTerm {
     /// Set while a candidate is asked to take over. It finds out whether that one has left.
     pub(super) candidate_check: Option<AbortOnDrop>,
     /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release.
-    pub(crate) ticket: Option<Box<Ticket>>,
+    pub(crate) ticket: Option<Ticket>,
     /// Set while the renewer runs.
     renewer: Option<Callback<Order>>,
     worker: HeldWorker,
@@ -91,20 +88,20 @@ struct ReleaseState {
 impl HeldTerm {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`HolderMsg::Wake`].
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
-        let HolderArgs { ctx, settings, scope, standings, owner, sent, remaining } = args;
+        let HolderArgs { ctx, settings, term, standings, owner, sent, remaining } = args;
         let (end, acquired_at) =
-            (settings.term_end(scope.grant.claim(), Duration::ZERO, false, false), ctx.now());
-        scope.set_latency(acquired_at.since(sent));
-        scope.belongings.traced_by(ctx.traces.linked_to(scope.start_trace().clone()));
+            (settings.term_end(term.claim.grant.claim(), Duration::ZERO, false, false), ctx.now());
+        term.claim.set_latency(acquired_at.since(sent));
+        term.work.children.traced_by(ctx.traces.linked_to(term.start_trace().clone()));
         let holder = me.clone();
-        scope.belongings.on_panic(move |message| holder.call(HolderMsg::TaskPanicked { message }));
+        term.work.children.on_failure(move |message| holder.call(HolderMsg::TaskPanicked { message }));
         Self {
             me,
             acquired_at,
             granted: (sent, remaining),
             ctx,
             settings,
-            scope,
+            term,
             end,
             alarm,
             is_watched: false,
@@ -162,14 +159,14 @@ impl HeldTerm {
         let args = RenewerArgs {
             ctx: self.ctx.clone(),
             timing: self.settings.timing,
-            scope: self.scope.clone(),
+            term: self.term.clone(),
             holder: Callback::new(move |news| me.call(HolderMsg::Renewer(news))),
             standings: self.observers.standings.clone(),
             sent,
             remaining,
             max_silence: self.settings.max_silence,
         };
-        (KillOnDrop::new(self.worker_cell(), self.scope.clone()), args)
+        (KillOnDrop::new(self.worker_cell(), self.term.clone()), args)
     }
 
     pub(crate) fn worker_cell(&self) -> Arc<WorkerCell> {
@@ -183,7 +180,7 @@ impl HeldTerm {
     }
 
     pub(super) fn claim(&self) -> &Claim {
-        self.scope.grant.claim()
+        self.term.claim.grant.claim()
     }
 
     pub(super) fn event(&self, what: Happening) {
@@ -293,7 +290,7 @@ impl HeldTerm {
     /// If the renewer was not asked to end, the lease is lost.
     pub(crate) fn renewer_ended(&mut self) {
         self.renewer = None;
-        let cause = self.scope.grant.cause().cloned().unwrap_or(LostCause::RenewerEnded);
+        let cause = self.term.claim.grant.cause().cloned().unwrap_or(LostCause::RenewerEnded);
         if !cause.is_voluntary() {
             self.record_end(cause);
         }
@@ -310,7 +307,7 @@ impl HeldTerm {
             return;
         }
         if !cause.is_voluntary() {
-            self.ctx.traces.record_loss(self.claim(), cause.as_str(), &self.scope.acquired_in);
+            self.ctx.traces.record_loss(self.claim(), cause.as_str(), &self.term.claim.acquired_in);
             self.event(Happening::Lost { cause: cause.clone() });
         }
         self.observers.standings.send(self.claim().fence, Standing::Lost { cause: cause.clone() });
@@ -346,12 +343,6 @@ impl HeldTerm {
         self.step(Event::Leave { within });
     }
 
-    /// Tells the election when the worker has started.
-    pub(super) fn report_start(&self) {
-        let (owner, fence) = (self.observers.owner.clone(), self.claim().fence);
-        self.scope.on_started(move || owner.call(TermNews::Started(fence)));
-    }
-
     fn worker_spawned(&mut self, notify: Callback<Notice>) {
         self.worker.notify = Some(notify);
         self.step(Event::WorkerStarted);
@@ -369,7 +360,7 @@ impl HeldTerm {
         {
             // A year is as good as no limit, and an `Instant` can hold it.
             let half = (within / 2).min(Duration::from_hours(365 * 24));
-            self.scope.halfway().send_replace(Some(tokio::time::Instant::now() + half));
+            self.term.work.quiesce.halfway().send_replace(Some(tokio::time::Instant::now() + half));
             let (port, note) = oneshot::channel();
             self.worker.note = Some(note);
             let done: RpcReplyPort<Option<Vec<u8>>> = port.into();
@@ -383,7 +374,7 @@ impl HeldTerm {
     fn resume(&mut self) -> Option<Event> {
         self.worker.stopping = None;
         self.worker.note = None;
-        self.scope.halfway().send_replace(None);
+        self.term.work.quiesce.halfway().send_replace(None);
         // The worker has not started, so it was never asked to end.
         let Some(notify) = &self.worker.notify else { return Some(Event::Resumed) };
         let (done, resumed) = oneshot::channel();
@@ -401,10 +392,10 @@ impl HeldTerm {
         self.worker.stopping.get_or_insert_with(|| self.ctx.now());
         if self.worker.outcome.is_none() {
             // The worker's time or its term is over, so the kill breaks no promise (I4).
-            self.scope.grant.end(self.expected_cause());
+            self.term.claim.grant.end(self.expected_cause());
         }
         self.emit_ending();
-        self.scope.abort_tasks();
+        self.term.work.children.abort();
         self.worker.slot.kill();
     }
 
@@ -424,9 +415,9 @@ impl HeldTerm {
         self.worker.outcome.get_or_insert(outcome);
         // The worker may have noticed the loss first: its own check failed, and it gave up before the renewer's timer
         // fired.
-        let lost = match self.scope.grant.cause().cloned() {
+        let lost = match self.term.claim.grant.cause().cloned() {
             Some(cause) => Some(cause).filter(|cause| !cause.is_voluntary()),
-            None => self.scope.grant.remaining().is_zero().then_some(LostCause::Expired),
+            None => self.term.claim.grant.remaining().is_zero().then_some(LostCause::Expired),
         };
         if let Some(cause) = lost {
             self.record_end(cause);
@@ -456,7 +447,7 @@ impl HeldTerm {
     }
 
     fn stop_renewer(&self) {
-        self.scope.grant.end(self.expected_cause());
+        self.term.claim.grant.end(self.expected_cause());
         // The worker has been joined, so the renewer has nothing left to end (I6).
         self.order(Order::Stop);
     }
@@ -494,9 +485,11 @@ impl HeldTerm {
             self.record_end(LostCause::LastCall);
         }
         let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
-        let work = if outcome == WorkerOutcome::Finished { self.scope.work_end() } else { outcome.end() };
-        let unused = self.scope.is_unused();
-        if self.worker.notify.is_none() || self.scope.is_starting.load(Ordering::Relaxed) {
+        let work = if outcome == WorkerOutcome::Finished { self.term.work.end() } else { outcome.end() };
+        let unused = self.term.claim.is_passed_on() || !self.term.work.has_begun();
+        if self.worker.notify.is_none()
+            || self.term.work.leadership().is_some_and(Leadership::is_actor_starting)
+        {
             let why = match &outcome {
                 WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => why.clone(),
                 WorkerOutcome::Finished | WorkerOutcome::Killed => "its term ended first".into(),
@@ -504,11 +497,15 @@ impl HeldTerm {
             self.observers.owner.call(TermNews::NotStarted(why));
         }
         self.event(Happening::WorkerEnded { outcome });
-        self.scope.grant.end(cause);
-        let asked = [&self.stop_trace, &self.scope.acquired_in];
+        self.term.claim.grant.end(cause);
+        let asked = [&self.stop_trace, &self.term.claim.acquired_in];
         let trace =
             asked.into_iter().find(|trace| **trace != TraceContext::NONE).cloned().unwrap_or_default();
-        let note = self.note().or_else(|| self.scope.kept_note(work));
+        let mut note = self.note();
+        if note.is_none() && self.term.work.leadership().is_some_and(|leadership| leadership.keeps_note(work))
+        {
+            note = self.term.inherited().cloned();
+        }
         let options = ReleaseOptions { successor, note, work, unused, trace };
         self.release = Some(ReleaseState { options: options.clone(), answer: None });
         options
@@ -517,14 +514,14 @@ impl HeldTerm {
     /// The note that the worker returned, or else the one that it left in its term.
     fn note(&mut self) -> Option<Note> {
         let answered = self.worker.note.take().and_then(|mut note| note.try_recv().ok()).flatten();
-        let note = |bytes| Note::new(self.claim().fence, bytes)?.within(self.scope.max_note);
+        let note = |bytes| Note::new(self.claim().fence, bytes)?.within(self.term.claim.max_note);
         match answered.map(note) {
             Some(Ok(note)) => Some(note),
             Some(Err(error)) => {
                 telemetry::note_dropped(self.claim(), &error);
-                self.scope.take_note()
+                self.term.claim.take_note()
             }
-            None => self.scope.take_note(),
+            None => self.term.claim.take_note(),
         }
     }
 
@@ -554,7 +551,8 @@ impl HeldTerm {
         let worker = self.worker.outcome.clone().unwrap_or(WorkerOutcome::Killed);
         let report = TermReport {
             fence: self.claim().fence,
-            is_interrupted: worker == WorkerOutcome::Killed || self.scope.interrupted.load(Ordering::Relaxed),
+            is_interrupted: worker == WorkerOutcome::Killed
+                || self.term.work.leadership().is_some_and(Leadership::is_interrupted),
             worker,
             cause: self.cause.clone().unwrap_or(LostCause::Released),
             release: self.release.take().and_then(|release| release.answer),

@@ -1,6 +1,6 @@
 //! The worker's handle, shared by renewer and holder, and the guard that kills the worker.
 
-use crate::term::Scope;
+use crate::term::Term;
 use leasehold_core::LostCause;
 use ractor::ActorCell;
 use std::sync::{Arc, OnceLock};
@@ -42,12 +42,12 @@ impl WorkerCell {
 /// not killed. This guard covers both cases.
 pub(crate) struct KillOnDrop {
     slot: Arc<WorkerCell>,
-    scope: Arc<Scope>,
+    term: Term,
 }
 
 impl KillOnDrop {
-    pub(crate) const fn new(slot: Arc<WorkerCell>, scope: Arc<Scope>) -> Self {
-        Self { slot, scope }
+    pub(crate) const fn new(slot: Arc<WorkerCell>, term: Term) -> Self {
+        Self { slot, term }
     }
 
     pub(crate) fn kills(&self, actor: &ActorCell) -> bool {
@@ -66,8 +66,8 @@ impl KillOnDrop {
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // After a normal end, the cause is already set and the worker has ended, so both calls have no effect.
-        self.scope.grant.end(LostCause::RenewerEnded);
-        self.scope.abort_tasks();
+        self.term.claim.grant.end(LostCause::RenewerEnded);
+        self.term.work.children.abort();
         self.slot.kill();
     }
 }

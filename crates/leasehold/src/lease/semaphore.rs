@@ -1,10 +1,10 @@
 //! A semaphore: several leases, of which a caller holds any one.
 
+use super::{Lease, Wait};
 use crate::{
     error::{ConfigError, HoldError},
     finished::Finished,
-    lease::{Lease, Wait},
-    lease_options::{LeaseOptions, lease_option_setters},
+    lease_options::lease_option_setters,
     node::Node,
     queue::LeaseChoice,
     term::Term,
@@ -34,32 +34,28 @@ use std::time::Duration;
 #[derive(Debug)]
 #[must_use = "a place is acquired only once `hold` is called"]
 pub struct Semaphore {
-    node: Node,
-    wanted: Result<LeaseChoice, ConfigError>,
-    options: LeaseOptions,
-    wait: Wait,
+    lease: Lease,
 }
 
 impl Semaphore {
     /// The highest limit.
     pub const MAX_LIMIT: u32 = 256;
 
-    lease_option_setters!();
+    lease_option_setters!(lease.options);
 
     /// Waits at most this long for a place. Default: no limit. Zero is [`try_once`](Self::try_once). Like [`Lease::wait`],
     /// even the shortest wait asks for each place that may be free.
     pub const fn wait(mut self, at_most: Duration) -> Self {
-        self.wait = Wait::For(at_most);
+        self.lease.wait = Wait::For(at_most);
         self
     }
 
     /// Asks once for each place, until one is granted. If all are held, the result is [`HoldError::NotAcquired`].
-    pub const fn try_once(mut self) -> Self {
-        self.wait = Wait::Not;
-        self
+    pub const fn try_once(self) -> Self {
+        self.wait(Duration::ZERO)
     }
 
-    /// Like [`Lease::hold`], under the first place that is free in this caller's turn. `work` is given the number of the place.
+    /// Like [`Lease::hold`], under the first place that is free for this caller. `work` is given the number of the place.
     ///
     /// # Errors
     /// [`HoldError`]; [`HoldError::Config`] for a limit of 0 or above [`MAX_LIMIT`](Self::MAX_LIMIT).
@@ -72,7 +68,7 @@ impl Semaphore {
         F: FnOnce(u32, Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        self.lease().hold(|term| work(take_place(&term), term))
+        self.lease.hold(|term| work(place_of(&term), term))
     }
 
     /// Like [`Lease::hold_scoped`]: the work may borrow, and keeps its error type.
@@ -84,11 +80,7 @@ impl Semaphore {
         F: FnOnce(u32, Term) -> Fut,
         Fut: Future<Output = Result<T, E>>,
     {
-        self.lease().hold_scoped(|term| work(take_place(&term), term)).await
-    }
-
-    fn lease(self) -> Lease {
-        Lease::any_of(self.node, self.wanted, self.options, self.wait)
+        self.lease.hold_scoped(|term| work(place_of(&term), term)).await
     }
 }
 
@@ -96,8 +88,7 @@ impl Node {
     /// Sets up a semaphore with `limit` places, 1 to 256. The name may have 190 bytes. An invalid name or limit is reported when
     /// the semaphore is used.
     pub fn semaphore(&self, name: impl AsRef<str>, limit: u32) -> Semaphore {
-        let wanted = places(name.as_ref(), limit);
-        Semaphore { node: self.clone(), wanted, options: LeaseOptions::default(), wait: Wait::Forever }
+        Semaphore { lease: Lease::new(self.clone(), places(name.as_ref(), limit)) }
     }
 }
 
@@ -115,8 +106,6 @@ fn places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
     Ok(LeaseChoice { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
 }
 
-/// Marks the term as that of a place, and returns the number of the place.
-fn take_place(term: &Term) -> u32 {
-    term.scope.is_place.store(true, std::sync::atomic::Ordering::Relaxed);
-    term.name().as_str().rsplit('/').next().and_then(|place| place.parse().ok()).unwrap_or_default()
+fn place_of(term: &Term) -> u32 {
+    term.claim.place.as_ref().expect("the task of a semaphore's hold names its place").number
 }

@@ -13,7 +13,7 @@ use std::{
 const IDLE: u64 = u64::MAX;
 
 /// Observes a worker. This costs two readings of the clock each time that the worker runs, and nothing while it waits.
-pub(crate) struct Progress {
+pub(crate) struct Liveness {
     clock: Arc<dyn Clock>,
     /// When the present unit of work began: a message of an actor, or a whole future. In nanoseconds on `clock`, like the others.
     working_since: AtomicU64,
@@ -23,7 +23,7 @@ pub(crate) struct Progress {
     heartbeat: AtomicU64,
 }
 
-impl Progress {
+impl Liveness {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         let now = clock.now().as_nanos();
         Self {
@@ -51,7 +51,7 @@ impl Progress {
     }
 
     /// Until its first poll, the work counts as blocked.
-    pub(crate) fn expect(&self) {
+    pub(crate) fn expect_poll(&self) {
         let now = self.clock.now().as_nanos();
         self.working_since.store(now, Ordering::Relaxed);
         self.running_since.store(now, Ordering::Relaxed);

@@ -2,10 +2,7 @@
 //! store that is full, damaged or unreachable.
 
 use crate::{context::Context, log_or_count, observe::measurement::Measurement};
-use leasehold_core::{
-    LeaseName, Moment, Retry,
-    campaign::{Defeat, Obstacle},
-};
+use leasehold_core::{LeaseName, Moment, Retry, campaign::Obstacle};
 use std::time::Duration;
 
 /// A problem that may pass by itself is logged only after it has lasted this long.
@@ -64,11 +61,6 @@ impl ObstacleLog {
 
 pub(super) fn report(ctx: &Context, lease: &LeaseName, by: Option<&Obstacle>) {
     ctx.meters.record(&Measurement::Obstructed { lease, replica: &ctx.replica, by });
-}
-
-/// Logs that a campaign without a time limit has given up.
-pub(in crate::election) fn log_giving_up(lease: &LeaseName, defeat: &Defeat) {
-    tracing::error!(%lease, cause = %defeat, "this replica has stopped campaigning for the lease, because a retry cannot succeed");
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
-//! The parent of a term's children, and of all actors of scoped work, which has no renewer actor. It is started with the first
+//! The parent of the actors of `spawn_child`, and of all actors of scoped work, which has no renewer actor. It is started with the first
 //! of them.
 
-use super::Shared;
+use super::Registry;
 use crate::support::supervision::outcome_of;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Weak;
 
 /// Reports the end of a child to the worker.
-pub(super) struct Supervisor(pub(super) Weak<Shared>);
+pub(super) struct Supervisor(pub(super) Weak<Registry>);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Supervisor {
@@ -25,8 +25,10 @@ impl Actor for Supervisor {
         event: SupervisionEvent,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        if let (Some((actor, outcome)), Some(shared)) = (outcome_of(event), self.0.upgrade()) {
-            shared.report(actor.get_id(), outcome);
+        if let Some((actor, outcome)) = outcome_of(event)
+            && let Some(registry) = self.0.upgrade()
+        {
+            registry.report_end(actor.get_id(), outcome);
         }
         Ok(())
     }

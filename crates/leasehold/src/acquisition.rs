@@ -1,0 +1,174 @@
+//! What holds and elections share when they ask for a lease: a [`Campaign`], its attempts, and the claim that it wins.
+//!
+//! They differ in how they wait for a lease that is held. `election/candidate.rs` leaves that to the campaign. `lease/request.rs` ends
+//! the campaign, and returns to its queue.
+
+mod obstacle_log;
+
+use crate::{
+    client::store_client::{AcquireMode, Acquired, StoreClientMsg},
+    context::Context,
+    observe::event::Happening,
+    queue,
+    support::{reply::Reply, seed},
+    term::ClaimState,
+};
+use leasehold_core::{
+    AcquireRequest, AttemptId, Fence, GrantWriter, Granted, LeaseName, Moment, Timing, TraceContext,
+    campaign::{Action, Campaign, Config, Event, Obstacle, Patience},
+};
+use obstacle_log::ObstacleLog;
+use std::{sync::Arc, time::Duration};
+
+#[derive(Debug, Clone)]
+pub(crate) struct AcquireOptions {
+    pub(crate) name: LeaseName,
+    pub(crate) timing: Timing,
+    pub(crate) patience: Patience,
+    pub(crate) crash_witness: bool,
+    pub(crate) trace: TraceContext,
+    /// When the wait for the lease began.
+    pub(crate) begun: Moment,
+    /// Whether a win is logged at level debug.
+    pub(crate) is_quiet: bool,
+}
+
+/// A lease that was granted, ready for a holder.
+pub(crate) struct Win {
+    /// When the granted request was sent.
+    pub(crate) sent: Moment,
+    /// The remaining time that the store has reported.
+    pub(crate) remaining: Duration,
+    pub(crate) claim: ClaimState,
+}
+
+pub(crate) struct Acquisition {
+    pub(crate) ctx: Context,
+    pub(crate) options: AcquireOptions,
+    /// The id of its roster entry, with which those of its attempts begin.
+    pub(crate) id: AttemptId,
+    pub(crate) campaign: Campaign,
+    /// The last attempt, whose outcome this must settle.
+    attempt: Option<AttemptId>,
+    /// The trace of the last request that was answered.
+    answered_in: TraceContext,
+    obstacle_log: ObstacleLog,
+}
+
+impl Acquisition {
+    /// The caller carries out the actions, here and after each step.
+    pub(crate) fn begin(ctx: Context, options: AcquireOptions, id: AttemptId) -> (Self, Vec<Action>) {
+        let (campaign, actions) = Campaign::begin(Config {
+            me: ctx.replica.clone(),
+            timing: options.timing,
+            patience: options.patience,
+            stride: ctx.stride(),
+            floor: ctx.floors.get(&options.name),
+            seed: seed::of(id),
+        });
+        let obstacle_log = ObstacleLog::default();
+        (
+            Self { ctx, options, id, campaign, attempt: None, answered_in: TraceContext::NONE, obstacle_log },
+            actions,
+        )
+    }
+
+    pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
+        let actions = self.campaign.step(self.ctx.now(), event);
+        self.ctx.floors.raise(&self.options.name, self.campaign.floor());
+        actions
+    }
+
+    pub(crate) fn on_answer(&mut self, Acquired { sent, answer, trace }: Acquired) -> Vec<Action> {
+        self.answered_in = trace;
+        self.step(Event::Answered { sent, answer })
+    }
+
+    /// The message that carries out [`Action::Acquire`].
+    pub(crate) fn request(
+        &mut self,
+        is_fresh: bool,
+        floor: Option<Fence>,
+        mode: AcquireMode,
+        done: Reply<Option<Acquired>>,
+    ) -> StoreClientMsg {
+        if is_fresh {
+            self.attempt = None;
+        }
+        let request = AcquireRequest {
+            name: self.options.name.clone(),
+            replica: self.ctx.replica.clone(),
+            attempt: *self.attempt.get_or_insert_with(|| queue::new_attempt(self.id)),
+            ttl: self.options.timing.ttl(),
+            floor: floor.max(self.ctx.floors.get(&self.options.name)),
+            crash_witness: self.options.crash_witness,
+            trace: self.options.trace.clone(),
+        };
+        StoreClientMsg::Acquire { request, mode, within: self.options.timing.trust(), done }
+    }
+
+    /// Carries out [`Action::Undo`].
+    pub(crate) fn undo(&mut self) {
+        if let Some(attempt) = self.attempt.take() {
+            let name = self.options.name.clone();
+            let _ = self.ctx.store_client.cast(StoreClientMsg::Undo {
+                name,
+                attempt,
+                ttl: self.options.timing.ttl(),
+            });
+        }
+    }
+
+    /// The last attempt is known to have left nothing in the store.
+    pub(crate) const fn forget_attempt(&mut self) {
+        self.attempt = None;
+    }
+
+    /// Carries out [`Action::Won`]. From now on, the holder is responsible for the attempt.
+    pub(crate) fn win(&mut self, sent: Moment, granted: Granted) -> Win {
+        self.attempt = None;
+        let ctx = &self.ctx;
+        let Granted { claim, remaining, predecessor, inherited } = granted;
+        ctx.origins.remember(&claim.name, claim.fence, &self.answered_in);
+        ctx.origins.remember_ended(&claim.name, &predecessor);
+        let trusted_until = self.options.timing.trusted_until(sent, remaining);
+        let now = ctx.now();
+        let acquired = Happening::Acquired {
+            predecessor: predecessor.clone(),
+            waited: now.since(self.options.begun),
+            trusted: trusted_until.since(now),
+        };
+        ctx.events.emit_routine(&claim.name, Some(claim.fence), acquired, self.options.is_quiet);
+
+        let mut claim = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
+        claim.store = Some(Arc::downgrade(ctx.store.shared()));
+        claim.predecessor = predecessor;
+        claim.inherited = inherited;
+        claim.max_note = ctx.store.capabilities().max_note;
+        claim.acquired_in = std::mem::take(&mut self.answered_in);
+        Win { sent, remaining, claim }
+    }
+
+    /// Logs trouble with the store while the campaign goes on. A single try ends soon, and its caller is told the cause.
+    pub(crate) fn log_obstacle(&mut self) {
+        if self.options.patience != Patience::Try {
+            self.obstacle_log.check(&self.ctx, &self.options.name, self.campaign.obstacle());
+        }
+    }
+
+    /// Leaves an obstacle in the metrics after the campaign has ended.
+    pub(crate) fn report_lasting_obstacle(&mut self, obstacle: &Obstacle) {
+        self.obstacle_log.end(&self.ctx, &self.options.name);
+        obstacle_log::report(&self.ctx, &self.options.name, Some(obstacle));
+    }
+}
+
+/// Whatever ends the campaign, it leaves no claim behind (I7).
+impl Drop for Acquisition {
+    fn drop(&mut self) {
+        self.obstacle_log.end(&self.ctx, &self.options.name);
+        if self.campaign.is_unsettled() {
+            self.undo();
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The caller's end of a hold: it waits for the task, and makes the result.
+
+use super::{
+    holding::WorkSite,
+    inbox::StopHandle,
+    request::Abandoned,
+    task::{HoldReport, HoldTask},
+};
+use crate::{
+    error::HoldError,
+    finished::Finished,
+    holding::holder::TermReport,
+    observe::{
+        event::WorkerOutcome,
+        standing::{Standings, Stood},
+    },
+    worker::SharedError,
+};
+use leasehold_core::{LeaseName, Lost, Standing};
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tracing::Instrument;
+
+pub(super) struct HoldHandle {
+    name: LeaseName,
+    task: JoinHandle<Result<HoldReport, Abandoned>>,
+    standings: Standings,
+    pub(super) stop: StopHandle,
+}
+
+/// A hold that has had its term.
+pub(super) struct EndedHold {
+    report: HoldReport,
+    standings: Vec<Stood>,
+}
+
+impl HoldHandle {
+    pub(super) fn spawn(task: HoldTask, site: WorkSite, standings: Standings) -> Self {
+        let ctx = task.inbox.ctx.clone();
+        let name = task.wanted.name.clone();
+        let stop = task.inbox.stop_handle();
+        Self { name, task: ctx.own.spawn(Box::new(task).run(site).in_current_span()), standings, stop }
+    }
+
+    pub(super) async fn join(&mut self) -> Result<EndedHold, HoldError> {
+        let report = match (&mut self.task).await {
+            Ok(Ok(report)) => report,
+            Ok(Err(Abandoned::Defeat(defeat))) => {
+                return Err(HoldError::NotAcquired { name: self.name.clone(), defeat });
+            }
+            Ok(Err(Abandoned::Stopped)) | Err(_) => {
+                return Err(HoldError::Stopped { name: self.name.clone() });
+            }
+        };
+        let mut standings = Vec::new();
+        while let Some(change) = self.standings.next().await {
+            let is_last = matches!(change.standing, Standing::Lost { .. });
+            standings.push(change);
+            if is_last {
+                break;
+            }
+        }
+        Ok(EndedHold { report, standings })
+    }
+}
+
+/// If the task still runs, the caller has dropped its future. The result is not needed any more, so the work gets no time.
+impl Drop for HoldHandle {
+    fn drop(&mut self) {
+        self.stop.stop(
+            Duration::ZERO,
+            "its caller".into(),
+            "the future that waited for the work was dropped",
+        );
+    }
+}
+
+impl EndedHold {
+    /// `returned` is `None` if the work did not come to its end.
+    pub(super) fn into_result<T>(
+        self,
+        returned: Option<Result<T, SharedError>>,
+    ) -> Result<Finished<T>, HoldError> {
+        let Self { report: HoldReport { name, term }, standings } = self;
+        let TermReport { fence, worker, cause, release, .. } = *term;
+        let Some(returned) = returned else {
+            return Err(match worker {
+                WorkerOutcome::Failed(message) => HoldError::Panicked { name, message },
+                _ if cause.is_voluntary() => HoldError::Stopped { name },
+                _ => HoldError::Lost(Lost { name, fence, cause }),
+            });
+        };
+        let lost = if cause.is_voluntary() { None } else { Some(cause) };
+        match returned {
+            Ok(output) => Ok(Finished { output, fence, lost, release, standings }),
+            Err(error) => {
+                let held = Box::new(Finished { output: (), fence, lost, release, standings });
+                Err(HoldError::Failed { name, held, error })
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The second half of a hold: its term. The holder is no actor here, so this passes it its messages.
+
+use super::{
+    inbox::{Inbox, Msg, earliest},
+    scoped::{ScopedRenewer, ScopedTerm},
+};
+use crate::{
+    holding::{
+        holder::{HeldTerm, HolderArgs, HolderMsg, TermNews, TermReport},
+        renewer::{Order, RenewerMsg},
+    },
+    queue::Ticket,
+    support::alarm::Alarm,
+    worker::WorkerFactory,
+};
+use leasehold_core::{Moment, TraceContext};
+use std::{future::pending, sync::Arc, time::Duration};
+use tokio::{sync::oneshot, task::JoinHandle};
+
+/// A shorter term is over before a watch of its lease could tell it anything.
+const WATCH_AFTER: Duration = Duration::from_millis(100);
+
+/// Where the work runs.
+pub(super) enum WorkSite {
+    /// In an actor, as the child of a renewer.
+    Worker(Arc<dyn WorkerFactory>),
+    /// In the caller's task.
+    Caller(oneshot::Sender<ScopedTerm>),
+}
+
+enum Renewer {
+    /// It has not started yet, or has ended.
+    None,
+    Actor(JoinHandle<()>),
+    Scoped(Box<ScopedRenewer>),
+}
+
+impl Renewer {
+    fn wake_at(&self) -> Option<Moment> {
+        if let Self::Scoped(renewer) = self { renewer.state.alarm.at() } else { None }
+    }
+
+    async fn join_actor(&mut self) {
+        let Self::Actor(task) = self else { return pending().await };
+        let _ = task.await;
+    }
+}
+
+pub(super) struct Holding {
+    /// It is dropped first, so that the work is ended before the holder reports a loss.
+    renewer: Renewer,
+    holder: HeldTerm,
+    watch_at: Option<Moment>,
+}
+
+impl Holding {
+    pub(super) fn new(inbox: &Inbox, args: HolderArgs, ticket: Option<Ticket>) -> Self {
+        let mut holder = HeldTerm::new(inbox.callback(Msg::ToHolder), Alarm::default(), args);
+        holder.ticket = ticket;
+        Self { renewer: Renewer::None, holder, watch_at: Some(inbox.ctx.now().after(WATCH_AFTER)) }
+    }
+
+    /// Starts the work, and returns after the release. `None` if the node has ended first.
+    pub(super) async fn run(&mut self, inbox: &mut Inbox, site: WorkSite) -> Option<Box<TermReport>> {
+        match site {
+            WorkSite::Worker(factory) => {
+                self.renewer =
+                    Renewer::Actor(self.holder.start_renewer(factory, inbox.ctx.root.clone()).await.ok()?);
+            }
+            WorkSite::Caller(caller) => match ScopedRenewer::start(inbox, &mut self.holder, caller) {
+                Some(renewer) => self.renewer = Renewer::Scoped(Box::new(renewer)),
+                None => self.end_renewer(),
+            },
+        }
+        loop {
+            let wake_at = earliest([self.watch_at, self.holder.alarm.at(), self.renewer.wake_at()]);
+            // What the renewer has reported comes before its end.
+            tokio::select! {
+                biased;
+                msg = inbox.next(wake_at) => match msg? {
+                    Msg::FromHolder(TermNews::Ended(report)) => return Some(report),
+                    Msg::Wake => self.on_wake(inbox.ctx.now()),
+                    msg => self.on_message(msg),
+                },
+                () = self.renewer.join_actor() => {
+                    if !inbox.is_node_alive() {
+                        return None;
+                    }
+                    self.end_renewer();
+                }
+            }
+        }
+    }
+
+    pub(super) fn into_ticket(mut self) -> Option<Ticket> {
+        self.holder.ticket.take()
+    }
+
+    fn on_message(&mut self, msg: Msg) {
+        match msg {
+            Msg::Stop { within, by, reason } => {
+                let trace = TraceContext::NONE;
+                self.holder.on(HolderMsg::Leave { within, by: by.into(), reason: reason.into(), trace });
+            }
+            Msg::ToHolder(msg) => self.holder.on(msg),
+            Msg::ToRenewer(msg) => self.tell_renewer(msg),
+            Msg::Order(Order::Recheck) => self.tell_renewer(RenewerMsg::Recheck),
+            Msg::Order(Order::Stop | Order::Kill) if matches!(self.renewer, Renewer::Scoped(_)) => {
+                self.end_renewer()
+            }
+            // The rest is late, or matters only to an election.
+            _ => {}
+        }
+    }
+
+    fn on_wake(&mut self, now: Moment) {
+        if self.watch_at.take_if(|at| *at <= now).is_some() {
+            self.holder.watch();
+        }
+        if self.holder.alarm.take_due(now) {
+            self.holder.on(HolderMsg::Wake);
+        }
+        self.tell_renewer(RenewerMsg::Guard);
+    }
+
+    /// A renewer that is an actor gets its messages directly.
+    fn tell_renewer(&mut self, msg: RenewerMsg) {
+        if let Renewer::Scoped(renewer) = &mut self.renewer
+            && renewer.state.on(msg).is_err()
+        {
+            self.end_renewer();
+        }
+    }
+
+    fn end_renewer(&mut self) {
+        self.renewer = Renewer::None;
+        self.holder.renewer_ended();
+    }
+}

@@ -1,0 +1,118 @@
+//! A channel for a task that gets few messages. One of tokio takes room for 32 at once, which a held lease would keep.
+
+use leasehold_core::sync::lock;
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    sync::{Arc, Mutex},
+    task::{Poll, Waker},
+};
+
+/// The receiving side. Its drop drops the messages that wait, and all later ones.
+///
+/// No message is dropped under the lock, because its drop may send another.
+pub(crate) struct Mailbox<T>(Arc<Mutex<State<T>>>);
+
+#[derive(Debug)]
+pub(crate) struct Sender<T>(Arc<Mutex<State<T>>>);
+
+#[derive(Debug)]
+struct State<T> {
+    messages: VecDeque<T>,
+    receiver: Option<Waker>,
+    is_closed: bool,
+}
+
+impl<T> Mailbox<T> {
+    pub(crate) fn new() -> Self {
+        Self(Arc::new(Mutex::new(State { messages: VecDeque::new(), receiver: None, is_closed: false })))
+    }
+
+    pub(crate) fn sender(&self) -> Sender<T> {
+        Sender(self.0.clone())
+    }
+
+    pub(crate) fn try_recv(&mut self) -> Option<T> {
+        lock(&self.0).messages.pop_front()
+    }
+
+    /// Cancel safe.
+    pub(crate) fn recv(&mut self) -> impl Future<Output = T> {
+        poll_fn(|context| {
+            let mut state = lock(&self.0);
+            if let Some(message) = state.messages.pop_front() {
+                return Poll::Ready(message);
+            }
+            state.receiver = Some(context.waker().clone());
+            Poll::Pending
+        })
+    }
+}
+
+impl<T> Drop for Mailbox<T> {
+    fn drop(&mut self) {
+        let closed = State { messages: VecDeque::new(), receiver: None, is_closed: true };
+        let left = std::mem::replace(&mut *lock(&self.0), closed);
+        drop(left);
+    }
+}
+
+impl<T> Sender<T> {
+    pub(crate) fn send(&self, message: T) {
+        let mut state = lock(&self.0);
+        if state.is_closed {
+            drop(state);
+            return;
+        }
+        state.messages.push_back(message);
+        let receiver = state.receiver.take();
+        drop(state);
+        if let Some(receiver) = receiver {
+            receiver.wake();
+        }
+    }
+}
+
+impl<T> Clone for Sender<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc;
+
+    /// Reports whether its mailbox is unlocked when it is dropped.
+    struct DropProbe(Sender<Self>, mpsc::Sender<bool>);
+
+    impl Drop for DropProbe {
+        fn drop(&mut self) {
+            self.1.send(self.0.0.try_lock().is_ok()).unwrap();
+        }
+    }
+
+    #[test]
+    fn unread_and_late_messages_are_dropped_at_once_and_outside_of_the_lock() {
+        let mailbox = Mailbox::new();
+        let sender = mailbox.sender();
+        let (report, reports) = mpsc::channel();
+        sender.send(DropProbe(sender.clone(), report.clone()));
+        drop(mailbox);
+        assert_eq!(reports.try_recv(), Ok(true));
+        sender.send(DropProbe(sender.clone(), report));
+        assert_eq!(reports.try_recv(), Ok(true));
+    }
+
+    #[tokio::test]
+    async fn messages_of_another_thread_arrive_in_order() {
+        let mut mailbox = Mailbox::new();
+        let sender = mailbox.sender();
+        let sending = std::thread::spawn(move || (0..10_000).for_each(|number| sender.send(number)));
+        for number in 0..10_000 {
+            assert_eq!(mailbox.recv().await, number);
+        }
+        sending.join().unwrap();
+    }
+}

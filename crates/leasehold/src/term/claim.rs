@@ -1,0 +1,108 @@
+//! The part of a term that concerns one lease.
+
+use crate::support::reply::Callback;
+use leasehold_core::{
+    GrantWriter, LeaseName, LostCause, Moment, Note, NoteTooLarge, Predecessor, Stale, Store, TraceContext,
+    sync::lock,
+};
+use std::{
+    sync::{
+        Mutex, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+/// What a term has got with its lease, and what it leaves there. The worker, the renewer and the holder share it.
+pub(crate) struct ClaimState {
+    pub(crate) grant: GrantWriter,
+    /// `None` under a session lock. It is weak, because a term that its user keeps must not keep the connections open.
+    pub(crate) store: Option<Weak<dyn Store>>,
+    pub(crate) place: Option<SemaphorePlace>,
+    pub(crate) predecessor: Predecessor,
+    pub(crate) inherited: Option<Note>,
+    /// The largest note that the store accepts, in bytes.
+    pub(crate) max_note: usize,
+    /// The trace of the acquire, which later spans of the term link to.
+    pub(crate) acquired_in: TraceContext,
+    note: Mutex<Option<Note>>,
+    /// Whether the next term is to be told what this one was told.
+    is_passed_on: AtomicBool,
+    /// When the renewer last showed that it runs, in nanoseconds on the node's clock.
+    last_check_in: AtomicU64,
+    /// How long the grant or the last successful renewal took.
+    latency: Mutex<Duration>,
+    on_outranked: OnceLock<Callback<Stale>>,
+}
+
+/// Says that a lease is a place of a semaphore.
+pub(crate) struct SemaphorePlace {
+    pub(crate) semaphore: LeaseName,
+    pub(crate) number: u32,
+}
+
+impl ClaimState {
+    /// A claim without a store, and so without a predecessor or notes.
+    pub(crate) fn new(grant: GrantWriter, now: Moment) -> Self {
+        Self {
+            grant,
+            store: None,
+            place: None,
+            predecessor: Predecessor::None,
+            inherited: None,
+            max_note: 0,
+            acquired_in: TraceContext::NONE,
+            note: Mutex::new(None),
+            is_passed_on: AtomicBool::new(false),
+            last_check_in: AtomicU64::new(now.as_nanos()),
+            latency: Mutex::default(),
+            on_outranked: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn leave_note(&self, note: Note) -> Result<(), NoteTooLarge> {
+        *lock(&self.note) = Some(note.within(self.max_note)?);
+        Ok(())
+    }
+
+    pub(crate) fn take_note(&self) -> Option<Note> {
+        lock(&self.note).take()
+    }
+
+    pub(super) fn pass_on(&self) {
+        self.is_passed_on.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_passed_on(&self) -> bool {
+        self.is_passed_on.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn check_in(&self, now: Moment) {
+        self.last_check_in.store(now.as_nanos(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn last_check_in(&self) -> Moment {
+        Moment::from_nanos(self.last_check_in.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn latency(&self) -> Duration {
+        *lock(&self.latency)
+    }
+
+    pub(crate) fn set_latency(&self, took: Duration) {
+        *lock(&self.latency) = took;
+    }
+
+    pub(crate) fn on_outranked(&self, callback: impl Fn(Stale) + Send + Sync + 'static) {
+        let _ = self.on_outranked.set(Callback::new(callback));
+    }
+
+    pub(super) fn report_outranked(&self, stale: Stale) {
+        // This comes first, so that the higher fence is known before anything can release the lease.
+        if let Some(callback) = self.on_outranked.get() {
+            callback.call(stale);
+        }
+        // All checks in this process fail at once. The renewer ends next.
+        self.grant.end(LostCause::Stale(stale));
+    }
+}

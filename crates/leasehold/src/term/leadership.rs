@@ -1,0 +1,89 @@
+//! What only the work of an election has: a handoff before it, an actor as its worker, and a service in front of that.
+
+use super::interception::Interceptor;
+use crate::{health::Health, support::reply::Callback};
+use leasehold_core::{TraceContext, WorkEnd, sync::lock};
+use std::{
+    any::Any,
+    sync::{
+        Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+use tracing::Span;
+
+/// The result of a warm-up, for the worker.
+pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
+
+pub(crate) struct Leadership {
+    pub(crate) health: Health,
+    /// The trace of the takeover. It is empty unless the term has begun by a handoff.
+    pub(super) assumed_in: TraceContext,
+    /// Tells the election that the worker can do its work from now on.
+    pub(crate) on_started: Callback<()>,
+    pub(crate) interceptor: OnceLock<Interceptor>,
+    warmed: Mutex<Option<WarmUpOutput>>,
+    is_actor_starting: AtomicBool,
+    keeps_note_after_failure: AtomicBool,
+    is_interrupted: AtomicBool,
+}
+
+impl Leadership {
+    pub(crate) const fn new(
+        health: Health,
+        warmed: Option<WarmUpOutput>,
+        assumed_in: TraceContext,
+        on_started: Callback<()>,
+    ) -> Self {
+        Self {
+            health,
+            assumed_in,
+            on_started,
+            interceptor: OnceLock::new(),
+            warmed: Mutex::new(warmed),
+            is_actor_starting: AtomicBool::new(false),
+            keeps_note_after_failure: AtomicBool::new(false),
+            is_interrupted: AtomicBool::new(false),
+        }
+    }
+
+    /// A value of another type is kept.
+    pub(super) fn take_warmed<T: 'static>(&self) -> Option<T> {
+        let warmed = lock(&self.warmed).take_if(|warmed| warmed.is::<T>())?;
+        Some(*warmed.downcast().ok()?)
+    }
+
+    pub(crate) fn set_actor_starting(&self, is_starting: bool) {
+        self.is_actor_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_actor_starting(&self) -> bool {
+        self.is_actor_starting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn keep_note_after_failure(&self, keeps: bool) {
+        self.keeps_note_after_failure.store(keeps, Ordering::Relaxed);
+    }
+
+    /// Whether the inherited note is left again if the worker has left none.
+    ///
+    /// An actor that never started keeps the note, but its term does not count as unused. Its start may have written something, and
+    /// groups of shards avoid a replica by its failures.
+    pub(crate) fn keeps_note(&self, end: WorkEnd) -> bool {
+        self.is_actor_starting()
+            || (end == WorkEnd::Failed && self.keeps_note_after_failure.load(Ordering::Relaxed))
+    }
+
+    /// Work was cut off, although the worker may have stopped in time.
+    pub(crate) fn mark_interrupted(&self) {
+        self.is_interrupted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.is_interrupted.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn take_quiesce_span(&self) -> Option<Span> {
+        self.interceptor.get()?.take_quiesce_span()
+    }
+}

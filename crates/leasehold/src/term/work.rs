@@ -1,0 +1,71 @@
+//! The part of a term that concerns the user's code. It knows of no lease.
+
+use super::{children::Children, leadership::Leadership, liveness::Liveness, quiesce::Quiesce};
+use leasehold_core::{Clock, WorkEnd, sync::lock};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering},
+};
+use tokio::runtime::Handle;
+
+/// What the worker has started, whether it runs, and whether it should stop.
+pub(crate) struct WorkState {
+    pub(crate) children: Children,
+    pub(crate) liveness: Liveness,
+    pub(crate) quiesce: Quiesce,
+    leadership: Option<Box<Leadership>>,
+    has_begun: AtomicBool,
+    /// How the work has ended, if its result does not show that.
+    end: Mutex<Option<WorkEnd>>,
+}
+
+impl WorkState {
+    /// Its children run on `app`.
+    pub(crate) fn new(clock: Arc<dyn Clock>, app: Handle, leadership: Option<Leadership>) -> Self {
+        Self {
+            children: Children::new(app),
+            liveness: Liveness::new(clock),
+            quiesce: Quiesce::default(),
+            leadership: leadership.map(Box::new),
+            has_begun: AtomicBool::new(false),
+            end: Mutex::default(),
+        }
+    }
+
+    /// `None` unless the work is that of an election.
+    pub(crate) fn leadership(&self) -> Option<&Leadership> {
+        self.leadership.as_deref()
+    }
+
+    /// The user's code is given its term now.
+    pub(crate) fn begin(&self) {
+        self.has_begun.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_end(&self, how: WorkEnd) {
+        *lock(&self.end) = Some(how);
+    }
+
+    /// The work may not have finished, unless it has said how it ended.
+    pub(crate) fn doubt_end(&self) {
+        lock(&self.end).get_or_insert(WorkEnd::Unknown);
+    }
+
+    /// How work has ended that has returned without an error.
+    pub(crate) fn end(&self) -> WorkEnd {
+        lock(&self.end).unwrap_or_default()
+    }
+
+    /// Ends what a worker that has ended has left behind, and waits for that.
+    pub(crate) async fn join(&self) {
+        self.children.join().await;
+        if let Some(leadership) = self.leadership() {
+            // A term that its user keeps must not keep a span open.
+            drop(leadership.take_quiesce_span());
+        }
+    }
+}
