@@ -3,6 +3,7 @@
 //! ```text
 //! leases      acquire, renew, release, …: decide on the known state (`lease`), compare and swap; after a conflict decide again
 //! ├─ cache    the last known state of each lease, which saves reads
+//! ├─ sharing  the same for the sharers of a term; `name_locks` orders those of one process
 //! ├─ prune    removes unused leases
 //! fences      fence marks of resources
 //! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
@@ -19,8 +20,10 @@ mod gate;
 mod leases;
 mod ledgers;
 mod messages;
+mod name_locks;
 mod prune;
 mod shared_gates;
+mod sharing;
 mod subscriber;
 
 use crate::{
@@ -30,6 +33,7 @@ use crate::{
 };
 use cache::LeaseCache;
 use futures_util::TryStreamExt;
+use name_locks::NameLocks;
 use shared_gates::SharedGates;
 use std::{fmt, sync::Arc};
 use subscriber::Subscribers;
@@ -47,6 +51,7 @@ struct Shared<D> {
     driver: D,
     cache: LeaseCache,
     gates: SharedGates,
+    sharers: NameLocks,
 }
 
 impl<D: Driver> Clone for DriverStore<D> {
@@ -65,7 +70,12 @@ impl<D: Driver> DriverStore<D> {
     /// Creates a store on this driver.
     #[must_use]
     pub fn on(driver: D) -> Self {
-        let shared = Arc::new(Shared { driver, cache: LeaseCache::default(), gates: SharedGates::default() });
+        let shared = Arc::new(Shared {
+            driver,
+            cache: LeaseCache::default(),
+            gates: SharedGates::default(),
+            sharers: NameLocks::default(),
+        });
         Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
     }
 

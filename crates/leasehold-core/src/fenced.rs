@@ -160,6 +160,11 @@ pub trait Writer: Sync {
         None
     }
 
+    /// Whether other holders may have the same fence at the same time, as in a shared hold. A bare fence does not tell.
+    fn is_shared(&self) -> bool {
+        false
+    }
+
     /// Whether the fence may be one of this lease. A bare fence may be one of any.
     fn is_of(&self, lease: &LeaseName) -> bool {
         self.issuer().is_none_or(|issuer| issuer == lease)
@@ -180,6 +185,10 @@ impl Writer for Permit {
     fn is_of(&self, lease: &LeaseName) -> bool {
         self.is_from(lease)
     }
+
+    fn is_shared(&self) -> bool {
+        self.is_of_sharer()
+    }
 }
 
 impl Writer for Grant {
@@ -189,6 +198,10 @@ impl Writer for Grant {
 
     fn issuer(&self) -> Option<&LeaseName> {
         Some(self.name())
+    }
+
+    fn is_shared(&self) -> bool {
+        self.claim().attempt.is_shared()
     }
 }
 
@@ -203,6 +216,10 @@ impl<W: Writer + ?Sized> Writer for &W {
 
     fn is_of(&self, lease: &LeaseName) -> bool {
         (*self).is_of(lease)
+    }
+
+    fn is_shared(&self) -> bool {
+        (**self).is_shared()
     }
 }
 

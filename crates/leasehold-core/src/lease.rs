@@ -8,6 +8,7 @@
 //! So the same decisions serve every store, and the simulation can run them in virtual time.
 
 mod change;
+mod sharing;
 mod text;
 
 pub use change::{Decision, Next};
@@ -17,30 +18,29 @@ use crate::{
     TraceContext, driver::Liveness, format::Format,
 };
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use sharing::SharedTerm;
+use std::{sync::Arc, time::Duration};
 
 /// A lease as stored.
 ///
 /// It is never removed when a term ends, because the fence counter must outlive every term.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "text::StoredLease", into = "text::StoredLease")]
 pub struct Lease {
-    #[serde(rename = "v")]
     format: Format,
     /// The highest fence that was issued; the holder's, if there is one. `None` only if the lease is unknown.
     pub fence: Option<Fence>,
     /// The replica that the entry's remaining time belongs to.
-    #[serde(default, skip_serializing_if = "Owner::is_nobody")]
     pub owner: Owner,
     /// How the previous term ended. While the lease is held, this is what the holder was told.
-    #[serde(default, skip_serializing_if = "is_first")]
     pub predecessor: Predecessor,
     /// The attempts of the last two ended terms, the latest first. They are never granted again. Two are kept, so that a term as
     /// short as a round trip does not make the store forget the one before.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spent: Vec<AttemptId>,
     /// The fence of the term that wrote the attached note, while the note waits for the next term.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Fence>,
+    /// Set if the holder stands for sharers.
+    shared: Option<Arc<SharedTerm>>,
 }
 
 /// The replica that a lease's remaining time belongs to.
@@ -83,10 +83,6 @@ impl Owner {
     }
 }
 
-fn is_first(predecessor: &Predecessor) -> bool {
-    *predecessor == Predecessor::None
-}
-
 impl Lease {
     /// The holder, even if its claim has expired.
     #[must_use]
@@ -97,11 +93,12 @@ impl Lease {
         }
     }
 
-    /// Whether the lease is held under exactly this claim.
+    /// Whether the lease is held exclusively, under exactly this claim.
     #[must_use]
     pub fn is_held_by(&self, claim: &Claim) -> bool {
         self.holder().is_some_and(|holder| {
-            holder.attempt == claim.attempt
+            self.shared.is_none()
+                && holder.attempt == claim.attempt
                 && holder.replica == claim.replica
                 && self.fence == Some(claim.fence)
         })

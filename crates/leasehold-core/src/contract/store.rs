@@ -68,6 +68,27 @@ pub struct ReleaseOptions {
     pub trace: TraceContext,
 }
 
+/// What a sharer may do.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShareMode {
+    /// It joins the shared term, or begins one.
+    JoinOrBegin,
+    /// It gets only a vacant lease. This is for a sharer that overtakes an exclusive waiter, and must not prolong that one's wait for ever.
+    BeginOnly,
+}
+
+/// Who has joined a shared term. They need not be alive.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sharers {
+    pub fence: Fence,
+    /// The replica of each seat, in order.
+    pub seats: Vec<ReplicaId>,
+    /// Whether others have joined for whom no seat was left.
+    pub has_more: bool,
+}
+
 /// A store that keeps leases.
 pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     /// The store's address without secrets, for errors and spans.
@@ -103,6 +124,21 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     #[doc(hidden)]
     fn acquire_new<'a>(&'a self, _request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
         Box::pin(std::future::ready(None))
+    }
+
+    /// Like [`acquire`](Self::acquire), for one of several holders. Its attempt must be [shared](crate::AttemptId::is_shared), by which
+    /// `renew` and `release` know its claim. It gets no note and no crash witness. The default refuses.
+    #[doc(hidden)]
+    fn share<'a>(&'a self, request: &'a AcquireRequest, _mode: ShareMode) -> BoxFuture<'a, Acquire> {
+        let kind = StoreErrorKind::Config("this store does not support shared holds".into());
+        let error = StoreError::new(kind, Verb::Acquire, self.address()).on(&request.name);
+        Box::pin(std::future::ready(Acquire::Refused(error)))
+    }
+
+    /// `None` unless the lease has a live shared term.
+    #[doc(hidden)]
+    fn sharers<'a>(&'a self, _name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// Renews claims: one answer for each, in the same order. Rule 3.

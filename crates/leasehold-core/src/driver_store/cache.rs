@@ -4,8 +4,8 @@
 
 use crate::{
     BootClock, Clock, LeaseName, Moment, ReplicaId,
-    driver::{Condition, Entry, Liveness, Version},
-    lease::Lease,
+    driver::{Condition, Entry, Key, Liveness, Swap, Version, Write},
+    lease::{Lease, Next},
     sync::lock,
 };
 use std::{
@@ -42,6 +42,20 @@ impl Snapshot {
         let Some(entry) = entry else { return Ok(Self::new(Arc::default(), None, Liveness::Expired)) };
         let lease = Lease::from_text(&entry.value)?;
         Ok(Self::new(Arc::new(lease), Some(entry.version.clone()), entry.liveness))
+    }
+
+    /// The swap from this state to the next.
+    pub(super) fn swap_to(&self, key: &Key, next: &Next) -> Swap {
+        let holder = next.lease.holder();
+        Swap {
+            key: key.clone(),
+            condition: self.condition(),
+            write: Write::Put(next.lease.to_text()),
+            attachment: next.attachment.clone(),
+            ttl: next.ttl,
+            ephemeral: holder.is_some_and(|holder| holder.crash_witness),
+            confirmed: holder.is_some(),
+        }
     }
 
     /// The condition under which this state may be changed.

@@ -7,13 +7,22 @@ use crate::{
     Severity, StoreError, StoreErrorKind, Verb, Watch, bounds,
     driver::{
         Collection, Condition, Driver, DriverError, Entry, Found, Key, Listed, Liveness, Swap, Swapped,
-        Version, Write, link::Limits,
+        Version, link::Limits,
     },
     lease::{Decision, Lease, Next, Owner},
     listing::{Paged, PruneOptions, Pruned},
+    store::{ShareMode, Sharers},
 };
-use futures_util::{TryStreamExt, future::join_all};
-use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
+use futures_util::{
+    TryStreamExt,
+    future::{join, join_all},
+};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// How often a change is decided again because another client wrote first. Each time, that other client made progress.
 const MAX_ATTEMPTS: usize = 64;
@@ -44,11 +53,7 @@ impl<D: Driver> Shared<D> {
         // Whether `seen` was just read from the store. A remembered state may be outdated.
         let mut is_certain = false;
         for _ in 0..MAX_ATTEMPTS {
-            if verb == Verb::Acquire && seen.version.is_none() && self.clock_floor().is_none() {
-                // Its entry may have been deleted. Where fences are counted, only the marks then show how far they were.
-                let highest = self.highest_mark(name).await.map_err(|error| error.with_unknown(false))?;
-                Arc::make_mut(&mut seen.lease).fence = highest;
-            }
+            self.recover_counter(name, verb, &mut seen).await?;
             let (swap, next, answer) = match decide(&seen.lease, seen.liveness) {
                 Decision::Answer(answer) if is_certain => return Ok(answer),
                 Decision::Refuse(kind) if is_certain => return Err(kind.into()),
@@ -63,7 +68,7 @@ impl<D: Driver> Shared<D> {
                 },
                 Decision::Write(next, answer) => {
                     self.pace(&seen, &next).await;
-                    (write_swap(&key, &seen, &next), Some(next), answer)
+                    (seen.swap_to(&key, &next), Some(next), answer)
                 }
             };
             let ttl = swap.ttl;
@@ -94,6 +99,21 @@ impl<D: Driver> Shared<D> {
             }
         }
         Err(DriverError::refused(StoreErrorKind::Locked(Duration::ZERO)))
+    }
+
+    /// Prepares the first term of a lease that has no entry.
+    pub(super) async fn recover_counter(
+        &self,
+        name: &LeaseName,
+        verb: Verb,
+        seen: &mut Snapshot,
+    ) -> Result<(), DriverError> {
+        if verb == Verb::Acquire && seen.version.is_none() && self.clock_floor().is_none() {
+            // Its entry may have been deleted. Where fences are counted, only the marks then show how far they were.
+            let highest = self.highest_mark(name).await.map_err(|error| error.with_unknown(false))?;
+            Arc::make_mut(&mut seen.lease).fence = highest;
+        }
+        Ok(())
     }
 
     /// Revokes a grant that too few copies of the store have. The note and the reservation that it consumed are restored, but its fence
@@ -149,7 +169,7 @@ impl<D: Driver> Shared<D> {
     ///
     /// The write is made on condition that the previous term is still the last, so the pause lies between the two, whichever
     /// processes have them. It does not wait for the clock to catch up, because that may have been set back by hours.
-    async fn pace(&self, seen: &Snapshot, next: &Next) {
+    pub(super) async fn pace(&self, seen: &Snapshot, next: &Next) {
         let is_new_term = next.lease.holder().is_some() && next.lease.fence > seen.lease.fence;
         let is_ahead = |(fence, floor): (Fence, Fence)| fence.get() > floor.get() + 1 + MAX_LEAD;
         if is_new_term && next.lease.fence.zip(self.clock_floor()).is_some_and(is_ahead) {
@@ -164,7 +184,7 @@ impl<D: Driver> Shared<D> {
     }
 
     /// Checks a request, and adds what this store knows.
-    fn prepare(&self, request: &AcquireRequest) -> Result<AcquireRequest, DriverError> {
+    pub(super) fn prepare(&self, request: &AcquireRequest) -> Result<AcquireRequest, DriverError> {
         self.check_ttl(request.ttl)?;
         if let Some(limits) = self.driver.limits() {
             limits.follow(request.ttl);
@@ -181,6 +201,10 @@ impl<D: Driver> Shared<D> {
     }
 
     async fn acquire(&self, request: &AcquireRequest) -> Result<Acquire, DriverError> {
+        if request.attempt.is_shared() {
+            // An id of the caller's own making has the mark by chance. This refusal asks for a fresh attempt.
+            return Err(StoreErrorKind::SpentAttempt.into());
+        }
         let request = self.prepare(request)?;
         let decide = |lease: &Lease, liveness| lease.acquire(liveness, self.driver.time(), &request);
         let answer = self.try_to_change(&request.name, Verb::Acquire, decide).await?;
@@ -208,7 +232,7 @@ impl<D: Driver> Shared<D> {
         let (released, next, granted) =
             seen.lease.release_and_acquire(seen.liveness, self.driver.time(), (claim, options), &request)?;
         self.pace(&seen, &next).await;
-        let acquired = match self.swap(write_swap(&key, &seen, &next)).await {
+        let acquired = match self.swap(seen.swap_to(&key, &next)).await {
             Ok(Swapped::Done(version)) => {
                 let seen = Snapshot::new(Arc::new(next.lease), Some(version), Liveness::Live(request.ttl));
                 self.cache.remember(name, seen.into_ours());
@@ -265,8 +289,33 @@ impl<D: Driver> Shared<D> {
         Note::new(from, bytes).map(Some).map_err(|error| corrupt(error.to_string()))
     }
 
-    /// Extends all leases that are still as last seen, which is the usual case, in one batch. The others are changed one by one.
+    /// The sharers of each lease need a write of their own, which is sent beside the batch of the exclusive holders.
     async fn renew(&self, renewals: &[Renewal]) -> Vec<Renew> {
+        let is_shared =
+            |renewal: &Renewal| renewal.claim.attempt.is_shared() && self.check_ttl(renewal.ttl).is_ok();
+        let mut exclusive = Vec::with_capacity(renewals.len());
+        let mut shared: BTreeMap<&LeaseName, Vec<&Renewal>> = BTreeMap::new();
+        for renewal in renewals {
+            if is_shared(renewal) {
+                shared.entry(&renewal.claim.name).or_default().push(renewal);
+            } else {
+                exclusive.push(renewal);
+            }
+        }
+        let sharers = join_all(shared.iter().map(|(name, renewals)| self.renew_shared(name, renewals)));
+        let (exclusive, sharers) = join(self.renew_exclusive(&exclusive), sharers).await;
+
+        let mut exclusive = exclusive.into_iter();
+        let mut sharers: BTreeMap<_, _> =
+            shared.into_keys().cloned().zip(sharers.into_iter().map(Vec::into_iter)).collect();
+        let answer = |renewal: &Renewal| {
+            if is_shared(renewal) { sharers.get_mut(&renewal.claim.name)?.next() } else { exclusive.next() }
+        };
+        renewals.iter().map_while(answer).collect()
+    }
+
+    /// Extends all leases that are still as last seen, which is the usual case, in one batch. The others are changed one by one.
+    async fn renew_exclusive(&self, renewals: &[&Renewal]) -> Vec<Renew> {
         let mut answers: Vec<Option<Renew>> = vec![None; renewals.len()];
         let (mut swaps, mut places) =
             (Vec::with_capacity(renewals.len()), Vec::with_capacity(renewals.len()));
@@ -385,19 +434,6 @@ impl<D: Driver> Shared<D> {
     }
 }
 
-fn write_swap(key: &Key, seen: &Snapshot, next: &Next) -> Swap {
-    let holder = next.lease.holder();
-    Swap {
-        key: key.clone(),
-        condition: seen.condition(),
-        write: Write::Put(next.lease.to_text()),
-        attachment: next.attachment.clone(),
-        ttl: next.ttl,
-        ephemeral: holder.is_some_and(|holder| holder.crash_witness),
-        confirmed: holder.is_some(),
-    }
-}
-
 impl<D: Driver> LeaseStore for DriverStore<D> {
     fn address(&self) -> &str {
         self.shared.driver.address()
@@ -431,11 +467,29 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
         })
     }
 
+    fn share<'a>(&'a self, request: &'a AcquireRequest, mode: ShareMode) -> BoxFuture<'a, Acquire> {
+        Box::pin(async move {
+            let answer = self.shared.share(request, mode).await;
+            answer.unwrap_or_else(|error| self.shared.failure_outcome(error, Verb::Acquire, &request.name))
+        })
+    }
+
+    fn sharers<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
+        Box::pin(async move {
+            let seen = self.shared.get(name, &Key::lease(name)).await;
+            seen.map(|seen| seen.lease.sharers(seen.liveness))
+                .map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))
+        })
+    }
+
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {
         Box::pin(self.shared.renew(renewals))
     }
 
     fn release<'a>(&'a self, claim: &'a Claim, options: &'a ReleaseOptions) -> BoxFuture<'a, Release> {
+        if claim.attempt.is_shared() {
+            return Box::pin(self.shared.leave_shared(claim, options, None));
+        }
         let decide = |lease: &Lease, liveness| lease.release(liveness, claim, options);
         Box::pin(self.shared.change(&claim.name, Verb::Release, decide))
     }
@@ -446,6 +500,9 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
         options: &'a ReleaseOptions,
         floor: Fence,
     ) -> BoxFuture<'a, Release> {
+        if claim.attempt.is_shared() {
+            return Box::pin(self.shared.leave_shared(claim, options, Some(floor)));
+        }
         let decide = move |lease: &Lease, liveness| {
             let mut decision = lease.release(liveness, claim, options);
             if let Decision::Write(next, _) = &mut decision {

@@ -115,6 +115,10 @@ impl Lease {
         if liveness == Liveness::Expired || !self.is_held_by(claim) {
             return Decision::Answer(Release::NotHolder(self.not_holder(liveness)));
         }
+        self.end_by_release(options)
+    }
+
+    pub(super) fn end_by_release(&self, options: &ReleaseOptions) -> Decision<Release> {
         let fate = if options.successor.is_some() { Predecessor::HandedOff } else { Predecessor::Released };
         // A term that did no work leaves the state as it found it.
         let work = if options.unused { self.predecessor.work() } else { options.work };
@@ -204,6 +208,7 @@ impl Lease {
             predecessor: fate(Ended { fence, replica: holder.replica.clone(), work, trace }),
             spent: std::iter::once(holder.attempt).chain(self.spent.first().copied()).collect(),
             note: None,
+            shared: None,
         }
     }
 
@@ -230,7 +235,7 @@ impl Lease {
     }
 }
 
-fn grant_answer(request: &AcquireRequest, fence: Fence, predecessor: &Predecessor) -> Acquire {
+pub(super) fn grant_answer(request: &AcquireRequest, fence: Fence, predecessor: &Predecessor) -> Acquire {
     let predecessor = predecessor.clone();
     Acquire::Granted(Granted {
         claim: request.granted(fence),
@@ -240,6 +245,11 @@ fn grant_answer(request: &AcquireRequest, fence: Fence, predecessor: &Predecesso
     })
 }
 
-fn held_answer(by: &ReplicaId, fence: Fence, liveness: Liveness, reserved: bool) -> Decision<Acquire> {
+pub(super) fn held_answer(
+    by: &ReplicaId,
+    fence: Fence,
+    liveness: Liveness,
+    reserved: bool,
+) -> Decision<Acquire> {
     Decision::Answer(Acquire::Held(Held { by: by.clone(), fence, remaining: liveness.left(), reserved }))
 }

@@ -1,7 +1,8 @@
 //! The stored form of a lease: JSON, so that operators can read it with the store's own tools.
 
-use super::Lease;
-use crate::format::Format;
+use super::{Holder, Lease, Owner, sharing::SharedTerm};
+use crate::{AttemptId, Fence, Predecessor, ReplicaId, TraceContext, format::Format};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 impl Lease {
@@ -27,5 +28,77 @@ impl Lease {
 
     fn validate(self) -> Result<Self, String> {
         if self.fence.is_some() { Ok(self) } else { Err("it has no fence token".to_owned()) }
+    }
+}
+
+/// A [`Lease`] with its sharers inside of its holder, whose public type has no room for them.
+///
+/// Earlier releases drop an unknown field there when the term ends. They would keep one at the top, and a sharer would then join an
+/// exclusive term.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Lease", expecting = "struct Lease")]
+pub(super) struct StoredLease {
+    v: Format,
+    fence: Option<Fence>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    owner: StoredOwner,
+    #[serde(default, skip_serializing_if = "is_default")]
+    predecessor: Predecessor,
+    #[serde(default, skip_serializing_if = "is_default")]
+    spent: Vec<AttemptId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    note: Option<Fence>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum StoredOwner {
+    #[default]
+    Nobody,
+    Successor(ReplicaId),
+    Holder {
+        replica: ReplicaId,
+        attempt: AttemptId,
+        #[serde(default, skip_serializing_if = "is_default")]
+        since: Option<u64>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        crash_witness: bool,
+        #[serde(default, skip_serializing_if = "TraceContext::is_none")]
+        trace: TraceContext,
+        #[serde(default, skip_serializing_if = "is_default")]
+        inherited: Option<Fence>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        shared: Option<Arc<SharedTerm>>,
+    },
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl From<Lease> for StoredLease {
+    fn from(Lease { format, fence, owner, predecessor, spent, note, shared }: Lease) -> Self {
+        let owner = match owner {
+            Owner::Nobody => StoredOwner::Nobody,
+            Owner::Successor(successor) => StoredOwner::Successor(successor),
+            Owner::Holder(Holder { replica, attempt, since, crash_witness, trace, inherited }) => {
+                StoredOwner::Holder { replica, attempt, since, crash_witness, trace, inherited, shared }
+            }
+        };
+        Self { v: format, fence, owner, predecessor, spent, note }
+    }
+}
+
+impl From<StoredLease> for Lease {
+    fn from(StoredLease { v, fence, owner, predecessor, spent, note }: StoredLease) -> Self {
+        let vacant = Self { format: v, fence, owner: Owner::Nobody, predecessor, spent, note, shared: None };
+        match owner {
+            StoredOwner::Nobody => vacant,
+            StoredOwner::Successor(successor) => Self { owner: Owner::Successor(successor), ..vacant },
+            StoredOwner::Holder { replica, attempt, since, crash_witness, trace, inherited, shared } => {
+                let holder = Holder { replica, attempt, since, crash_witness, trace, inherited };
+                Self { owner: Owner::Holder(holder), shared, ..vacant }
+            }
+        }
     }
 }

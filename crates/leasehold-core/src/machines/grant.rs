@@ -26,7 +26,11 @@ use std::{
 /// The process may still be paused between the check and the write that follows. Only a resource that compares fence
 /// tokens is safe then.
 #[derive(Clone)]
-pub struct Grant(Arc<Shared>);
+pub struct Grant {
+    own: Arc<Shared>,
+    /// The grants of all leases, if one work holds several.
+    all: Option<Arc<[Self]>>,
+}
 
 struct Shared {
     claim: Claim,
@@ -46,6 +50,7 @@ pub struct Permit {
     until: Moment,
     // A permit is `Copy`, so it cannot have the name of its lease.
     name_hash: u64,
+    is_shared: bool,
 }
 
 fn hash(name: &LeaseName) -> u64 {
@@ -53,6 +58,10 @@ fn hash(name: &LeaseName) -> u64 {
 }
 
 impl Permit {
+    pub(crate) const fn is_of_sharer(self) -> bool {
+        self.is_shared
+    }
+
     pub(crate) fn is_from(self, lease: &LeaseName) -> bool {
         self.name_hash == hash(lease)
     }
@@ -111,13 +120,14 @@ impl GrantWriter {
     /// Creates the grant of `claim`, which is trusted until the given moment of `clock`.
     #[must_use]
     pub fn new(claim: Claim, trusted_until: Moment, clock: Arc<dyn Clock>) -> Self {
-        Self(Grant(Arc::new(Shared {
+        let own = Arc::new(Shared {
             name_hash: hash(&claim.name),
             claim,
             clock,
             trusted_until: AtomicU64::new(trusted_until.as_nanos()),
             cause: OnceLock::new(),
-        })))
+        });
+        Self(Grant { own, all: None })
     }
 
     /// The grant of this writer.
@@ -129,15 +139,15 @@ impl GrantWriter {
     /// Moves the deadline after a successful renewal. The deadline never moves back. A grant that has ended stays
     /// ended.
     pub fn extend(&self, until: Moment) {
-        let _ = self.0.0.trusted_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, |now| {
+        let _ = self.0.own.trusted_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, |now| {
             (now != OVER && now < until.as_nanos()).then(|| until.as_nanos())
         });
     }
 
     /// Ends the grant. Every later check fails. If this is called again, the first cause stays.
     pub fn end(&self, cause: LostCause) {
-        let _ = self.0.0.cause.set(cause);
-        self.0.0.trusted_until.store(OVER, Ordering::Release);
+        let _ = self.0.own.cause.set(cause);
+        self.0.own.trusted_until.store(OVER, Ordering::Release);
     }
 }
 
@@ -149,40 +159,56 @@ impl std::ops::Deref for GrantWriter {
 }
 
 impl Grant {
+    /// The same claim, trusted only while all of these are. It must be among them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limited_by(&self, all: Arc<[Self]>) -> Self {
+        Self { own: self.own.clone(), all: Some(all) }
+    }
+
+    /// The grant whose trust ends first. Among those that have ended, one that was lost explains the others.
+    fn weakest(&self) -> &Shared {
+        let Some(all) = &self.all else { return &self.own };
+        let order =
+            |grant: &&Self| (grant.trusted_until(), grant.cause().is_some_and(LostCause::is_voluntary));
+        &all.iter().min_by_key(order).unwrap_or(self).own
+    }
+
     /// The fence token, to be sent with every write.
     #[must_use]
     pub fn fence(&self) -> Fence {
-        self.0.claim.fence
+        self.own.claim.fence
     }
 
     /// The lease.
     #[must_use]
     pub fn name(&self) -> &LeaseName {
-        &self.0.claim.name
+        &self.own.claim.name
     }
 
     /// The replica that holds the lease, which is this one.
     #[must_use]
     pub fn replica(&self) -> &ReplicaId {
-        &self.0.claim.replica
+        &self.own.claim.replica
     }
 
     /// The claim.
     #[must_use]
     pub fn claim(&self) -> &Claim {
-        &self.0.claim
+        &self.own.claim
     }
 
     /// The present end of trust.
     #[must_use]
     pub fn trusted_until(&self) -> Moment {
-        Moment::from_nanos(self.0.trusted_until.load(Ordering::Acquire))
+        let own = Moment::from_nanos(self.own.trusted_until.load(Ordering::Acquire));
+        self.all.as_ref().map_or(own, |all| all.iter().map(Self::trusted_until).fold(own, Moment::min))
     }
 
     /// How long the claim can be trusted without another renewal. Zero if it is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.trusted_until().since(self.0.clock.now())
+        self.trusted_until().since(self.own.clock.now())
     }
 
     /// Checks that the claim can be trusted now. Call this before each unit of work, and send the fence token with
@@ -192,8 +218,13 @@ impl Grant {
     /// [`Lost`] if the claim can no longer be trusted.
     pub fn check(&self) -> Result<Permit, Lost> {
         let until = self.trusted_until();
-        if self.0.clock.now() < until {
-            Ok(Permit { fence: self.fence(), until, name_hash: self.0.name_hash })
+        if self.own.clock.now() < until {
+            Ok(Permit {
+                fence: self.fence(),
+                until,
+                name_hash: self.own.name_hash,
+                is_shared: self.claim().attempt.is_shared(),
+            })
         } else {
             Err(self.to_lost())
         }
@@ -223,18 +254,22 @@ impl Grant {
     /// Why the term is over, if it is.
     #[must_use]
     pub fn cause(&self) -> Option<&LostCause> {
-        self.0.cause.get()
+        self.weakest().cause.get()
     }
 
     #[cold]
     fn to_lost(&self) -> Lost {
-        let cause = self.cause().cloned().unwrap_or(LostCause::Expired);
-        Lost { name: self.name().clone(), fence: self.fence(), cause }
+        let Shared { claim, cause, .. } = self.weakest();
+        Lost {
+            name: claim.name.clone(),
+            fence: claim.fence,
+            cause: cause.get().cloned().unwrap_or(LostCause::Expired),
+        }
     }
 }
 
 impl fmt::Debug for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Grant({}, trusted until {:?})", self.0.claim, self.trusted_until())
+        write!(f, "Grant({}, trusted until {:?})", self.own.claim, self.trusted_until())
     }
 }

@@ -20,13 +20,36 @@ pub struct AttemptId([u8; 16]);
 #[error("an attempt id must have 32 hexadecimal digits")]
 pub struct AttemptIdError;
 
+/// The end of the id of a sharer's attempt or roster entry.
+const SHARED_MARK: [u8; 3] = *b"shr";
+
 impl AttemptId {
     /// A fresh id from the operating system's random number generator.
     ///
     /// If that generator fails, which no supported system does after boot.
     #[must_use]
     pub fn random() -> Self {
-        Self(nonce::random().to_be_bytes())
+        loop {
+            let id = Self(nonce::random().to_be_bytes());
+            if !id.is_shared() {
+                return id;
+            }
+        }
+    }
+
+    /// The same id, marked as that of a sharer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_shared(mut self) -> Self {
+        self.0[16 - SHARED_MARK.len()..].copy_from_slice(&SHARED_MARK);
+        self
+    }
+
+    /// Whether it is the attempt or the roster entry of a sharer. A [random](Self::random) id never is.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.0.ends_with(&SHARED_MARK)
     }
 
     /// An id from its 16 bytes, as stored.

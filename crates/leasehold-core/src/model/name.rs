@@ -182,7 +182,23 @@ impl From<std::convert::Infallible> for NameError {
     }
 }
 
+/// The name under which the sharers of a term hold its lease.
+const SHARED: &str = "(shared)";
+
 impl ReplicaId {
+    /// The holder of every shared term.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared() -> Self {
+        Self(SHARED.into())
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.as_str() == SHARED
+    }
+
     /// An id of the form `process id-8 hex digits`, for a process without a configured name.
     ///
     /// # Panics

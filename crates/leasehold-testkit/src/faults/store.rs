@@ -6,7 +6,9 @@ use leasehold_core::{
     Acquire, AcquireRequest, Admit, BoxFuture, Candidacy, Capabilities, Claim, Fence, FenceChecks, Finding,
     Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError,
-    StoreErrorKind, Verb, Watch, sync::lock,
+    StoreErrorKind, Verb, Watch,
+    store::{ShareMode, Sharers},
+    sync::lock,
 };
 use std::{
     sync::{Arc, Mutex},
@@ -193,6 +195,24 @@ impl LeaseStore for FaultyStore {
 
     fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
         Box::pin(self.ask(request, true))
+    }
+
+    fn share<'a>(&'a self, request: &'a AcquireRequest, mode: ShareMode) -> BoxFuture<'a, Acquire> {
+        Box::pin(async move {
+            let store = self.store.clone();
+            let same = request.clone();
+            let later = async move { drop(store.share(&same, mode).await) };
+            let share = || self.store.share(request, mode);
+            let (mut answer, fault) =
+                self.around_or_later(Verb::Acquire, Some(&request.name), share, later, acquire_failed).await;
+            skew_answer(&mut answer, &fault);
+            self.faults.before_answer(Some(&answer)).await;
+            answer
+        })
+    }
+
+    fn sharers<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
+        Box::pin(self.around_result(Verb::Inspect, Some(name), || self.store.sharers(name)))
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {

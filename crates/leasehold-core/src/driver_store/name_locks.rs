@@ -1,0 +1,24 @@
+//! Lets the sharers of one process join and leave one after the other. Each then knows the entry, and needs a single swap.
+
+use crate::{LeaseName, sync::lock};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
+use tokio::sync::OwnedMutexGuard;
+
+#[derive(Default)]
+pub(super) struct NameLocks(Mutex<HashMap<LeaseName, Arc<tokio::sync::Mutex<()>>>>);
+
+impl NameLocks {
+    pub(super) fn lock(&self, name: &LeaseName) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+        let mut locks = lock(&self.0);
+        // Unused locks are dropped before the map would grow.
+        if locks.len() == locks.capacity() {
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            let used = locks.len();
+            locks.reserve(used);
+        }
+        locks.entry(name.clone()).or_default().clone().lock_owned()
+    }
+}

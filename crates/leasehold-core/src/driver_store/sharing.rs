@@ -1,0 +1,122 @@
+//! The operations of sharers, who all write the one entry of their lease.
+
+use super::{Shared, cache::Snapshot};
+use crate::{
+    Acquire, AcquireRequest, Claim, Fence, LeaseName, Release, ReleaseOptions, Renew, Renewal,
+    StoreErrorKind, Verb,
+    driver::{Driver, DriverError, Key, Liveness, Swap, Swapped, link::backoff},
+    lease::{Decision, Lease},
+    store::ShareMode,
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// How often a change is decided again because another sharer wrote first.
+const MAX_ATTEMPTS: usize = 128;
+/// After this many conflicts in a row, a change pauses. Without pauses, n sharers that come together would send n² / 2 swaps.
+const CONFLICTS_BEFORE_PAUSE: usize = 3;
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+impl<D: Driver> Shared<D> {
+    pub(super) async fn share(
+        &self,
+        request: &AcquireRequest,
+        mode: ShareMode,
+    ) -> Result<Acquire, DriverError> {
+        if !request.attempt.is_shared() {
+            return Err(StoreErrorKind::Config("the attempt is not that of a sharer".into()).into());
+        }
+        let _lock = self.sharers.lock(&request.name).await;
+        let new_floor = self.prepare(request)?.floor;
+        let decide = |seen: &Snapshot, _: Option<&Lease>| {
+            seen.lease.share(seen.liveness, self.driver.time(), request, mode, new_floor)
+        };
+        self.change_shared(&request.name, Verb::Acquire, decide).await
+    }
+
+    /// Renews sharers of one lease. It does not wait for this process's other sharers, because their writes count for it.
+    pub(super) async fn renew_shared(&self, name: &LeaseName, renewals: &[&Renewal]) -> Vec<Renew> {
+        let decide = |seen: &Snapshot, first_conflict: Option<&Lease>| {
+            seen.lease.renew_shared(seen.liveness, renewals, first_conflict)
+        };
+        let answers = self.change_shared(name, Verb::Renew, decide).await;
+        answers.unwrap_or_else(|error| vec![self.failure_outcome(error, Verb::Renew, name); renewals.len()])
+    }
+
+    /// The counter is raised to `floor` only if the term ends, because it is the token of the other sharers.
+    pub(super) async fn leave_shared(
+        &self,
+        claim: &Claim,
+        options: &ReleaseOptions,
+        floor: Option<Fence>,
+    ) -> Release {
+        let _lock = self.sharers.lock(&claim.name).await;
+        let decide = |seen: &Snapshot, _: Option<&Lease>| {
+            let mut decision = seen.lease.leave_shared(seen.liveness, claim, options);
+            if let Decision::Write(next, _) = &mut decision
+                && next.lease.holder().is_none()
+            {
+                next.lease.fence = next.lease.fence.max(floor);
+            }
+            decision
+        };
+        let answer = self.change_shared(&claim.name, Verb::Release, decide).await;
+        answer.unwrap_or_else(|error| self.failure_outcome(error, Verb::Release, &claim.name))
+    }
+
+    /// Decides on the last known state and swaps, again after each conflict. `decide` is also given the state of the first conflict.
+    ///
+    /// Unlike the change of an exclusive holder, this expects conflicts, and never extends or revokes.
+    async fn change_shared<A>(
+        &self,
+        name: &LeaseName,
+        verb: Verb,
+        decide: impl Fn(&Snapshot, Option<&Lease>) -> Decision<A> + Send + Sync,
+    ) -> Result<A, DriverError> {
+        let key = Key::lease(name);
+        let begun = Instant::now();
+        let mut seen = self.cache.recall(name);
+        let mut is_certain = false;
+        let mut first_conflict: Option<Arc<Lease>> = None;
+        for attempt in 1..=MAX_ATTEMPTS {
+            self.recover_counter(name, verb, &mut seen).await?;
+            let (next, answer) = match decide(&seen, first_conflict.as_deref()) {
+                Decision::Write(next, answer) => (next, answer),
+                _ if !is_certain => {
+                    seen = self.get(name, &key).await?;
+                    is_certain = true;
+                    continue;
+                }
+                Decision::Answer(answer) => return Ok(answer),
+                Decision::Refuse(kind) => return Err(kind.into()),
+                Decision::Extend(..) => return Err(StoreErrorKind::Other.into()),
+            };
+            self.pace(&seen, &next).await;
+            // Only a join needs copies, as only a grant does.
+            let swap = Swap { confirmed: verb == Verb::Acquire, ..seen.swap_to(&key, &next) };
+            match self.swap(swap).await.inspect_err(|_| self.cache.forget(name))? {
+                Swapped::Done(version) => {
+                    let liveness = next.ttl.map_or(Liveness::Expired, Liveness::Live);
+                    self.cache.remember(name, Snapshot::new(Arc::new(next.lease), Some(version), liveness));
+                    return Ok(answer);
+                }
+                // Others may rely on the term, so it is not revoked. The caller repeats its attempt, or removes its seat.
+                Swapped::Unconfirmed(_, kind) => {
+                    self.cache.forget(name);
+                    return Err(DriverError::unknown(kind));
+                }
+                Swapped::Conflict(entry) => {
+                    seen = self.read(&key, entry.as_ref())?;
+                    self.cache.remember(name, seen.clone());
+                    is_certain = true;
+                    first_conflict.get_or_insert_with(|| seen.lease.clone());
+                }
+            }
+            if verb != Verb::Renew && attempt % CONFLICTS_BEFORE_PAUSE == 0 {
+                let longest = (begun.elapsed() * 2).min(LONGEST_PAUSE);
+                tokio::time::sleep(backoff(longest, longest).jitter(longest)).await;
+            }
+        }
+        Err(DriverError::refused(StoreErrorKind::Locked(begun.elapsed())))
+    }
+}

@@ -1,0 +1,202 @@
+//! The changes of a *shared* term, which has several holders, one fence token and one ttl.
+//!
+//! Each holder, a *sharer*, has a *seat* in the lease's entry. Seats only serve to end the term before its expiry. Safety rests on two rules:
+//!
+//! 1. Every change is a write, never an extension. So each is sent after the one before it was applied, and a late one cannot shorten
+//!    another sharer's time.
+//! 2. Every write that keeps the term gives it the whole `ttl_ms`, which never shrinks.
+
+use super::{
+    Lease,
+    change::{Decision, Next, grant_answer, held_answer},
+};
+use crate::{
+    Acquire, AcquireRequest, AttemptId, Claim, Fence, Release, ReleaseOptions, Renew, Renewal, ReplicaId,
+    StoreErrorKind,
+    driver::{Attachment, Liveness},
+    store::{ShareMode, Sharers},
+};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// No seat is added beyond this size. An entry may have 4,096 bytes, and its numbers still grow.
+const MAX_SEATED_BYTES: usize = 4_000;
+
+/// What the holder of a shared term stands for.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct SharedTerm {
+    /// The longest ttl of all who have joined.
+    ttl_ms: u64,
+    /// Counts the writes of this term.
+    writes: u64,
+    seats: BTreeMap<AttemptId, ReplicaId>,
+    /// Whether somebody has joined without a seat. The term then ends only by expiry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    more: bool,
+}
+
+impl SharedTerm {
+    const fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl_ms)
+    }
+
+    fn raise_ttl(&mut self, ttl: Duration) {
+        self.ttl_ms = self.ttl_ms.max(u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX));
+    }
+}
+
+impl Lease {
+    /// Decides a sharer's request. A new term gets a fence above `new_floor`, which is at least the floor of the request.
+    pub(crate) fn share(
+        &self,
+        liveness: Liveness,
+        now: Option<u64>,
+        request: &AcquireRequest,
+        mode: ShareMode,
+        new_floor: Option<Fence>,
+    ) -> Decision<Acquire> {
+        if self.spent.contains(&holder_attempt(request.attempt)) {
+            return Decision::Refuse(StoreErrorKind::SpentAttempt);
+        }
+        let Some((term, fence)) = self.shared_term(liveness).zip(self.fence) else {
+            return self.begin_shared(liveness, now, request, new_floor);
+        };
+        let is_repeated = term.seats.contains_key(&request.attempt);
+        // Resources refuse the token of an outranked term, and newcomers would keep that term alive for ever.
+        let is_outranked = request.floor > Some(fence);
+        if !is_repeated && (mode == ShareMode::BeginOnly || is_outranked) {
+            return held_answer(&ReplicaId::shared(), fence, liveness, false);
+        }
+        let mut term = term.clone();
+        term.raise_ttl(request.ttl);
+        term.seats.insert(request.attempt, request.replica.clone());
+        let mut next = self.keep_shared(term.clone());
+        if !is_repeated && next.lease.to_text().len() > MAX_SEATED_BYTES {
+            term.seats.remove(&request.attempt);
+            term.more = true;
+            next = self.keep_shared(term);
+        }
+        Decision::Write(next, grant_answer(request, fence, &self.predecessor))
+    }
+
+    /// The term begins like any other, but for a holder that is no replica. So every release takes it for held.
+    fn begin_shared(
+        &self,
+        liveness: Liveness,
+        now: Option<u64>,
+        request: &AcquireRequest,
+        floor: Option<Fence>,
+    ) -> Decision<Acquire> {
+        let holder = AcquireRequest {
+            replica: ReplicaId::shared(),
+            attempt: holder_attempt(request.attempt),
+            floor,
+            crash_witness: false,
+            ..request.clone()
+        };
+        match self.acquire(liveness, now, &holder) {
+            Decision::Write(begun, Acquire::Granted(granted)) => {
+                let mut term = SharedTerm::default();
+                term.raise_ttl(request.ttl);
+                term.seats.insert(request.attempt, request.replica.clone());
+                let mut next = begun.lease.keep_shared(term);
+                next.attachment = begun.attachment;
+                Decision::Write(next, grant_answer(request, granted.claim.fence, &granted.predecessor))
+            }
+            refusal => refusal,
+        }
+    }
+
+    /// Decides the renewals of any number of sharers as one write.
+    ///
+    /// `first_conflict` is the state that has made their first write fail. The write after that one was applied after these renewals
+    /// began, so the next was also *sent* after that, and counts for them. Otherwise a distant sharer would lose to busy neighbours.
+    pub(crate) fn renew_shared(
+        &self,
+        liveness: Liveness,
+        renewals: &[&Renewal],
+        first_conflict: Option<&Self>,
+    ) -> Decision<Vec<Renew>> {
+        let mut longest = None;
+        let mut answers = Vec::new();
+        for Renewal { claim, ttl } in renewals {
+            if self.is_shared_by(liveness, claim) {
+                longest = longest.max(Some(*ttl));
+                answers.push(Renew::Renewed { remaining: *ttl });
+            } else {
+                answers.push(Renew::NotHolder(self.not_holder(liveness)));
+            }
+        }
+        let Some((term, longest)) = self.shared_term(liveness).zip(longest) else {
+            return Decision::Answer(answers);
+        };
+        if let Some(first) = first_conflict
+            && first.owner == self.owner
+            && first.shared.as_ref().is_some_and(|first| term.writes.saturating_sub(first.writes) >= 2)
+            && term.ttl() >= longest
+        {
+            return Decision::Answer(answers);
+        }
+        let mut term = term.clone();
+        term.raise_ttl(longest);
+        Decision::Write(self.keep_shared(term), answers)
+    }
+
+    /// Decides the release of a sharer. The last one ends the term.
+    pub(crate) fn leave_shared(
+        &self,
+        liveness: Liveness,
+        claim: &Claim,
+        options: &ReleaseOptions,
+    ) -> Decision<Release> {
+        let mut term = match self.shared_term(liveness) {
+            Some(term) if self.is_shared_by(liveness, claim) => term.clone(),
+            _ => return Decision::Answer(Release::NotHolder(self.not_holder(liveness))),
+        };
+        if term.seats.remove(&claim.attempt).is_none() {
+            return Decision::Answer(Release::Released);
+        }
+        if term.more || !term.seats.is_empty() {
+            return Decision::Write(self.keep_shared(term), Release::Released);
+        }
+        // Sharers repair nothing, so the next term is told what this one was told.
+        self.end_by_release(&ReleaseOptions {
+            unused: true,
+            trace: options.trace.clone(),
+            ..ReleaseOptions::default()
+        })
+    }
+
+    /// Who has joined the live term, if it is shared.
+    pub(crate) fn sharers(&self, liveness: Liveness) -> Option<Sharers> {
+        let term = self.shared_term(liveness)?;
+        let mut seats: Vec<_> = term.seats.values().cloned().collect();
+        seats.sort();
+        Some(Sharers { fence: self.fence?, seats, has_more: term.more })
+    }
+
+    fn shared_term(&self, liveness: Liveness) -> Option<&SharedTerm> {
+        if liveness.is_live() { self.shared.as_deref() } else { None }
+    }
+
+    fn is_shared_by(&self, liveness: Liveness, claim: &Claim) -> bool {
+        let has_joined = |term: &SharedTerm| term.more || term.seats.contains_key(&claim.attempt);
+        self.fence == Some(claim.fence) && self.shared_term(liveness).is_some_and(has_joined)
+    }
+
+    /// Every write that keeps a shared term is made here.
+    fn keep_shared(&self, mut term: SharedTerm) -> Box<Next> {
+        term.writes = term.writes.saturating_add(1);
+        let ttl = Some(term.ttl());
+        let lease = Self { shared: Some(Arc::new(term)), ..self.clone() };
+        Box::new(Next { lease, ttl, attachment: Attachment::Keep })
+    }
+}
+
+/// The holder's attempt begins like the first sharer's, so that queues see which waiter was served. It must differ from it, or the
+/// undoing of that attempt would release everyone.
+fn holder_attempt(first: AttemptId) -> AttemptId {
+    let mut bytes = *first.as_bytes();
+    bytes[15] = !bytes[15];
+    AttemptId::from_bytes(bytes)
+}
