@@ -14,7 +14,7 @@ use crate::{
     term::ClaimState,
 };
 use leasehold_core::{
-    AcquireRequest, AttemptId, Fence, GrantWriter, Granted, LeaseName, Moment, Timing, TraceContext,
+    AcquireRequest, AttemptId, Fence, GrantWriter, Granted, LeaseName, Moment, Timing, TraceContext, Writer,
     campaign::{Action, Campaign, Config, Event, Obstacle, Patience},
 };
 use obstacle_log::ObstacleLog;
@@ -95,10 +95,14 @@ impl Acquisition {
         if is_fresh {
             self.attempt = None;
         }
+        let new_attempt = || {
+            let attempt = queue::new_attempt(self.id);
+            if matches!(mode, AcquireMode::Shared(_)) { attempt.into_shared() } else { attempt }
+        };
         let request = AcquireRequest {
             name: self.options.name.clone(),
             replica: self.ctx.replica.clone(),
-            attempt: *self.attempt.get_or_insert_with(|| queue::new_attempt(self.id)),
+            attempt: *self.attempt.get_or_insert_with(new_attempt),
             ttl: self.options.timing.ttl(),
             floor: floor.max(self.ctx.floors.get(&self.options.name)),
             crash_witness: self.options.crash_witness,
@@ -138,13 +142,15 @@ impl Acquisition {
             waited: now.since(self.options.begun),
             trusted: trusted_until.since(now),
         };
-        ctx.events.emit_routine(&claim.name, Some(claim.fence), acquired, self.options.is_quiet);
+        ctx.events.emit_of(&claim, acquired, self.options.is_quiet);
 
         let mut claim = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
         claim.store = Some(Arc::downgrade(ctx.store.shared()));
         claim.predecessor = predecessor;
         claim.inherited = inherited;
-        claim.max_note = ctx.store.capabilities().max_note;
+        if !claim.grant.is_shared() {
+            claim.max_note = ctx.store.capabilities().max_note;
+        }
         claim.acquired_in = std::mem::take(&mut self.answered_in);
         Win { sent, remaining, claim }
     }

@@ -46,6 +46,30 @@ pub enum ConfigError {
         /// The greatest length.
         max: usize,
     },
+    /// A hold has too many names.
+    #[error("a hold may have {max} names, not {names}")]
+    TooManyNames {
+        /// The number of different names.
+        names: usize,
+        /// The highest number.
+        max: usize,
+    },
+    /// A shared hold asks for a crash witness.
+    #[error(
+        "lease {name} cannot be shared with a crash witness, because one crash would end the term of all sharers: turn the option off"
+    )]
+    SharedCrashWitness {
+        /// The lease.
+        name: LeaseName,
+    },
+    /// Work asks for a lease that it holds itself. If neither hold is shared, and the inner one has a single name, this is only logged.
+    #[error(
+        "this work already holds lease {name}, and a hold cannot be nested, upgraded or downgraded: end the outer hold first"
+    )]
+    Nested {
+        /// The lease.
+        name: LeaseName,
+    },
 }
 
 /// A lease was not acquired, or its work did not finish. [`is_unknown`](Self::is_unknown) tells whether the work may have run.

@@ -7,7 +7,8 @@
 //! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
 //! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
 //! | `semaphore` | the same hold, with a choice of leases |
-//! | `nesting` | the warning for work that waits for itself |
+//! | `several` | one work under several holds |
+//! | `nesting` | notices work that waits for itself |
 
 mod handle;
 mod holding;
@@ -16,6 +17,7 @@ mod nesting;
 mod request;
 mod scoped;
 mod semaphore;
+mod several;
 mod task;
 mod waiting;
 
@@ -30,8 +32,8 @@ use crate::{
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::standing::Standings,
-    queue::{Caller, LeaseChoice, Ticket},
-    term::Term,
+    queue::{Access, Caller, Demand, LeaseChoice, Ticket},
+    term::{Term, WorkState},
     worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
 use handle::HoldHandle;
@@ -39,6 +41,7 @@ use holding::WorkSite;
 use inbox::{Inbox, Msg};
 use leasehold_core::{LeaseName, Moment, campaign::Patience};
 use nesting::Nesting;
+use several::{Outcome, Several};
 use std::{sync::Arc, time::Duration};
 use task::HoldTask;
 use tokio::sync::oneshot;
@@ -47,13 +50,18 @@ use tokio::sync::oneshot;
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on all replicas together.
 ///
-/// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning at once. Any wait of
-/// 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info.
+/// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning at once. With
+/// [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`].
+///
+/// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info.
 #[derive(Debug)]
 #[must_use = "a lease is acquired only once `hold` is called"]
 pub struct Lease {
     node: Node,
     wanted: Result<LeaseChoice, ConfigError>,
+    access: Access,
+    /// The further leases of the same work.
+    others: Vec<(LeaseName, Access)>,
     options: LeaseOptions,
     wait: Wait,
 }
@@ -86,11 +94,74 @@ impl Lease {
     lease_option_setters!(options);
 
     fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
-        Self { node, wanted, options: LeaseOptions::default(), wait: Wait::Forever }
+        Self {
+            node,
+            wanted,
+            access: Access::Exclusive,
+            others: Vec::new(),
+            options: LeaseOptions::default(),
+            wait: Wait::Forever,
+        }
     }
 
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
         Self { options, ..Self::new(node, Ok(name.into())) }
+    }
+
+    /// Holds the lease together with other *sharers*, like the readers of a read-write lock. An exclusive hold of the same name runs
+    /// beside none of them. This concerns only the name that was given to [`Node::lease`].
+    ///
+    /// Both kinds wait in one order, so an exclusive caller is never starved. While one waits, later sharers do not join, not even by
+    /// [`try_once`](Self::try_once).
+    ///
+    /// All sharers of a term have the same fence token. It is above that of each earlier exclusive holder, and below that of each later
+    /// one. They neither get nor leave a note. If one crashes, the term ends a ttl after the last has left: the longest ttl of them all.
+    ///
+    /// Each sharer writes the lease's entry three times in a ttl, so this suits jobs, and not requests. It cannot have a
+    /// [`crash_witness`](Self::crash_witness).
+    pub const fn shared(mut self) -> Self {
+        self.access = Access::Shared;
+        self
+    }
+
+    /// Like [`shared`](Self::shared), but it joins a live shared term whoever waits.
+    pub(crate) const fn shared_at_once(mut self) -> Self {
+        self.access = Access::SharedAtOnce;
+        self
+    }
+
+    /// Holds this lease too, exclusively. The work runs only while all its leases are trusted, and gets the term of the first name.
+    /// [`Term::of`] has the others.
+    ///
+    /// A hold has at most 64 names. They are acquired in the order of their bytes, so such holds never deadlock among themselves.
+    /// A repeated name counts once. All settings apply to each lease, but one [`wait`](Self::wait) covers them all. If one is not
+    /// acquired, the others are released with their notes unchanged.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// let transfer = node.lease("account/bob").and("account/ada").and_shared("maintenance");
+    /// let fence = transfer.hold_scoped(async |term| term.of("account/ada").map(|ada| ada.fence()).ok_or("no such lease"));
+    /// assert_eq!(fence.await?.output?.get(), 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn and(self, name: impl AsRef<str>) -> Self {
+        self.add_name(name.as_ref(), Access::Exclusive)
+    }
+
+    /// Like [`and`](Self::and), for a lease that is [`shared`](Self::shared). If its name is also given as exclusive, that wins.
+    pub fn and_shared(self, name: impl AsRef<str>) -> Self {
+        self.add_name(name.as_ref(), Access::Shared)
+    }
+
+    fn add_name(mut self, name: &str, access: Access) -> Self {
+        match LeaseName::new(name) {
+            Ok(name) => self.others.push((name, access)),
+            Err(error) => self.wanted = Err(error.into()),
+        }
+        self
     }
 
     /// Waits at most this long for the lease. Default: no limit. Zero is [`try_once`](Self::try_once).
@@ -134,6 +205,9 @@ impl Lease {
     {
         let node = self.node.clone();
         async move {
+            if !self.others.is_empty() {
+                return Several::new(self, false)?.spawn(work).await;
+            }
             let held = self.hold_as(work, |_| ()).await;
             // It is kept until here, because a node and its leases end with its last handle.
             drop(node);
@@ -168,19 +242,25 @@ impl Lease {
         Fut: Future<Output = Result<T, E>>,
     {
         let _keeps_node = self.node.clone();
-        let (term_sender, term) = oneshot::channel();
-        let nesting = self.nesting();
-        let mut hold = self.begin(WorkSite::Caller(term_sender))?;
-        let mut has_begun = false;
-        let work = |term| {
-            has_begun = true;
-            nesting.enclose(term, work)
+        let describe = |_: &E| "the work returned an error".into();
+        let Outcome { returned, ended, has_begun } = if self.others.is_empty() {
+            let (term_sender, term) = oneshot::channel();
+            let nesting = self.nesting()?;
+            let mut hold = self.begin(WorkSite::Caller(term_sender), None, true)?;
+            let mut has_begun = false;
+            let work = |term| {
+                has_begun = true;
+                nesting.enclose(term, work)
+            };
+            let returned = match term.await {
+                Ok(term) => term.run(work, describe).await,
+                Err(_) => None,
+            };
+            Outcome { returned, ended: hold.join().await, has_begun }
+        } else {
+            // It is boxed, because each hold of one name would have room for it.
+            Box::pin(Several::new(self, true)?.run(work, describe)).await
         };
-        let returned = match term.await {
-            Ok(term) => term.run(work).await,
-            Err(_) => None,
-        };
-        let ended = hold.join().await;
         let returned = returned.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         ended
             .and_then(|ended| ended.into_result(returned.map(Ok)))
@@ -199,9 +279,9 @@ impl Lease {
         Fut: Future<Output = R> + Send + 'static,
     {
         let returned = ResultSlot::new();
-        let nesting = self.nesting();
+        let nesting = self.nesting()?;
         let work = once(move |term| nesting.enclose(term, work), &returned);
-        let mut hold = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))))?;
+        let mut hold = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))), None, false)?;
         on_start(&hold.stop);
         let ended = hold.join().await;
         // The worker of a node that was killed may still be on its way.
@@ -211,22 +291,29 @@ impl Lease {
             .map_err(|error| error.with_begun(has_begun))
     }
 
-    /// The terms around this call. Logs if the call would wait for one of them.
-    fn nesting(&self) -> Nesting {
+    /// The terms around this call. Fails or logs if the call would wait for one of them.
+    fn nesting(&self) -> Result<Nesting, ConfigError> {
+        let wanted = self.wanted.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());
-        if let Ok(wanted) = &self.wanted
-            && !self.wait.limit().is_zero()
-        {
-            nesting.check(wanted);
+        if !wanted.is_semaphore() {
+            nesting.refuse_sharing(&wanted.name, self.access)?;
         }
-        nesting
+        if !self.wait.limit().is_zero() {
+            nesting.warn(wanted);
+        }
+        Ok(nesting)
     }
 
-    /// Checks the settings, joins the queue, and starts the task of the hold.
-    fn begin(self, site: WorkSite) -> Result<HoldHandle, HoldError> {
+    /// Checks the settings, joins the queue, and starts the task of the hold. `work` is set if it has other leases too.
+    fn begin(
+        self,
+        site: WorkSite,
+        work: Option<Arc<WorkState>>,
+        is_quiet: bool,
+    ) -> Result<HoldHandle, HoldError> {
         let wanted = self.wanted?;
+        self.options.check_access(&wanted.name, self.access)?;
         let ctx = self.node.context();
-        let is_quiet = matches!(site, WorkSite::Caller(_));
         let settings = Settings { is_quiet, ..self.options.settings(ctx)? };
         let begun = ctx.now();
         let options = AcquireOptions {
@@ -243,17 +330,28 @@ impl Lease {
         };
         let mut ticket = None;
         if options.patience != Patience::Try {
-            let caller = Caller {
+            let demand = Demand {
+                access: self.access,
                 priority: self.options.priority,
                 ttl: settings.timing.ttl(),
                 wait: self.wait.limit(),
-                on_offer: inbox.callback(Msg::Offer),
             };
+            let caller = Caller { demand, on_offer: inbox.callback(Msg::Offer) };
             // It is taken here, because tasks do not start in the order of their callers.
             ticket = Some(Ticket::take(ctx, self.node.queues(), &wanted, caller));
         }
         let (feed, standings) = Standings::open();
-        let task = HoldTask { ticket, wanted, options, settings, standings: feed, inbox };
+        let task = HoldTask {
+            ticket,
+            wanted,
+            access: self.access,
+            priority: self.options.priority,
+            work,
+            options,
+            settings,
+            standings: feed,
+            inbox,
+        };
         Ok(HoldHandle::spawn(task, site, standings))
     }
 }

@@ -1,7 +1,7 @@
 //! The settings of leases and elections, and the setters that both share.
 
-use crate::{context::Context, error::ConfigError, holding::holder::Settings};
-use leasehold_core::Timing;
+use crate::{context::Context, error::ConfigError, holding::holder::Settings, queue::Access};
+use leasehold_core::{LeaseName, Timing};
 use std::time::Duration;
 
 /// The settings of a lease. They are checked when the lease is first used, so that the setters can be chained.
@@ -45,6 +45,13 @@ impl LeaseOptions {
             timing = timing.with_margin(margin)?;
         }
         Ok(timing.with_grace(self.grace)?)
+    }
+
+    pub(crate) fn check_access(&self, name: &LeaseName, access: Access) -> Result<(), ConfigError> {
+        if access.is_shared() && self.crash_witness {
+            return Err(ConfigError::SharedCrashWitness { name: name.clone() });
+        }
+        Ok(())
     }
 
     pub(crate) fn settings(&self, ctx: &Context) -> Result<Settings, ConfigError> {

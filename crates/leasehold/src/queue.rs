@@ -25,7 +25,8 @@ mod runner;
 mod ticket;
 mod window;
 
-pub(crate) use choice::LeaseChoice;
-pub(crate) use id::new_attempt;
+pub(crate) use arbiter::Demand;
+pub(crate) use choice::{Access, LeaseChoice};
+pub(crate) use id::{is_exclusive_waiter, new_attempt};
 pub(crate) use runner::{Caller, Offer, Queues};
 pub(crate) use ticket::Ticket;

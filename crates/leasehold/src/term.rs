@@ -53,11 +53,53 @@ use std::{fmt, sync::Arc, time::Duration};
 pub struct Term {
     pub(crate) claim: Arc<ClaimState>,
     pub(crate) work: Arc<WorkState>,
+    /// Set if the work has several claims.
+    siblings: Option<Arc<Siblings>>,
+}
+
+struct Siblings {
+    /// All claims of the work, also the term's own.
+    claims: Vec<Arc<ClaimState>>,
+    /// The term's grant, which ends with the first of them.
+    grant: Grant,
 }
 
 impl Term {
     pub(crate) fn new(claim: ClaimState, work: Arc<WorkState>) -> Self {
-        Self { claim: Arc::new(claim), work }
+        Self { claim: Arc::new(claim), work, siblings: None }
+    }
+
+    /// The term of the first of these claims, which is trusted only while all of them are.
+    pub(crate) fn of_claims(claims: Vec<Arc<ClaimState>>, work: Arc<WorkState>) -> Self {
+        let claim = claims[0].clone();
+        if claims.len() == 1 {
+            return Self { claim, work, siblings: None };
+        }
+        let grant = claim.grant.limited_by(claims.iter().map(|claim| claim.grant.grant().clone()).collect());
+        Self { claim, work, siblings: Some(Arc::new(Siblings { claims, grant })) }
+    }
+
+    /// All claims of its work.
+    pub(crate) fn claims(&self) -> &[Arc<ClaimState>] {
+        self.siblings.as_ref().map_or_else(|| std::slice::from_ref(&self.claim), |siblings| &siblings.claims)
+    }
+
+    /// The term of another lease of the same hold: see [`Lease::and`](crate::Lease::and). `None` if the hold has no lease of that name.
+    ///
+    /// It has that lease's fence token, predecessor and notes. All terms of a hold have the same tasks and the same end of trust.
+    #[must_use]
+    pub fn of(&self, name: impl AsRef<str>) -> Option<Self> {
+        let name = LeaseName::new(name.as_ref()).ok()?;
+        let mut claims = self.claims().to_vec();
+        let at = claims.iter().position(|claim| *claim.grant.name() == name)?;
+        claims.swap(0, at);
+        Some(Self::of_claims(claims, self.work.clone()))
+    }
+
+    /// Whether the lease is [shared](crate::Lease::shared). Other holders may then have the same fence token now.
+    #[must_use]
+    pub fn is_shared(&self) -> bool {
+        self.grant().is_shared()
     }
 
     /// The parent of the spans of the worker's start.
@@ -94,7 +136,7 @@ impl Term {
     /// How long the lease can be trusted without another renewal. Zero if it is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.claim.grant.remaining()
+        self.grant().remaining()
     }
 
     /// Checks that the lease can be trusted now. This compares the clock with the end of trust at the moment of the
@@ -103,7 +145,7 @@ impl Term {
     /// # Errors
     /// [`Lost`] if the lease can no longer be trusted.
     pub fn check(&self) -> Result<Permit, Lost> {
-        self.claim.grant.check()
+        self.grant().check()
     }
 
     /// Returns permission to begin an operation that takes at most `op_budget`.
@@ -112,13 +154,13 @@ impl Term {
     /// [`PermitError`] if the lease is lost, or if it may expire before the operation has finished. Do not begin the
     /// operation then.
     pub fn permit(&self, op_budget: Duration) -> Result<Permit, PermitError> {
-        self.claim.grant.permit(op_budget)
+        self.grant().permit(op_budget)
     }
 
     /// The grant behind this term, for code that only has to check the lease.
     #[must_use]
     pub fn grant(&self) -> &Grant {
-        self.claim.grant.grant()
+        self.siblings.as_ref().map_or_else(|| self.claim.grant.grant(), |siblings| &siblings.grant)
     }
 
     /// How the previous term ended.
@@ -198,7 +240,7 @@ impl Term {
     /// The note is lost if the term ends without a release, by a crash or an expiry.
     ///
     /// # Errors
-    /// [`NoteTooLarge`] above 256 KiB, on Kubernetes above 184 KiB. An earlier note is kept.
+    /// [`NoteTooLarge`] above 256 KiB, on Kubernetes above 184 KiB. An earlier note is kept. A [sharer](Self::is_shared) has room for 0 bytes.
     pub fn leave_note(&self, bytes: impl Into<Arc<[u8]>>) -> Result<(), NoteTooLarge> {
         self.claim.leave_note(Note::new(self.fence(), bytes)?)
     }
@@ -272,7 +314,7 @@ impl Term {
         let grant = self.grant().clone();
         let called = self.work.children.spawn_blocking(move || grant.check().map(call));
         let over = || {
-            let cause = self.claim.grant.cause().cloned().unwrap_or(LostCause::Released);
+            let cause = self.grant().cause().cloned().unwrap_or(LostCause::Released);
             Lost { name: self.name().clone(), fence: self.fence(), cause }
         };
         match called.ok_or_else(over)?.await {
@@ -352,6 +394,10 @@ impl Writer for Term {
 
     fn issuer(&self) -> Option<&LeaseName> {
         Some(self.name())
+    }
+
+    fn is_shared(&self) -> bool {
+        self.grant().is_shared()
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::{
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Inbox, LeaseName, LeaseRecord,
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
-    StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
+    StoreError, StoreErrorKind, Verb, Watch, WatchEvent, store::ShareMode,
 };
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::{
@@ -167,6 +167,14 @@ impl StoreHandle {
         let answer =
             self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
         answer.await.unwrap_or_else(|error| Some(acquire_failed(error)))
+    }
+
+    /// Like [`acquire`](Self::acquire), for a sharer.
+    pub(crate) async fn share(&self, request: &AcquireRequest, mode: ShareMode, within: Duration) -> Acquire {
+        let within = within.min(self.limit(Verb::Acquire));
+        let answer =
+            self.call(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
+        answer.await.unwrap_or_else(acquire_failed)
     }
 
     /// Has the precedence and the limit of a release. `None` if nothing was changed.

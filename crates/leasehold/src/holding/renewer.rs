@@ -269,7 +269,7 @@ impl RenewerState {
                 Action::Anomaly(anomaly) => {
                     let (asked, remaining) = (anomaly.asked, anomaly.remaining);
                     let happening = Happening::ClockAnomaly { asked, remaining };
-                    ctx.events.emit(&claim.name, Some(claim.fence), happening);
+                    ctx.events.emit_of(claim, happening, false);
                 }
                 Action::End(cause) => {
                     // First the grant, so that all checks fail; then the tasks; then the worker, which ends with this actor.

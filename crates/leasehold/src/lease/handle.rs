@@ -16,7 +16,7 @@ use crate::{
     },
     worker::SharedError,
 };
-use leasehold_core::{LeaseName, Lost, Standing};
+use leasehold_core::{LeaseName, Lost, Release, Standing};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tracing::Instrument;
@@ -31,6 +31,7 @@ pub(super) struct HoldHandle {
 /// A hold that has had its term.
 pub(super) struct EndedHold {
     report: HoldReport,
+    lost: Option<Lost>,
     standings: Vec<Stood>,
 }
 
@@ -60,7 +61,13 @@ impl HoldHandle {
                 break;
             }
         }
-        Ok(EndedHold { report, standings })
+        let TermReport { fence, cause, .. } = &*report.term;
+        let lost = (!cause.is_voluntary()).then(|| Lost {
+            name: report.name.clone(),
+            fence: *fence,
+            cause: cause.clone(),
+        });
+        Ok(EndedHold { report, lost, standings })
     }
 }
 
@@ -76,21 +83,40 @@ impl Drop for HoldHandle {
 }
 
 impl EndedHold {
+    pub(super) const fn name(&self) -> &LeaseName {
+        &self.report.name
+    }
+
+    /// Adds what has gone wrong with another lease of the same work.
+    pub(super) fn merge(mut self, other: Self) -> Self {
+        self.lost = self.lost.or(other.lost);
+        if self.report.term.worker == WorkerOutcome::Killed {
+            self.report.term.worker = other.report.term.worker;
+        }
+        if self.report.term.release == Some(Release::Released) {
+            self.report.term.release = other.report.term.release;
+        }
+        self
+    }
+
+    /// Why the work did not come to its end.
+    pub(super) fn into_error(self) -> HoldError {
+        let HoldReport { name, term } = self.report;
+        match term.worker {
+            WorkerOutcome::Failed(message) => HoldError::Panicked { name, message },
+            _ => self.lost.map_or(HoldError::Stopped { name }, HoldError::Lost),
+        }
+    }
+
     /// `returned` is `None` if the work did not come to its end.
     pub(super) fn into_result<T>(
         self,
         returned: Option<Result<T, SharedError>>,
     ) -> Result<Finished<T>, HoldError> {
-        let Self { report: HoldReport { name, term }, standings } = self;
-        let TermReport { fence, worker, cause, release, .. } = *term;
-        let Some(returned) = returned else {
-            return Err(match worker {
-                WorkerOutcome::Failed(message) => HoldError::Panicked { name, message },
-                _ if cause.is_voluntary() => HoldError::Stopped { name },
-                _ => HoldError::Lost(Lost { name, fence, cause }),
-            });
-        };
-        let lost = if cause.is_voluntary() { None } else { Some(cause) };
+        let Some(returned) = returned else { return Err(self.into_error()) };
+        let Self { report: HoldReport { name, term }, lost, standings } = self;
+        let TermReport { fence, release, .. } = *term;
+        let lost = lost.map(|lost| lost.cause);
         match returned {
             Ok(output) => Ok(Finished { output, fence, lost, release, standings }),
             Err(error) => {

@@ -55,9 +55,11 @@ pub(super) struct Holding {
 
 impl Holding {
     pub(super) fn new(inbox: &Inbox, args: HolderArgs, ticket: Option<Ticket>) -> Self {
+        // A record shows no sharers, so they learn of a forced release from their next renewal.
+        let watch_at = (!args.term.is_shared()).then(|| inbox.ctx.now().after(WATCH_AFTER));
         let mut holder = HeldTerm::new(inbox.callback(Msg::ToHolder), Alarm::default(), args);
         holder.ticket = ticket;
-        Self { renewer: Renewer::None, holder, watch_at: Some(inbox.ctx.now().after(WATCH_AFTER)) }
+        Self { renewer: Renewer::None, holder, watch_at }
     }
 
     /// Starts the work, and returns after the release. `None` if the node has ended first.

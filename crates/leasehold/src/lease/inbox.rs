@@ -13,7 +13,7 @@ use crate::{
         reply::{Callback, Reply},
     },
 };
-use leasehold_core::Moment;
+use leasehold_core::{Candidacy, Moment};
 use ractor::ActorStatus;
 use std::{borrow::Cow, future::pending, time::Duration};
 use tokio::sync::watch;
@@ -29,8 +29,10 @@ pub(super) enum Msg {
     /// The deadline that was given to [`Inbox::next`] may have passed.
     Wake,
 
-    // These two come while the hold waits.
+    // These three come while the hold waits.
     Offer(Offer),
+    /// `None` if the roster could not be read.
+    Roster(Option<Vec<Candidacy>>),
     /// The store's answer. `None` says that the lease is not new.
     Answer(Option<Box<Acquired>>),
 

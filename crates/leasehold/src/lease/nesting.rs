@@ -1,13 +1,14 @@
 //! Notices a hold that is called by the work of a hold of the same lease.
 //!
-//! This is only logged. The inner call may have a time limit, or its future may outlive the outer work.
+//! Between two exclusive holds, this is only logged, because the inner call may have a time limit, or its future may outlive the outer work.
 
 use crate::{
     context::Context,
-    queue::LeaseChoice,
+    error::ConfigError,
+    queue::{Access, LeaseChoice},
     term::{ClaimState, Term},
 };
-use leasehold_core::LeaseName;
+use leasehold_core::{LeaseName, Writer};
 use ractor::ActorId;
 use std::sync::{Arc, Weak};
 
@@ -19,6 +20,7 @@ tokio::task_local! {
 type Terms = Vec<(ActorId, Weak<ClaimState>)>;
 
 /// The terms within whose work a hold is called.
+#[derive(Clone)]
 pub(super) struct Nesting {
     node: ActorId,
     terms: Terms,
@@ -29,9 +31,21 @@ impl Nesting {
         Self { node: ctx.root.get_id(), terms: ENCLOSING.try_with(Clone::clone).unwrap_or_default() }
     }
 
+    /// Fails if these terms hold the lease.
+    pub(super) fn refuse(&self, name: &LeaseName) -> Result<(), ConfigError> {
+        if self.claim_of(name).is_some() { Err(ConfigError::Nested { name: name.clone() }) } else { Ok(()) }
+    }
+
+    /// Fails if these terms hold the lease, and either hold is shared. Even two sharers would deadlock with a writer between them.
+    pub(super) fn refuse_sharing(&self, name: &LeaseName, access: Access) -> Result<(), ConfigError> {
+        let is_shared =
+            access.is_shared() || self.claim_of(name).is_some_and(|claim| claim.grant.is_shared());
+        if is_shared { self.refuse(name) } else { Ok(()) }
+    }
+
     /// Logs if these terms hold all places that the caller could get.
-    pub(super) fn check(&self, wanted: &LeaseChoice) {
-        if wanted.places.iter().all(|place| self.holds(place)) {
+    pub(super) fn warn(&self, wanted: &LeaseChoice) {
+        if wanted.places.iter().all(|place| self.claim_of(place).is_some()) {
             tracing::warn!(
                 lease = %wanted.name,
                 "work waits for a lease that it holds itself; leases are not reentrant, so it cannot be granted before that work ends"
@@ -39,10 +53,10 @@ impl Nesting {
         }
     }
 
-    fn holds(&self, lease: &LeaseName) -> bool {
+    fn claim_of(&self, lease: &LeaseName) -> Option<Arc<ClaimState>> {
         let ours = self.terms.iter().filter(|(node, _)| *node == self.node);
         ours.filter_map(|(_, claim)| claim.upgrade())
-            .any(|claim| claim.grant.name() == lease && claim.grant.cause().is_none())
+            .find(|claim| claim.grant.name() == lease && claim.grant.cause().is_none())
     }
 
     /// The work, within these terms and its own.
@@ -53,7 +67,7 @@ impl Nesting {
     ) -> tokio::task::futures::TaskLocalFuture<Terms, Fut> {
         // Work that starts the next hold before it ends would otherwise make the list ever longer.
         self.terms.retain(|(_, claim)| claim.strong_count() > 0);
-        self.terms.push((self.node, Arc::downgrade(&term.claim)));
+        self.terms.extend(term.claims().iter().map(|claim| (self.node, Arc::downgrade(claim))));
         ENCLOSING.scope(self.terms, work(term))
     }
 }

@@ -9,10 +9,10 @@ use crate::{
     },
     observe::event::WorkerOutcome,
     support::{alarm::Alarm, reply::Callback},
-    term::{Term, panic_text},
+    term::{ClaimState, Term, WorkState, panic_text},
 };
-use futures_util::FutureExt;
-use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc};
+use futures_util::{FutureExt, future::select_all};
+use std::{future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 use tokio::sync::oneshot;
 
 /// A renewer that is a part of the hold's task. Its drop ends the work, as the end of an actor ends its child (I5).
@@ -45,13 +45,18 @@ impl ScopedRenewer {
     }
 }
 
-/// A term in the hands of its caller. Only its drop lets the lease be released (I6).
+/// A work in the hands of its caller, with its claims. Only its drop lets their leases be released (I6).
 pub(super) struct ScopedTerm {
     ctx: Context,
-    term: Term,
+    work: Arc<WorkState>,
+    claims: Vec<ScopedClaim>,
+    outcome: WorkerOutcome,
+}
+
+struct ScopedClaim {
+    state: Arc<ClaimState>,
     cell: Arc<WorkerCell>,
     holder: Callback<RenewerNews>,
-    outcome: WorkerOutcome,
 }
 
 impl ScopedTerm {
@@ -59,13 +64,37 @@ impl ScopedTerm {
         cell.fill_with_none();
         // A caller that has stopped polling must not keep a lease that it knows nothing about.
         args.term.work.liveness.expect_poll();
-        Self {
-            ctx: args.ctx.clone(),
-            term: args.term.clone(),
-            cell,
-            holder: args.holder.clone(),
-            outcome: WorkerOutcome::Killed,
+        let claims = vec![ScopedClaim { state: args.term.claim.clone(), cell, holder: args.holder.clone() }];
+        Self { ctx: args.ctx.clone(), work: args.term.work.clone(), claims, outcome: WorkerOutcome::Killed }
+    }
+
+    /// A work that collects its claims by [`add`](Self::add).
+    pub(super) fn without_claims(ctx: Context, work: Arc<WorkState>) -> Self {
+        let outcome = WorkerOutcome::NotStarted("it did not get all its leases".into());
+        Self { ctx, work, claims: Vec::new(), outcome }
+    }
+
+    /// Takes over a claim of the same work.
+    pub(super) fn add(&mut self, mut other: Self) {
+        self.claims.append(&mut other.claims);
+        self.work.liveness.set_idle();
+    }
+
+    pub(super) fn is_trusted(&self) -> bool {
+        self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
+    }
+
+    /// Resolves when the term of any claim is over. Cancel safe.
+    pub(super) async fn wait_for_kill(&self) {
+        match &self.claims[..] {
+            [] => pending().await,
+            [only] => only.cell.wait_for_kill().await,
+            all => drop(select_all(all.iter().map(|claim| Box::pin(claim.cell.wait_for_kill()))).await),
         }
+    }
+
+    fn term(&self) -> Term {
+        Term::of_claims(self.claims.iter().map(|claim| claim.state.clone()).collect(), self.work.clone())
     }
 
     /// The result of the work, or its panic. `None` if the term has ended first.
@@ -74,24 +103,26 @@ impl ScopedTerm {
     pub(super) async fn run<T, E, Fut>(
         mut self,
         work: impl FnOnce(Term) -> Fut,
+        describe: fn(&E) -> Arc<str>,
     ) -> Option<std::thread::Result<Result<T, E>>>
     where
         Fut: Future<Output = Result<T, E>>,
     {
-        let term = &self.term;
+        self.outcome = WorkerOutcome::Killed;
+        let term = self.term();
         let work = async {
             term.work.begin();
-            work(term.clone()).await
+            work(term).await
         };
         let work = pin!(AssertUnwindSafe(work).catch_unwind());
         let returned = tokio::select! {
             biased;
-            () = self.cell.wait_for_kill() => return None,
-            returned = term.work.liveness.watch(work) => returned,
+            () = self.wait_for_kill() => return None,
+            returned = self.work.liveness.watch(work) => returned,
         };
         self.outcome = match &returned {
             Ok(Ok(_)) => WorkerOutcome::Finished,
-            Ok(Err(_)) => WorkerOutcome::Failed("the work returned an error".into()),
+            Ok(Err(error)) => WorkerOutcome::Failed(describe(error)),
             Err(panic) => WorkerOutcome::Failed(panic_text("the work", &**panic)),
         };
         Some(returned)
@@ -100,12 +131,19 @@ impl ScopedTerm {
 
 impl Drop for ScopedTerm {
     fn drop(&mut self) {
-        self.holder.call(RenewerNews::WorkerEnded(self.outcome.clone()));
-        let work = self.term.work.clone();
-        let holder = self.holder.clone();
+        let claims = std::mem::take(&mut self.claims);
+        if claims.is_empty() {
+            return;
+        }
+        for claim in &claims {
+            claim.holder.call(RenewerNews::WorkerEnded(self.outcome.clone()));
+        }
+        let work = self.work.clone();
         let mut joined = Box::pin(async move {
             work.join().await;
-            holder.call(RenewerNews::WorkerJoined { not_started: None });
+            for claim in claims {
+                claim.holder.call(RenewerNews::WorkerJoined { not_started: None });
+            }
         });
         // Most work starts no tasks.
         if joined.as_mut().now_or_never().is_none() {

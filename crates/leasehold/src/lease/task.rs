@@ -9,8 +9,8 @@ use super::{
 use crate::{
     acquisition::{AcquireOptions, Win},
     holding::holder::{HolderArgs, Settings, TermReport},
-    observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
-    queue::{LeaseChoice, Ticket},
+    observe::{measurement::Measurement, standing::StandingFeed},
+    queue::{Access, LeaseChoice, Ticket},
     term::{SemaphorePlace, Term, WorkState},
 };
 use leasehold_core::LeaseName;
@@ -26,9 +26,13 @@ pub(super) struct HoldTask {
     /// `None` for a caller that does not queue.
     pub(super) ticket: Option<Ticket>,
     pub(super) wanted: LeaseChoice,
+    pub(super) access: Access,
+    pub(super) priority: i32,
     pub(super) options: AcquireOptions,
     pub(super) settings: Settings,
     pub(super) standings: StandingFeed,
+    /// Set if the work has other leases too.
+    pub(super) work: Option<Arc<WorkState>>,
     /// It is dropped last, because a shutdown waits for that.
     pub(super) inbox: Inbox,
 }
@@ -36,10 +40,9 @@ pub(super) struct HoldTask {
 impl HoldTask {
     /// The ticket is dropped only at the end, because the next caller may hold the lease already, and begins then.
     pub(super) async fn run(mut self: Box<Self>, site: WorkSite) -> Result<HoldReport, Abandoned> {
-        self.inbox.ctx.events.emit_routine(
+        self.inbox.ctx.events.emit_campaigning(
             &self.wanted.name,
-            None,
-            Happening::Campaigning,
+            self.access.is_shared(),
             self.options.is_quiet,
         );
         let outcome = self.wait_and_hold(site).await;
@@ -49,7 +52,7 @@ impl HoldTask {
 
     /// Each half is boxed, so that a waiter does not carry the memory of a holder, and the reverse.
     async fn wait_and_hold(&mut self, site: WorkSite) -> Result<HoldReport, Abandoned> {
-        let waiting = Waiting::new(&mut self.inbox, &self.wanted, &self.options);
+        let waiting = Waiting::new(&mut self.inbox, &self.wanted, &self.options, self.access, self.priority);
         let won = Box::pin(waiting.acquire(&mut self.ticket)).await?;
         let name = self.wanted.places[won.place].clone();
 
@@ -68,11 +71,11 @@ impl HoldTask {
         if self.wanted.is_semaphore() {
             claim.place = Some(SemaphorePlace { semaphore: self.wanted.name.clone(), number: place as u32 });
         }
-        let work = WorkState::new(ctx.clock.clone(), ctx.app.clone(), None);
+        let new_work = || Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), None));
         HolderArgs {
             ctx: ctx.clone(),
             settings: self.settings.clone(),
-            term: Term::new(claim, Arc::new(work)),
+            term: Term::new(claim, self.work.clone().unwrap_or_else(new_work)),
             standings: self.standings.clone(),
             sent,
             remaining,

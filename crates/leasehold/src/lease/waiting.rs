@@ -6,12 +6,13 @@ use super::{
 };
 use crate::{
     acquisition::{AcquireOptions, Win},
-    client::store_client::AcquireMode,
-    queue::{LeaseChoice, Offer, Ticket},
+    client::{messenger::MessengerMsg, store_client::AcquireMode},
+    queue::{Access, LeaseChoice, Offer, Ticket, is_exclusive_waiter},
 };
 use leasehold_core::{
     Held, Moment,
     campaign::{Defeat, Obstacle, Patience},
+    store::ShareMode,
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -32,6 +33,8 @@ pub(super) struct Waiting<'a> {
     inbox: &'a mut Inbox,
     wanted: &'a LeaseChoice,
     options: &'a AcquireOptions,
+    access: Access,
+    priority: i32,
     /// The end of a limited wait.
     end: Option<Moment>,
     /// Set if the wait is too short for the store to answer. It must still get what a single try gets.
@@ -41,7 +44,13 @@ pub(super) struct Waiting<'a> {
 }
 
 impl<'a> Waiting<'a> {
-    pub(super) fn new(inbox: &'a mut Inbox, wanted: &'a LeaseChoice, options: &'a AcquireOptions) -> Self {
+    pub(super) fn new(
+        inbox: &'a mut Inbox,
+        wanted: &'a LeaseChoice,
+        options: &'a AcquireOptions,
+        access: Access,
+        priority: i32,
+    ) -> Self {
         let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
         let within = FIRST_ANSWER_WITHIN.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2);
         let is_short = end.is_some_and(|end| end.since(options.begun) < within);
@@ -49,6 +58,8 @@ impl<'a> Waiting<'a> {
             inbox,
             wanted,
             options,
+            access,
+            priority,
             end,
             first_answer_within: is_short.then_some(within),
             refusals: BTreeMap::new(),
@@ -125,7 +136,9 @@ impl<'a> Waiting<'a> {
         mut last: Option<Obstacle>,
     ) -> Result<WonPlace, Abandoned> {
         for place in places {
-            match self.request(place).send(self.inbox).await? {
+            let mode = self.mode_outside_queue().await?;
+            let request = Request { mode, ..self.request(place) };
+            match request.send(self.inbox).await? {
                 Answer::Granted(win) => return Ok(WonPlace { place, win }),
                 Answer::Held(held) => {
                     last = Some(Obstacle::Held(held.clone()));
@@ -157,7 +170,8 @@ impl<'a> Waiting<'a> {
             while self.inbox.ctx.now() < again {
                 next_unless_stopped(self.inbox, Some(again)).await?;
             }
-            let mut request = self.request(place);
+            let mode = self.mode_outside_queue().await?;
+            let mut request = Request { mode, ..self.request(place) };
             request.options.patience = Patience::Try;
             match request.send(self.inbox).await? {
                 Answer::Granted(win) => return Ok(Some(win)),
@@ -167,6 +181,34 @@ impl<'a> Waiting<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Even a sharer that does not queue reads the roster. If it joined ahead of an exclusive waiter, the term might never end.
+    async fn mode_outside_queue(&mut self) -> Result<AcquireMode, Abandoned> {
+        match self.access {
+            Access::Exclusive => return Ok(AcquireMode::Plain),
+            Access::SharedAtOnce => return Ok(AcquireMode::Shared(ShareMode::JoinOrBegin)),
+            Access::Shared => {}
+        }
+        let done = self.inbox.callback(Msg::Roster).reply(|roster| roster);
+        let _ = self
+            .inbox
+            .ctx
+            .messenger
+            .cast(MessengerMsg::Candidates { name: self.wanted.roster.clone(), done });
+        loop {
+            if let Msg::Roster(roster) = next_unless_stopped(self.inbox, None).await? {
+                let is_behind = roster
+                    .iter()
+                    .flatten()
+                    .any(|entry| entry.priority >= self.priority && is_exclusive_waiter(entry));
+                return Ok(AcquireMode::Shared(if is_behind {
+                    ShareMode::BeginOnly
+                } else {
+                    ShareMode::JoinOrBegin
+                }));
+            }
+        }
     }
 
     fn request(&self, place: usize) -> Request<'static> {

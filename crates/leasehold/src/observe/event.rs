@@ -5,7 +5,7 @@ use crate::{
     observe::{incidents::Incidents, telemetry},
 };
 use leasehold_core::{
-    EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
+    Claim, EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
     handoff::{HandoffId, Step},
     schedule::{SkippedRange, SlotOutcome, SlotReport},
 };
@@ -32,6 +32,8 @@ pub struct Event {
     pub replica: ReplicaId,
     /// The fence token of the term, if there is one.
     pub fence: Option<Fence>,
+    /// Whether the event belongs to a shared hold. Several holders can then have events with the same fence token.
+    pub is_shared: bool,
     /// What happened.
     pub what: Happening,
 }
@@ -210,7 +212,8 @@ impl Event {
         match &self.what {
             Happening::Campaigning => routine!(%lease, %replica, "campaigning"),
             Happening::Acquired { predecessor, waited, trusted } => {
-                routine!(%lease, %replica, fence, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
+                let shared = self.is_shared.then_some(true);
+                routine!(%lease, %replica, fence, shared, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
             }
             Happening::Jeopardy { cause, remaining } => {
                 warn_or_count!(cause: cause, "not renewed; still held", %replica, fence, %cause, ?remaining);
@@ -311,33 +314,51 @@ impl Events {
         self.emit_as(lease, fence, what, true);
     }
 
-    /// An event of every term. If `is_quiet`, it is logged at level debug.
-    pub(crate) fn emit_routine(
-        &self,
-        lease: &LeaseName,
-        fence: Option<Fence>,
-        what: Happening,
-        is_quiet: bool,
-    ) {
+    /// An event of a claim. If `is_quiet`, it is logged at level debug.
+    pub(crate) fn emit_of(&self, claim: &Claim, what: Happening, is_quiet: bool) {
+        let is_shared = claim.attempt.is_shared();
+        self.emit_routine(&Event { is_shared, ..self.event(&claim.name, Some(claim.fence), what) }, is_quiet);
+    }
+
+    /// The first event of a hold.
+    pub(crate) fn emit_campaigning(&self, lease: &LeaseName, is_shared: bool, is_quiet: bool) {
+        self.emit_routine(&Event { is_shared, ..self.event(lease, None, Happening::Campaigning) }, is_quiet);
+    }
+
+    fn emit_routine(&self, event: &Event, is_quiet: bool) {
         if is_quiet {
-            let (replica, fence) = (&self.replica, fence.map(Fence::get));
+            let Event { lease, replica, what, .. } = event;
+            let fence = event.fence.map(Fence::get);
             telemetry::catch_subscriber_panic(
                 || debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()),
             );
         }
-        self.emit_as(lease, fence, what, !is_quiet);
+        self.publish(event, !is_quiet);
     }
 
     /// Without `is_logged`, only observers get the event.
     pub(crate) fn emit_as(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening, is_logged: bool) {
-        let event =
-            Event { at: wall_clock(), lease: lease.clone(), replica: self.replica.clone(), fence, what };
+        self.publish(&self.event(lease, fence, what), is_logged);
+    }
+
+    fn event(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening) -> Event {
+        Event {
+            at: wall_clock(),
+            lease: lease.clone(),
+            replica: self.replica.clone(),
+            fence,
+            is_shared: false,
+            what,
+        }
+    }
+
+    fn publish(&self, event: &Event, is_logged: bool) {
         if is_logged {
             telemetry::catch_subscriber_panic(|| event.log(&self.incidents));
         }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.
-            if catch_unwind(AssertUnwindSafe(|| observe(&event))).is_err() {
+            if catch_unwind(AssertUnwindSafe(|| observe(event))).is_err() {
                 telemetry::observer_panicked(&event.lease, event.what.name());
             }
         }

@@ -180,7 +180,7 @@ impl Traces {
 
     pub(crate) fn acquire(&self, name: &LeaseName, replica: &ReplicaId, parent: &TraceContext) -> Span {
         let span = info_span!(
-            "lease.acquire", lease = %name, %replica,
+            "lease.acquire", lease = %name, %replica, shared = tracing::field::Empty,
             outcome = tracing::field::Empty, fence = tracing::field::Empty, predecessor = tracing::field::Empty,
             otel.status_code = tracing::field::Empty, "error.type" = tracing::field::Empty,
         );

@@ -6,6 +6,8 @@
 //! 2. A place that stays free for a window of each node ahead goes to this node's next waiter.
 //! 3. An offer needs a fresh read of the roster, unless that takes too long.
 //!
+//! A sharer counts only the exclusive waiters before it, and takes a place with a shared term for free.
+//!
 //! Two cases save a round trip. A lease that may be new is asked for without the roster, on the condition that it is new. And if the
 //! next waiter is on this node, its request carries the release before it: see [`Arbiter::pass_on`].
 
@@ -13,6 +15,7 @@
 mod tests;
 
 use super::{
+    choice::Access,
     id::QueueId,
     place::{Place, Source},
     reads::{Freshness, Reads},
@@ -21,7 +24,7 @@ use super::{
 };
 use leasehold_core::{
     AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError,
-    campaign::Obstacle,
+    campaign::Obstacle, store::ShareMode,
 };
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -73,6 +76,8 @@ pub(super) enum Action {
     Offer(Key, usize),
     /// This waiter may ask for the only place, on the condition that it was never held.
     OfferIfNew(Key),
+    /// This sharer may ask for the only place.
+    OfferShared(Key, ShareMode),
     /// Enter all waiters in the roster that are not there yet.
     Enlist,
     /// Ask the other nodes for a window of this length.
@@ -86,13 +91,28 @@ pub(super) enum Action {
     WakeAt(Moment),
 }
 
+/// What a caller wants.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Demand {
+    pub(crate) access: Access,
+    pub(crate) priority: i32,
+    /// The ttl of its lease.
+    pub(crate) ttl: Duration,
+    /// Its time limit.
+    pub(crate) wait: Duration,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Waiter {
     id: AttemptId,
+    access: Access,
+    ttl: Duration,
     /// The longest time for which it leaves a free place to others.
     patience: Duration,
     since: Moment,
     has_offer: bool,
+    /// Whether its offer is one to join a shared term.
+    may_join: bool,
     /// Whether the place of its last offer was held.
     was_refused: bool,
 }
@@ -131,15 +151,30 @@ impl Arbiter {
         }
     }
 
-    /// `id` is that of the waiter's roster entry, and `wait` is its time limit.
-    pub(super) fn join(&mut self, now: Moment, id: AttemptId, priority: i32, wait: Duration) -> Key {
+    /// `id` is that of the waiter's roster entry.
+    pub(super) fn join(&mut self, now: Moment, id: AttemptId, demand: Demand) -> Key {
+        let Demand { access, priority, ttl, wait } = demand;
+        if access.is_shared() {
+            self.novelty = Novelty::Known;
+        }
         if self.waiters.is_empty() {
             self.forget_other_nodes(now);
         }
         self.arrivals += 1;
         let key = Key { priority: Reverse(priority), arrival: self.arrivals };
-        self.waiters
-            .insert(key, Waiter { id, patience: wait / 3, since: now, has_offer: false, was_refused: false });
+        self.waiters.insert(
+            key,
+            Waiter {
+                id,
+                access,
+                ttl,
+                may_join: false,
+                patience: wait / 3,
+                since: now,
+                has_offer: false,
+                was_refused: false,
+            },
+        );
         key
     }
 
@@ -155,7 +190,7 @@ impl Arbiter {
     }
 
     pub(super) fn leave(&mut self, now: Moment, key: Key) {
-        self.on_answer(now, key, None);
+        self.end_offer(now, key, None);
         if let Some(waiter) = self.waiters.remove(&key) {
             self.roster.on_left(waiter.id);
         }
@@ -167,6 +202,15 @@ impl Arbiter {
 
     /// A waiter's request is over, and it keeps its position. `held` is the term that the store has named, if any.
     pub(super) fn on_answer(&mut self, now: Moment, key: Key, held: Option<Held>) {
+        if let Some(held) = &held
+            && self.waiters.get(&key).is_some_and(|waiter| waiter.may_join)
+        {
+            self.places[0].on_join_refused(held.fence);
+        }
+        self.end_offer(now, key, held);
+    }
+
+    fn end_offer(&mut self, now: Moment, key: Key, held: Option<Held>) {
         let Some(waiter) = self.waiters.get_mut(&key).filter(|waiter| waiter.has_offer) else { return };
         waiter.has_offer = false;
         waiter.was_refused = held.is_some();
@@ -188,20 +232,24 @@ impl Arbiter {
         remaining: Duration,
     ) {
         let idle = self.places[place].idle_for(now);
-        self.places[place].on_term_begun(fence);
+        let Waiter { id, access, .. } = self.waiters[&key];
+        let by = if access.is_shared() {
+            ReplicaId::shared()
+        } else {
+            self.places[place].on_term_begun(fence);
+            self.config.replica.clone()
+        };
         self.own_window.on_granted();
-        self.on_answer(
-            now,
-            key,
-            Some(Held { by: self.config.replica.clone(), fence, remaining, reserved: false }),
-        );
-        if let Some(waiter) = self.waiters.get(&key) {
-            self.record_grant(now, waiter.id, idle);
-        }
+        self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
+        self.record_grant(now, id, idle, access.is_shared());
         self.leave(now, key);
     }
 
-    /// A term of this queue is over.
+    pub(super) fn on_sharer_left(&mut self, now: Moment, fence: Fence) {
+        self.places[0].on_sharer_left(now, fence);
+    }
+
+    /// An exclusive term of this queue is over.
     pub(super) fn on_term_ended(&mut self, now: Moment, place: usize, fence: Fence) {
         self.places[place].on_term_ended(now, fence);
     }
@@ -220,20 +268,24 @@ impl Arbiter {
             self.reads.forget_last();
         }
         if let Some(claim) = record.claim() {
-            if known_term != record.counter && self.roster.is_overtaken_by(claim.attempt) {
+            let is_shared = claim.replica.is_shared();
+            let can_join =
+                is_shared && self.waiters.values().next().is_some_and(|first| first.access.is_shared());
+            if known_term != record.counter && !can_join && self.roster.is_overtaken_by(claim.attempt) {
                 let longer = self.own_window.on_overtaken(now, self.reads.latency);
                 self.actions.extend(longer.map(Action::Extend));
             }
-            self.record_grant(now, claim.attempt, idle);
+            self.record_grant(now, claim.attempt, idle, is_shared);
         }
         if let Some(held) = held_in(record) {
             self.obstacle = Some(Obstacle::Held(held));
         }
     }
 
-    fn record_grant(&mut self, now: Moment, attempt: AttemptId, idle: Duration) {
+    fn record_grant(&mut self, now: Moment, attempt: AttemptId, idle: Duration, is_shared: bool) {
         let patience = self.waiters.values().next().map_or(Duration::MAX, |waiter| waiter.patience);
-        self.roster.on_grant(now, &SeenGrant { attempt, places: self.places.len(), idle, patience });
+        self.roster
+            .on_grant(now, &SeenGrant { attempt, is_shared, places: self.places.len(), idle, patience });
     }
 
     pub(super) fn on_unreadable_record(&mut self, now: Moment, place: usize, error: StoreError) {
@@ -265,11 +317,16 @@ impl Arbiter {
         while let Some(key) = self.next_waiter() {
             if self.novelty != Novelty::Known {
                 self.offer_if_new(now, key);
-                continue;
+            } else if self.waiters[&key].access.is_shared() {
+                let Some(mode) = self.share_to_offer(now, key) else { break };
+                self.record_offer(key, 0);
+                self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode == ShareMode::JoinOrBegin);
+                self.actions.push(Action::OfferShared(key, mode));
+            } else {
+                let Some(place) = self.place_to_offer(now, key) else { break };
+                self.record_offer(key, place);
+                self.actions.push(Action::Offer(key, place));
             }
-            let Some(place) = self.place_to_offer(now, key) else { break };
-            self.record_offer(key, place);
-            self.actions.push(Action::Offer(key, place));
         }
         std::mem::take(&mut self.actions)
     }
@@ -277,7 +334,9 @@ impl Arbiter {
     /// This queue is about to release a term. Returns the waiter that may ask for the place in the same step.
     pub(super) fn pass_on(&mut self, now: Moment, place: usize, fence: Fence) -> Option<Key> {
         let key = self.next_waiter()?;
-        if !self.roster.is_first(key.priority(), self.listed_before(key)) {
+        if self.waiters[&key].access.is_shared()
+            || !self.roster.is_first(key.priority(), self.listed_before(key))
+        {
             return None;
         }
         let freshness = self.freshness(now, key);
@@ -295,6 +354,10 @@ impl Arbiter {
 
     /// The places that are not known to be taken, and are offered to no other waiter.
     pub(super) fn free_places(&self, waiter: AttemptId) -> Vec<usize> {
+        // A sharer may get a place that is taken.
+        if waiter.is_shared() {
+            return vec![0];
+        }
         let is_free = |place: &Place| place.available_since().is_some() || place.is_offered_to(waiter);
         (0..self.places.len()).filter(|at| is_free(&self.places[*at])).collect()
     }
@@ -313,7 +376,7 @@ impl Arbiter {
     fn place_to_offer(&mut self, now: Moment, key: Key) -> Option<usize> {
         let waiter = self.waiters[&key];
         let available = self.available_places();
-        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), available.len());
+        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), available.len(), false);
         let place = match available.get(ahead.waiters) {
             Some(place) => Some(*place),
             None => self.missed_place(now, ahead, waiter.patience),
@@ -327,6 +390,34 @@ impl Arbiter {
             self.enlist_and_watch();
         }
         self.confirm_order(now, key).then_some(place)
+    }
+
+    /// The same for a sharer. The sharers of one node ask one after the other, because they all write one entry.
+    fn share_to_offer(&mut self, now: Moment, key: Key) -> Option<ShareMode> {
+        let waiter = self.waiters[&key];
+        let is_joinable = self.places[0].is_joinable();
+        if is_joinable && waiter.access == Access::SharedAtOnce {
+            return Some(ShareMode::JoinOrBegin);
+        }
+        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);
+        if ahead.waiters == 0 && (is_joinable || self.places[0].available_since().is_some()) {
+            return self.confirm_order(now, key).then_some(ShareMode::JoinOrBegin);
+        }
+        if self.missed_place(now, ahead, waiter.patience).is_some() {
+            // The place may only seem free, and an exclusive waiter is overtaken only if it is.
+            return self.confirm_order(now, key).then_some(ShareMode::BeginOnly);
+        }
+        self.wait(now, key, ahead);
+        if is_joinable && self.reads.in_flight_since().is_none() {
+            // No watch reports that the exclusive waiter has left, so the roster is read with pauses that double.
+            let last = self.reads.last_at().unwrap_or(waiter.since);
+            let pause =
+                last.since(waiter.since).min(waiter.ttl / 3).max(self.config.stride).max(FIRST_RECHECK);
+            if self.is_due_or_wake(now, last.after(pause)) {
+                self.read_roster(now);
+            }
+        }
+        None
     }
 
     /// The free places without an offer, in the order in which all nodes share them out.
@@ -379,7 +470,8 @@ impl Arbiter {
             Freshness::Stale | Freshness::BeforeArrival => {
                 let within = ROSTER_WITHIN.max(self.config.stride).min(self.waiters[&key].patience);
                 let begun = self.read_roster(now);
-                self.is_due_or_wake(now, begun.after(within))
+                // Sharers that joined without it could keep an exclusive waiter out for ever.
+                !self.waiters[&key].access.is_shared() && self.is_due_or_wake(now, begun.after(within))
             }
         }
     }

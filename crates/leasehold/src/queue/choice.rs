@@ -25,3 +25,18 @@ impl From<LeaseName> for LeaseChoice {
         Self { roster: name.clone(), places: Arc::new([name.clone()]), name }
     }
 }
+
+/// How a caller wants its lease. Only a plain lease can be shared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Exclusive,
+    Shared,
+    /// Shared, and it joins a live shared term whoever waits.
+    SharedAtOnce,
+}
+
+impl Access {
+    pub(crate) const fn is_shared(self) -> bool {
+        !matches!(self, Self::Exclusive)
+    }
+}

@@ -7,7 +7,8 @@
 //! | attempt | its queue | the 4 of its waiter |
 //! | extension | its queue | `extend`, 2 of milliseconds |
 //!
-//! So every claim shows which waiter has left, and the others move up without a request.
+//! So every claim shows which waiter has left, and the others move up without a request. The entry and the attempts of a sharer
+//! end with `shr`.
 
 use super::window::SHORTEST_WINDOW;
 use leasehold_core::{AttemptId, Candidacy};
@@ -55,6 +56,11 @@ impl WaiterId {
 /// A fresh attempt of the waiter or candidate whose entry has this id.
 pub(crate) fn new_attempt(entry: AttemptId) -> AttemptId {
     overwrite(AttemptId::random(), 0, &WaiterId::of(entry).0)
+}
+
+/// Candidates of elections, and all waiters of earlier releases, count as exclusive.
+pub(crate) fn is_exclusive_waiter(entry: &Candidacy) -> bool {
+    !entry.id.is_shared() && window_of_extension(entry).is_none()
 }
 
 /// The window that the entry asks for, if it is an extension.

@@ -54,7 +54,11 @@ pub(super) struct Place {
     state: State,
     version: Version,
     offer: Option<OpenOffer>,
-    /// The term of this queue that has not ended yet.
+    /// The latest term that is known to be shared.
+    shared_term: Option<Fence>,
+    /// A term that has refused a sharer of this queue, although it was free to join.
+    closed_term: Option<Fence>,
+    /// The exclusive term of this queue that has not ended yet.
     own_term: Option<Fence>,
     /// Grows while the store says that the same term expires at once, which would otherwise be a hot loop.
     pause: Duration,
@@ -67,6 +71,8 @@ impl Place {
             state: State::Free { since: now },
             version: Version { term: None, stage: Stage::Held },
             offer: None,
+            shared_term: None,
+            closed_term: None,
             own_term: None,
             pause: Duration::ZERO,
         }
@@ -83,6 +89,13 @@ impl Place {
             State::Free { since } if self.offer.is_none() => Some(since),
             _ => None,
         }
+    }
+
+    /// Whether it has a shared term that a sharer could join now.
+    pub(super) fn is_joinable(&self) -> bool {
+        let is_shared = self.shared_term.is_some()
+            && self.version == Version { term: self.shared_term, stage: Stage::Held };
+        is_shared && self.shared_term != self.closed_term && self.offer.is_none()
     }
 
     /// For how long it has been free.
@@ -129,7 +142,19 @@ impl Place {
         let version = Version { term: Some(held.fence), stage };
         // The watch may have overtaken the answer (B98). If not, an older term means that the store has lost its counter.
         if self.version == offer.version || version >= self.version {
+            self.shared_term = held.by.is_shared().then_some(held.fence);
             self.set_taken(now, version, held.remaining);
+        }
+    }
+
+    pub(super) const fn on_join_refused(&mut self, fence: Fence) {
+        self.closed_term = Some(fence);
+    }
+
+    /// A sharer of this queue has left. Only the store knows whether it was the last.
+    pub(super) fn on_sharer_left(&mut self, now: Moment, fence: Fence) {
+        if self.term() == Some(fence) && !matches!(self.state, State::Free { .. }) {
+            self.state = State::Taken { until: now };
         }
     }
 
@@ -177,6 +202,7 @@ impl Place {
         if version < self.version && !is_emptied && !is_awaited {
             return false;
         }
+        self.shared_term = record.claim().filter(|claim| claim.replica.is_shared()).map(|claim| claim.fence);
         match stage {
             Stage::Held | Stage::Reserved => self.set_taken(now, version, record.remaining()),
             Stage::Over => self.set_free(now, version),

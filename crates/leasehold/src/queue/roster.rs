@@ -27,6 +27,7 @@ pub(super) struct Ahead {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SeenGrant {
     pub(super) attempt: AttemptId,
+    pub(super) is_shared: bool,
     /// How many places there are.
     pub(super) places: usize,
     /// For how long the place had been free.
@@ -62,6 +63,8 @@ impl Entry {
     /// Whether the grant that has just overtaken this waiter shows that it has missed its window.
     fn has_missed_window(&self, grant: &SeenGrant) -> bool {
         match self.extension {
+            // It can still join.
+            _ if grant.is_shared && self.candidacy.id.is_shared() => false,
             _ if grant.places == 1 => true,
             // Half of the window is enough, because nodes see the same events at different times.
             Some(extension) => grant.idle >= grant.patience.min(extension.window / 2),
@@ -181,10 +184,10 @@ impl Roster {
             .filter(|entry| entry.queue() != self.me)
     }
 
-    /// Who is before this queue's next waiter. It may stop counting at `enough` waiters.
+    /// Who is before this queue's next waiter. It may stop counting at `enough` waiters. A sharer ignores other sharers.
     ///
     /// An ignored node counts if another waiter is behind it. That one may still wait for it, and must not be overtaken meanwhile.
-    pub(super) fn ahead(&self, priority: i32, own_before: usize, enough: usize) -> Ahead {
+    pub(super) fn ahead(&self, priority: i32, own_before: usize, enough: usize, is_shared: bool) -> Ahead {
         let mut ahead = Ahead::default();
         let mut nodes = Vec::new();
         let mut extension = Duration::ZERO;
@@ -197,7 +200,8 @@ impl Roster {
             {
                 extension = extension.max(window);
             }
-            if entry.ignored_until.is_none() {
+            let is_compatible = is_shared && entry.candidacy.id.is_shared();
+            if entry.ignored_until.is_none() && !is_compatible {
                 ahead = Ahead { waiters: ahead.waiters + 1, nodes: nodes.len() as u32, extension };
                 if nodes.len() == MAX_NODES && ahead.waiters >= enough {
                     break;

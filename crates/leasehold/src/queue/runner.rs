@@ -3,7 +3,7 @@
 //! A queue is no actor, so that an offer takes no detour. Whoever reports an event locks it, and only sends messages under that lock.
 
 use super::{
-    arbiter::{Action, Arbiter, Config, Key, Novelty},
+    arbiter::{Action, Arbiter, Config, Demand, Key, Novelty},
     choice::LeaseChoice,
     id::{EXTENSION_PRIORITY, QueueId},
     place::Source,
@@ -36,11 +36,7 @@ const MIN_KEPT: usize = 1_024;
 /// One who joins a queue.
 #[derive(Debug)]
 pub(crate) struct Caller {
-    pub(crate) priority: i32,
-    /// The ttl of its lease, from which that of its roster entry follows.
-    pub(crate) ttl: Duration,
-    /// Its time limit.
-    pub(crate) wait: Duration,
+    pub(crate) demand: Demand,
     pub(crate) on_offer: Callback<Offer>,
 }
 
@@ -131,8 +127,13 @@ impl Queue {
     /// Returns the caller's key, and the id of its roster entry.
     pub(super) fn join(&mut self, now: Moment, caller: Caller) -> (Key, AttemptId) {
         let config = &self.arbiter.config;
-        let id = config.id.waiter(AttemptId::random(), config.window());
-        let key = self.arbiter.join(now, id, caller.priority, caller.wait);
+        let mut id = config.id.waiter(AttemptId::random(), config.window());
+        if caller.demand.access.is_shared() {
+            id = id.into_shared();
+            // Its grant does not tell whether the lease is new.
+            self.was_last_new = None;
+        }
+        let key = self.arbiter.join(now, id, caller.demand);
         self.waiting.callers.insert(key, caller);
         self.waiting.unlisted.insert(key, id);
         (key, id)
@@ -184,6 +185,7 @@ impl Runner {
             match action {
                 Action::Offer(key, place) => queue.offer(key, place, AcquireMode::Plain),
                 Action::OfferIfNew(key) => queue.offer(key, 0, AcquireMode::IfNew),
+                Action::OfferShared(key, mode) => queue.offer(key, 0, AcquireMode::Shared(mode)),
                 Action::Enlist => self.enlist(queue),
                 Action::Extend(window) => self.extend(queue, window),
                 Action::Watch => self.watch(queue),
@@ -197,7 +199,7 @@ impl Runner {
 
     fn enlist(&self, queue: &mut Queue) {
         for (key, id) in std::mem::take(&mut queue.waiting.unlisted) {
-            queue.waiting.last_ttl = queue.waiting.callers[&key].ttl;
+            queue.waiting.last_ttl = queue.waiting.callers[&key].demand.ttl;
             let done = self.handler(move |arbiter, _, ()| arbiter.on_enlisted(key));
             self.add_entry(queue, id, key.priority(), Callback::new(done));
         }

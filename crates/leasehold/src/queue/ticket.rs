@@ -28,6 +28,7 @@ pub(crate) struct Ticket {
 enum State {
     Waiting,
     Holding { place: usize, fence: Fence },
+    Sharing { fence: Fence },
 }
 
 impl Ticket {
@@ -47,7 +48,8 @@ impl Ticket {
     }
 
     pub(crate) fn on_granted(&mut self, place: usize, fence: Fence, remaining: Duration) {
-        self.state = State::Holding { place, fence };
+        self.state =
+            if self.id.is_shared() { State::Sharing { fence } } else { State::Holding { place, fence } };
         self.runner.step(|queue, now| {
             queue.record_first_answer(true);
             queue.arbiter.on_granted(now, self.key, place, fence, remaining);
@@ -94,6 +96,7 @@ impl Drop for Ticket {
                 queue.arbiter.leave(now, self.key);
                 queue.remove_caller(&self.runner.ctx, self.key, self.id);
             }
+            State::Sharing { fence } => queue.arbiter.on_sharer_left(now, fence),
             State::Holding { place, fence } => queue.arbiter.on_term_ended(now, place, fence),
         });
     }

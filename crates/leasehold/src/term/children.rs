@@ -40,7 +40,8 @@ pub(crate) struct Children {
 #[derive(Default)]
 struct Registry {
     running: Mutex<Running>,
-    on_failure: OnceLock<Callback<Arc<str>>>,
+    /// One for the holder of each claim.
+    on_failure: Mutex<Vec<Callback<Arc<str>>>>,
 }
 
 #[derive(Default)]
@@ -75,7 +76,7 @@ impl Children {
     }
 
     pub(crate) fn on_failure(&self, callback: impl Fn(Arc<str>) + Send + Sync + 'static) {
-        let _ = self.registry.on_failure.set(Callback::new(callback));
+        lock(&self.registry.on_failure).push(Callback::new(callback));
     }
 
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -207,8 +208,8 @@ impl Children {
 
 impl Registry {
     fn report_failure(&self, why: Arc<str>) {
-        if let Some(callback) = self.on_failure.get() {
-            callback.call(why);
+        for callback in lock(&self.on_failure).iter() {
+            callback.call(why.clone());
         }
     }
 

@@ -57,6 +57,12 @@ impl Liveness {
         self.running_since.store(now, Ordering::Relaxed);
     }
 
+    /// The work has not begun, and waits for a further lease.
+    pub(crate) fn set_idle(&self) {
+        self.working_since.store(IDLE, Ordering::Relaxed);
+        self.running_since.store(IDLE, Ordering::Relaxed);
+    }
+
     pub(super) fn heartbeat(&self) {
         self.heartbeat.fetch_max(self.clock.now().as_nanos(), Ordering::Relaxed);
     }

@@ -3,7 +3,9 @@
 use super::{PendingRelease, Shared, release::ReleaseTask};
 use crate::observe::{measurement::Measurement, telemetry};
 use futures_util::future::join;
-use leasehold_core::{Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext};
+use leasehold_core::{
+    Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext, store::ShareMode,
+};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
@@ -18,6 +20,8 @@ pub(crate) enum AcquireMode {
     Plain,
     /// By a caller that has not read the roster, and so may only begin the first term of the lease.
     IfNew,
+    /// By one of several holders.
+    Shared(ShareMode),
     /// In one step with the release of the previous caller. The answer is held back until that caller has closed the channel, so
     /// that its events come before those of the next term.
     After(Box<PendingRelease>, oneshot::Receiver<()>),
@@ -33,6 +37,7 @@ impl AcquireMode {
     pub(crate) fn take_for_request(&mut self) -> Self {
         match self {
             Self::IfNew => Self::IfNew,
+            Self::Shared(mode) => Self::Shared(*mode),
             Self::Plain | Self::After(..) => std::mem::take(self),
         }
     }
@@ -64,6 +69,7 @@ pub(super) async fn run(
     match mode {
         AcquireMode::Plain => done(task.send(false).await),
         AcquireMode::IfNew => done(task.send(true).await),
+        AcquireMode::Shared(mode) => done(Some(task.share(mode).await)),
         AcquireMode::After(release, reported) => Box::pin(task.send_after(*release, reported, done)).await,
     }
 }
@@ -89,6 +95,14 @@ impl AcquireTask<'_> {
             return None;
         };
         Some(self.finish(sent, answer).await)
+    }
+
+    async fn share(self, mode: ShareMode) -> Acquired {
+        self.span.record("shared", true);
+        let sent = self.shared.clock.now();
+        let answer =
+            self.shared.store.share(&self.request, mode, self.within).instrument(self.span.clone()).await;
+        self.finish(sent, answer).await
     }
 
     async fn send_after(

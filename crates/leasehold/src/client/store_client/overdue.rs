@@ -109,7 +109,7 @@ impl OverdueRelease {
         telemetry::released_late(&self.claim, answer, repeats);
         if *answer == Release::Released {
             let successor = self.options.successor.as_ref().map(|(successor, _)| successor.clone());
-            events.emit(&self.claim.name, Some(self.claim.fence), Happening::Released { successor });
+            events.emit_of(&self.claim, Happening::Released { successor }, false);
         }
     }
 

@@ -85,11 +85,16 @@ enum SearchResult {
 
 async fn find_and_release(store: &StoreHandle, name: &LeaseName, attempt: AttemptId) -> SearchResult {
     let Ok(record) = store.inspect(name).await else { return SearchResult::Unknown };
-    let Some(claim) = record.claim().filter(|claim| claim.attempt == attempt) else {
+    // A record shows no seats, so only the release of a sharer tells whether it has one.
+    let may_be_ours = |claim: &&Claim| {
+        if attempt.is_shared() { claim.replica.is_shared() } else { claim.attempt == attempt }
+    };
+    let Some(claim) = record.claim().filter(may_be_ours) else {
         return SearchResult::Absent;
     };
     let nothing = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
-    match store.release(claim, &nothing, None, Duration::MAX).await {
+    match store.release(&Claim { attempt, ..claim.clone() }, &nothing, None, Duration::MAX).await {
+        Release::NotHolder(_) if attempt.is_shared() => SearchResult::Absent,
         Release::Released | Release::NotHolder(_) => SearchResult::Released,
         Release::Refused(_) | Release::Unknown(_) => SearchResult::Unknown,
     }
@@ -158,6 +163,10 @@ pub(super) async fn ended_by_us(
     error: StoreError,
     within: Duration,
 ) -> Release {
+    // Only its own release takes a sharer's seat from a term that goes on.
+    if claim.attempt.is_shared() && answer.holder.as_ref().is_some_and(|(_, fence)| *fence == claim.fence) {
+        return Release::Released;
+    }
     let Ok(Ok(record)) = timeout(within, store.inspect(&claim.name)).await else {
         return Release::Unknown(error);
     };

@@ -188,8 +188,7 @@ impl HeldTerm {
             what,
             Happening::Quiescing { .. } | Happening::WorkerEnded { .. } | Happening::Released { .. }
         );
-        let Claim { name, fence, .. } = self.claim();
-        self.ctx.events.emit_routine(name, Some(*fence), what, is_routine && self.settings.is_quiet);
+        self.ctx.events.emit_of(self.claim(), what, is_routine && self.settings.is_quiet);
     }
 
     pub(crate) fn on(&mut self, msg: HolderMsg) {

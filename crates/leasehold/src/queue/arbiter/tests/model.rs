@@ -1,16 +1,17 @@
 //! Several arbiters, and a store that is a few milliseconds away from each. The checks use only what callers and the store see.
 
-use super::values::{at, config, entry, extension, fence, held, id, ms, vacant};
+use super::values::{at, config, demand, entry, extension, fence, held, ms, shared, sharer, vacant};
 use crate::queue::{
     arbiter::{Action, Arbiter, Key, Novelty, held_in},
+    choice::Access,
     id::window_of_extension,
     place::Source,
 };
-use leasehold_core::{Candidacy, LeaseRecord, Moment};
+use leasehold_core::{Candidacy, LeaseRecord, Moment, store::ShareMode};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap};
 
-const RUNS: u64 = 30;
+const RUNS: u64 = 40;
 const CALLERS: usize = 40;
 /// Longer than any work, so the model needs no renewals.
 const TTL: u64 = 400;
@@ -38,6 +39,7 @@ struct Caller {
     node: usize,
     priority: i32,
     work: u64,
+    is_shared: bool,
     came: u64,
     is_listed: bool,
     is_asking: bool,
@@ -56,8 +58,11 @@ impl Caller {
 #[derive(Clone, Default)]
 struct StoredLease {
     term: u64,
+    /// The caller that has begun the term, while that lasts.
     holder: Option<usize>,
+    holders: usize,
     since: u64,
+    expiry: u64,
 }
 
 #[derive(Default)]
@@ -143,7 +148,8 @@ impl World {
     fn advance(&mut self, node: usize) {
         for action in self.nodes[node].arbiter.advance(at(self.now)) {
             match action {
-                Action::Offer(key, place) => self.acquire(node, key, place),
+                Action::Offer(key, place) => self.acquire(node, key, place, false),
+                Action::OfferShared(key, mode) => self.acquire(node, key, 0, mode == ShareMode::JoinOrBegin),
                 Action::OfferIfNew(_) => unreachable!("the leases are known"),
                 Action::Enlist => self.enlist(node),
                 Action::Extend(window) => self.replace_extension(node, Some(extension(node, window))),
@@ -167,11 +173,17 @@ impl World {
         }
     }
 
+    fn entry(&self, caller: usize) -> Candidacy {
+        let Caller { node, priority, is_shared, .. } = self.callers[caller];
+        Candidacy { priority, ..if is_shared { sharer(node, caller) } else { entry(node, caller) } }
+    }
+
     fn join(&mut self, caller: usize) {
-        let Caller { node, priority, .. } = self.callers[caller];
+        let Caller { node, priority, is_shared, .. } = self.callers[caller];
+        let id = self.entry(caller).id;
+        let demand = demand(if is_shared { Access::Shared } else { Access::Exclusive }, priority);
         self.on_node(node, 0, move |world| {
-            let key =
-                world.nodes[node].arbiter.join(at(world.now), id(node, caller), priority, Duration::MAX);
+            let key = world.nodes[node].arbiter.join(at(world.now), id, demand);
             world.nodes[node].waiting.insert(key, caller);
         });
     }
@@ -197,7 +209,8 @@ impl World {
 
     fn remove(&mut self, node: usize, key: Key) {
         let caller = self.nodes[node].waiting.remove(&key).unwrap();
-        self.send(node, move |world| world.roster.retain(|entry| entry.id != id(node, caller)));
+        let id = self.entry(caller).id;
+        self.send(node, move |world| world.roster.retain(|entry| entry.id != id));
         if self.nodes[node].waiting.is_empty() {
             self.nodes[node].is_watching = false;
             self.replace_extension(node, None);
@@ -208,7 +221,7 @@ impl World {
         for (key, caller) in self.nodes[node].waiting.clone() {
             if !std::mem::replace(&mut self.callers[caller].is_listed, true) {
                 self.send(node, move |world| {
-                    world.roster.push(Candidacy { priority: key.priority(), ..entry(node, caller) });
+                    world.roster.push(world.entry(caller));
                     world.roster.sort_by_key(|entry| Reverse(entry.priority));
                     world.answer(node, move |arbiter, _| arbiter.on_enlisted(key));
                 });
@@ -233,9 +246,12 @@ impl World {
     }
 
     fn record(&self, place: usize) -> LeaseRecord {
-        let StoredLease { term, holder, since } = self.leases[place];
+        let StoredLease { term, holder, expiry, .. } = self.leases[place];
         match holder {
-            Some(caller) => held(term, &entry(self.callers[caller].node, caller), ms(since + TTL - self.now)),
+            Some(caller) if self.callers[caller].is_shared => {
+                shared(term, &self.entry(caller), ms(expiry - self.now))
+            }
+            Some(caller) => held(term, &self.entry(caller), ms(expiry - self.now)),
             None => vacant(term),
         }
     }
@@ -256,12 +272,13 @@ impl World {
         });
     }
 
-    fn acquire(&mut self, node: usize, key: Key, place: usize) {
+    fn acquire(&mut self, node: usize, key: Key, place: usize, may_join: bool) {
         let caller = self.nodes[node].waiting[&key];
         assert!(!std::mem::replace(&mut self.callers[caller].is_asking, true), "one offer at a time");
         self.requests += 1;
         self.send(node, move |world| {
-            let Some(held) = held_in(&world.record(place)) else { return world.grant(caller, key, place) };
+            let held = held_in(&world.record(place)).filter(|held| !(may_join && held.by.is_shared()));
+            let Some(held) = held else { return world.grant(caller, key, place) };
             world.on_node(node, world.nodes[node].latency, move |world| {
                 world.callers[caller].is_asking = false;
                 world.nodes[node].arbiter.on_answer(at(world.now), key, Some(held));
@@ -271,39 +288,61 @@ impl World {
 
     fn grant(&mut self, caller: usize, key: Key, place: usize) {
         let Caller { node, work, .. } = self.callers[caller];
-        let term = self.leases[place].term + 1;
-        self.vacancies.push((self.leases[place].since, self.now));
-        self.leases[place] = StoredLease { term, holder: Some(caller), since: self.now };
+        if self.leases[place].holder.is_none() {
+            let StoredLease { term, since, .. } = self.leases[place];
+            self.vacancies.push((since, self.now));
+            self.leases[place] =
+                StoredLease { term: term + 1, holder: Some(caller), ..StoredLease::default() };
+            self.publish(place);
+        }
+        let term = self.leases[place].term;
+        self.leases[place].holders += 1;
+        self.leases[place].expiry = self.now + TTL;
         self.callers[caller].served = Some(self.now);
-        self.publish(place);
-        self.after(TTL, move |world| world.vacate(place, term));
+        self.after(TTL, move |world| {
+            if world.leases[place].expiry == world.now {
+                world.vacate(place);
+            }
+        });
         self.on_node(node, self.nodes[node].latency, move |world| {
             world.nodes[node].arbiter.on_granted(at(world.now), key, place, fence(term), ms(TTL));
             world.remove(node, key);
-            world.on_node(node, work, move |world| world.release(node, place, term));
+            world.on_node(node, work, move |world| world.release(caller, place, term));
         });
     }
 
-    fn release(&mut self, node: usize, place: usize, term: u64) {
+    fn release(&mut self, caller: usize, place: usize, term: u64) {
+        let Caller { node, is_shared, .. } = self.callers[caller];
         self.send(node, move |world| {
-            world.vacate(place, term);
-            world.answer(node, move |arbiter, now| arbiter.on_term_ended(now, place, fence(term)));
+            world.leases[place].holders -= 1;
+            if world.leases[place].holders == 0 {
+                world.vacate(place);
+            }
+            world.answer(node, move |arbiter, now| {
+                if is_shared {
+                    arbiter.on_sharer_left(now, fence(term));
+                } else {
+                    arbiter.on_term_ended(now, place, fence(term));
+                }
+            });
         });
-        if let Some(next) = self.nodes[node].arbiter.pass_on(at(self.now), place, fence(term)) {
-            self.acquire(node, next, place);
+        if !is_shared && let Some(next) = self.nodes[node].arbiter.pass_on(at(self.now), place, fence(term)) {
+            self.acquire(node, next, place, false);
         }
     }
 
-    fn vacate(&mut self, place: usize, term: u64) {
-        if self.leases[place].term == term && self.leases[place].holder.is_some() {
-            self.leases[place] = StoredLease { term, holder: None, since: self.now };
-            self.publish(place);
-        }
+    fn vacate(&mut self, place: usize) {
+        self.leases[place] =
+            StoredLease { term: self.leases[place].term, since: self.now, ..StoredLease::default() };
+        self.publish(place);
     }
 
     /// The most callers that were served while one waited who was clearly ahead of them.
     fn most_overtaken(&self) -> usize {
         let overtakes = |winner: &Caller, waiter: &Caller| {
+            if winner.is_shared && waiter.is_shared {
+                return false;
+            }
             let known = waiter.came + KNOWN_AFTER;
             let is_behind = winner.priority < waiter.priority
                 || (winner.priority == waiter.priority && known < winner.came);
@@ -334,12 +373,15 @@ impl World {
     }
 }
 
-/// Runs worlds with one to three places. `disturb` returns for how long a place may be idle.
+/// Runs worlds with one to three places, and with sharers. `disturb` returns for how long a place may be idle.
 fn check(disturb: impl Fn(&mut World, &mut StdRng) -> u64) {
     let first: u64 = std::env::var("LEASEHOLD_SEED").map_or(0, |seed| seed.parse().unwrap());
     for seed in first..first + RUNS {
-        let places = 1 + seed as usize % 3;
+        let places = [1, 1, 2, 3][seed as usize % 4];
         let (mut world, mut rng) = World::new(seed, places);
+        for caller in &mut world.callers {
+            caller.is_shared = seed % 4 == 0 && rng.random_bool(0.7);
+        }
         let may_idle = disturb(&mut world, &mut rng);
         world.run();
         // Only a crashed node leaves its extension behind.

@@ -1,12 +1,17 @@
-use super::values::{at, config, entry, extension, fence, held, id, ms, replica, vacant};
+use super::values::{
+    at, config, demand, entry, extension, fence, held, id, ms, replica, shared, sharer, vacant,
+};
 use crate::queue::{
-    arbiter::{Action, Arbiter, Key, Novelty, held_in},
+    arbiter::{Action, Arbiter, Demand, Key, Novelty, held_in},
+    choice::Access,
     id::QueueId,
     place::Source,
 };
 use leasehold_core::{
     Candidacy, Ended, LeaseRecord, LeaseState, Moment, Predecessor, StoreError, StoreErrorKind, TraceContext,
-    Verb, WorkEnd, campaign::Obstacle,
+    Verb, WorkEnd,
+    campaign::Obstacle,
+    store::ShareMode::{BeginOnly, JoinOrBegin},
 };
 use std::time::Duration;
 
@@ -82,7 +87,19 @@ impl Script {
     fn join_with(&mut self, priority: i32, wait: Duration) -> Key {
         self.joined += 1;
         let id = id(ME, self.joined);
-        self.step(|arbiter, now| arbiter.join(now, id, priority, wait))
+        self.step(|arbiter, now| {
+            arbiter.join(now, id, Demand { wait, ..demand(Access::Exclusive, priority) })
+        })
+    }
+
+    fn share(&mut self, access: Access) -> Key {
+        self.joined += 1;
+        let id = id(ME, self.joined).into_shared();
+        self.step(|arbiter, now| arbiter.join(now, id, demand(access, 0)))
+    }
+
+    fn refuse_sharer(&mut self, key: Key) {
+        self.step(|arbiter, now| arbiter.on_answer(now, key, held_in(&shared(1, &sharer(9, 9), TTL))));
     }
 
     fn grant(&mut self, key: Key, place: usize, term: u64) {
@@ -468,4 +485,68 @@ fn what_was_known_of_other_holders_is_forgotten_while_nobody_waits() {
     let second = script.join();
     assert_eq!(script.offers(), [(second, 0)]);
     assert!(script.arbiter.obstacle.is_none());
+}
+
+#[test]
+fn sharers_wait_for_no_other_sharer_but_for_an_exclusive_caller_before_them() {
+    let mut script = Script::new(1, &[sharer(1, 1)]);
+    let keys = [script.share(Access::Shared), script.share(Access::Shared)];
+    let writer = script.join();
+    let last = script.share(Access::Shared);
+    for key in keys {
+        assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 1);
+        script.grant(key, 0, 1);
+    }
+    script.roster.clear();
+    script.step(|arbiter, now| arbiter.on_sharer_left(now, fence(1)));
+    script.run_until(100);
+    assert_eq!(script.count(Action::ReadRecord(0)), 1);
+    assert_eq!(script.count(Action::OfferShared(last, JoinOrBegin)), 0);
+    script.see(&vacant(1));
+    script.expect_at(110, Action::Offer(writer, 0));
+    script.grant(writer, 0, 2);
+    assert_eq!(script.step(|arbiter, now| arbiter.pass_on(now, 0, fence(2))), None);
+}
+
+#[test]
+fn a_sharer_overtakes_an_exclusive_waiter_only_for_a_vacant_lease_and_notices_when_it_has_left() {
+    let mut script = Script::new(1, &[entry(1, 1)]);
+    let key = script.share(Access::Shared);
+    script.expect_at(100, Action::OfferShared(key, BeginOnly));
+    script.refuse_sharer(key);
+    script.run_until(3_000);
+    assert!(script.count(Action::ReadRoster) <= 12);
+    assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 0);
+    script.roster.clear();
+    script.run_until(3_300);
+    assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 1);
+}
+
+#[test]
+fn a_sharer_does_not_join_without_the_roster() {
+    let mut script = Script::new(1, &[]);
+    script.answers_reads = false;
+    script.share(Access::Shared);
+    script.run_until(4_000);
+    assert_eq!(script.actions, [Action::ReadRoster]);
+}
+
+#[test]
+fn a_term_that_has_refused_a_sharer_is_not_asked_again() {
+    let mut script = Script::new(1, &[]);
+    let key = script.share(Access::Shared);
+    script.refuse_sharer(key);
+    for term in [1, 2] {
+        script.see(&shared(term, &sharer(9, 9), TTL));
+        assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), term as usize);
+    }
+}
+
+#[test]
+fn a_member_of_a_group_joins_a_live_term_whoever_waits() {
+    let mut script = Script::new(1, &[entry(1, 1)]);
+    let key = script.share(Access::SharedAtOnce);
+    assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 0);
+    script.see(&shared(1, &sharer(9, 9), TTL));
+    assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 1);
 }

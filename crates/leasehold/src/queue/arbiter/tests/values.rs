@@ -1,6 +1,10 @@
 //! The values that the tests give to arbiters. Nodes, waiters and terms are small numbers, and times are milliseconds.
 
-use crate::queue::{arbiter::Config, id::QueueId};
+use crate::queue::{
+    arbiter::{Config, Demand},
+    choice::Access,
+    id::QueueId,
+};
 use leasehold_core::{
     AttemptId, Candidacy, Claim, Fence, LeaseName, LeaseRecord, LeaseState, Moment, Predecessor, ReplicaId,
 };
@@ -30,6 +34,10 @@ pub(super) fn config(node: usize, places: usize) -> Config {
     Config { id: QueueId::of(id(node, 0)), replica: replica(node), places, stride: ms(10) }
 }
 
+pub(super) const fn demand(access: Access, priority: i32) -> Demand {
+    Demand { access, priority, ttl: ms(900), wait: Duration::MAX }
+}
+
 fn name() -> LeaseName {
     LeaseName::new("lease").unwrap()
 }
@@ -53,4 +61,13 @@ pub(super) fn held(term: u64, by: &Candidacy, remaining: Duration) -> LeaseRecor
     let claim = Claim { name: name(), replica: by.replica.clone(), attempt: by.id, fence: fence(term) };
     let state = LeaseState::Held { claim, remaining, held_for: Duration::ZERO, crash_witness: false };
     LeaseRecord { state, ..vacant(term) }
+}
+
+pub(super) fn sharer(node: usize, waiter: usize) -> Candidacy {
+    Candidacy { id: id(node, waiter).into_shared(), ..entry(node, waiter) }
+}
+
+/// The record of a term that this sharer has begun.
+pub(super) fn shared(term: u64, first: &Candidacy, remaining: Duration) -> LeaseRecord {
+    held(term, &Candidacy { replica: ReplicaId::shared(), ..first.clone() }, remaining)
 }

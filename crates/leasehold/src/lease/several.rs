@@ -1,0 +1,193 @@
+//! One work under several leases. Each lease is a scoped hold of its own, and all their terms share the work.
+//!
+//! The leases are acquired in the order of their names, so such holds never wait for each other in a circle (I30).
+
+use super::{
+    Lease, Wait,
+    handle::{EndedHold, HoldHandle},
+    holding::WorkSite,
+    nesting::Nesting,
+    scoped::ScopedTerm,
+};
+use crate::{
+    error::{ConfigError, HoldError},
+    finished::Finished,
+    queue::Access,
+    term::{Term, WorkState},
+    worker::{BoxError, SharedError, WorkResult},
+};
+use leasehold_core::{LeaseName, Moment, sync::AbortOnDrop};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::sync::oneshot;
+use tracing::Instrument;
+
+/// The most names in one hold.
+const MAX_NAMES: usize = 64;
+
+pub(super) struct Several {
+    lease: Lease,
+    /// The name that was given first. The work gets its term.
+    first: LeaseName,
+    names: BTreeMap<LeaseName, Access>,
+    nesting: Nesting,
+    is_quiet: bool,
+    begun: Moment,
+    /// The holds of the present round.
+    holds: Vec<HoldHandle>,
+}
+
+/// How the work has ended, and its leases.
+pub(super) struct Outcome<T> {
+    pub(super) returned: Option<std::thread::Result<T>>,
+    pub(super) ended: Result<EndedHold, HoldError>,
+    pub(super) has_begun: bool,
+}
+
+impl Several {
+    /// A name that is given twice counts once, and exclusive wins.
+    pub(super) fn new(lease: Lease, is_quiet: bool) -> Result<Box<Self>, ConfigError> {
+        let first = lease.wanted.clone()?.name;
+        let mut names = BTreeMap::from([(first.clone(), lease.access)]);
+        for (name, access) in &lease.others {
+            let known = names.entry(name.clone()).or_insert(*access);
+            if !access.is_shared() {
+                *known = Access::Exclusive;
+            }
+        }
+        if names.len() > MAX_NAMES {
+            return Err(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
+        }
+        let nesting = Nesting::here(lease.node.context());
+        for (name, access) in &names {
+            lease.options.check_access(name, *access)?;
+            nesting.refuse(name)?;
+        }
+        let begun = lease.node.context().now();
+        Ok(Box::new(Self { lease, first, names, nesting, is_quiet, begun, holds: Vec::new() }))
+    }
+
+    /// Runs the work in a task of its own. It is no actor, because it cannot be the child of several renewers.
+    pub(super) async fn spawn<R, F, Fut>(self: Box<Self>, work: F) -> Result<Finished<R::Output>, HoldError>
+    where
+        R: WorkResult<Output: Send + 'static>,
+        F: FnOnce(Term) -> Fut + Send + 'static,
+        Fut: Future<Output = R> + Send + 'static,
+    {
+        let name = self.first.clone();
+        let app = self.lease.node.context().app.clone();
+        let work = |term| async { work(term).await.into_result().map_err(WorkError::new) };
+        let running = self.run(work, |error| error.0.to_string().into());
+        let (done, outcome) = oneshot::channel();
+        let _task: AbortOnDrop =
+            app.spawn(async move { drop(done.send(running.await)) }.in_current_span()).into();
+        let Ok(Outcome { returned, ended, has_begun }) = outcome.await else {
+            return Err(HoldError::Stopped { name });
+        };
+        // The report of the term has the message of a panic.
+        let returned = returned.and_then(Result::ok).map(|result| result.map_err(|error| error.0));
+        ended.and_then(|ended| ended.into_result(returned)).map_err(|error| error.with_begun(has_begun))
+    }
+
+    /// Acquires all leases, runs the work, and waits for their releases.
+    pub(super) async fn run<T, E, Fut>(
+        mut self: Box<Self>,
+        work: impl FnOnce(Term) -> Fut,
+        describe: fn(&E) -> Arc<str>,
+    ) -> Outcome<Result<T, E>>
+    where
+        Fut: Future<Output = Result<T, E>>,
+    {
+        let mut has_begun = false;
+        let term = match self.acquire().await {
+            Ok(term) => term,
+            Err(error) => return Outcome { returned: None, ended: Err(error), has_begun },
+        };
+        let work = |term: Term| {
+            has_begun = true;
+            self.nesting.clone().enclose(term.of(&self.first).unwrap_or(term), work)
+        };
+        let returned = term.run(work, describe).await;
+        Outcome { returned, ended: self.join().await, has_begun }
+    }
+
+    /// Begins again if a lease is lost while the hold waits for another.
+    async fn acquire(&mut self) -> Result<ScopedTerm, HoldError> {
+        loop {
+            let error = match self.try_round().await {
+                Ok(term) => return Ok(term),
+                Err(error) => error,
+            };
+            let ended = self.join().await;
+            if let Some(error) = error {
+                return Err(error);
+            }
+            let error = ended?.into_error();
+            if !matches!(error, HoldError::Lost(_)) || self.time_left().is_zero() {
+                return Err(error);
+            }
+        }
+    }
+
+    /// If it fails, what it has acquired is released as unused. Without an error, the holds tell why.
+    async fn try_round(&mut self) -> Result<ScopedTerm, Option<HoldError>> {
+        let ctx = self.lease.node.context();
+        let work = Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), None));
+        let mut all = ScopedTerm::without_claims(ctx.clone(), work.clone());
+        for (name, access) in &self.names {
+            let lease = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
+            let lease = Lease { access: *access, wait: self.next_wait(), ..lease };
+            let (sender, mut term) = oneshot::channel();
+            let mut hold = lease.begin(WorkSite::Caller(sender), Some(work.clone()), self.is_quiet)?;
+            let next = tokio::select! {
+                biased;
+                () = all.wait_for_kill() => None,
+                next = &mut term => Some(next),
+            };
+            let Some(next) = next else {
+                drop(all);
+                drop(term);
+                hold.stop.stop(Duration::ZERO, "its caller".into(), "another lease of the hold has ended");
+                let _ = hold.join().await;
+                return Err(None);
+            };
+            self.holds.push(hold);
+            all.add(next.map_err(|_| None)?);
+        }
+        if all.is_trusted() { Ok(all) } else { Err(None) }
+    }
+
+    fn time_left(&self) -> Duration {
+        self.lease.wait.limit().saturating_sub(self.lease.node.context().now().since(self.begun))
+    }
+
+    /// One wait covers all names. Even after its end, a lease that is free is still taken.
+    fn next_wait(&self) -> Wait {
+        match self.lease.wait {
+            Wait::Forever | Wait::For(Duration::ZERO) => self.lease.wait,
+            Wait::For(_) => Wait::For(self.time_left().max(Duration::from_millis(1))),
+        }
+    }
+
+    /// Waits for all holds of the round, and makes one report of them.
+    async fn join(&mut self) -> Result<EndedHold, HoldError> {
+        let mut ended = Vec::new();
+        for mut hold in std::mem::take(&mut self.holds) {
+            ended.push(hold.join().await);
+        }
+        let mut ended = ended.into_iter().collect::<Result<Vec<_>, _>>()?;
+        ended.sort_by_key(|hold| *hold.name() != self.first);
+        ended
+            .into_iter()
+            .reduce(EndedHold::merge)
+            .ok_or_else(|| HoldError::Stopped { name: self.first.clone() })
+    }
+}
+
+/// The compiler cannot prove that a future is `Send` if a bare `dyn Error` is among its type parameters.
+struct WorkError(SharedError);
+
+impl WorkError {
+    fn new(error: BoxError) -> Self {
+        Self(error.into())
+    }
+}
