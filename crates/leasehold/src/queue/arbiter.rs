@@ -267,6 +267,12 @@ impl Arbiter {
             // That is a guess, on which no offer may rest.
             self.reads.forget_last();
         }
+        if record.claim().is_none()
+            && record.predecessor.ended().is_some_and(|ended| ended.replica.is_shared())
+        {
+            // No record has shown which waiters have joined that term.
+            self.reads.is_wanted = true;
+        }
         if let Some(claim) = record.claim() {
             let is_shared = claim.replica.is_shared();
             let can_join =

@@ -1,5 +1,5 @@
 use super::values::{
-    at, config, demand, entry, extension, fence, held, id, ms, replica, shared, sharer, vacant,
+    at, config, demand, entry, extension, fence, held, id, ms, released, replica, shared, sharer, vacant,
 };
 use crate::queue::{
     arbiter::{Action, Arbiter, Demand, Key, Novelty, held_in},
@@ -8,8 +8,7 @@ use crate::queue::{
     place::Source,
 };
 use leasehold_core::{
-    Candidacy, Ended, LeaseRecord, LeaseState, Moment, Predecessor, StoreError, StoreErrorKind, TraceContext,
-    Verb, WorkEnd,
+    Candidacy, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, StoreErrorKind, Verb,
     campaign::Obstacle,
     store::ShareMode::{BeginOnly, JoinOrBegin},
 };
@@ -258,13 +257,7 @@ fn a_term_that_went_unseen_is_checked_by_a_read() {
         if has_left {
             script.roster.clear();
         }
-        let ended = Ended {
-            fence: fence(2),
-            replica: replica(1),
-            work: WorkEnd::Finished,
-            trace: TraceContext::NONE,
-        };
-        script.see(&LeaseRecord { predecessor: Predecessor::Released(ended), ..vacant(2) });
+        script.see(&released(2, replica(1)));
         assert_eq!(script.offers().len(), usize::from(has_left));
     }
 }
@@ -502,8 +495,8 @@ fn sharers_wait_for_no_other_sharer_but_for_an_exclusive_caller_before_them() {
     script.run_until(100);
     assert_eq!(script.count(Action::ReadRecord(0)), 1);
     assert_eq!(script.count(Action::OfferShared(last, JoinOrBegin)), 0);
-    script.see(&vacant(1));
-    script.expect_at(110, Action::Offer(writer, 0));
+    script.see(&released(1, ReplicaId::shared()));
+    assert_eq!(script.offers(), [(writer, 0)]);
     script.grant(writer, 0, 2);
     assert_eq!(script.step(|arbiter, now| arbiter.pass_on(now, 0, fence(2))), None);
 }

@@ -6,7 +6,8 @@ use crate::queue::{
     id::QueueId,
 };
 use leasehold_core::{
-    AttemptId, Candidacy, Claim, Fence, LeaseName, LeaseRecord, LeaseState, Moment, Predecessor, ReplicaId,
+    AttemptId, Candidacy, Claim, Ended, Fence, LeaseName, LeaseRecord, LeaseState, Moment, Predecessor,
+    ReplicaId, TraceContext, WorkEnd,
 };
 use std::time::Duration;
 
@@ -55,6 +56,11 @@ pub(super) fn extension(node: usize, window: Duration) -> Candidacy {
 pub(super) fn vacant(term: u64) -> LeaseRecord {
     let counter = (term > 0).then(|| fence(term));
     LeaseRecord { name: name(), counter, state: LeaseState::Vacant, predecessor: Predecessor::None }
+}
+
+pub(super) fn released(term: u64, replica: ReplicaId) -> LeaseRecord {
+    let ended = Ended { fence: fence(term), replica, work: WorkEnd::Finished, trace: TraceContext::NONE };
+    LeaseRecord { predecessor: Predecessor::Released(ended), ..vacant(term) }
 }
 
 pub(super) fn held(term: u64, by: &Candidacy, remaining: Duration) -> LeaseRecord {
