@@ -30,6 +30,7 @@ mod replay;
 mod resharding;
 mod scripts;
 mod shards;
+mod sharers;
 mod stack;
 mod support;
 
