@@ -17,6 +17,7 @@ use std::{
 use tokio::time::sleep;
 
 on_both!(
+    the_guide_corrects_a_malformed_message_in_its_place,
     the_keys_that_fail_wait_or_are_full_are_listed_and_retried,
     a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_revived,
     a_task_that_succeeds_after_it_was_selected_keeps_its_result,
@@ -325,4 +326,20 @@ async fn a_repair_goes_on_behind_the_rows_that_others_take_away_meanwhile() {
         other.sql("COMMIT").await
     });
     assert_eq!(retried.alarms, ["c"]);
+}
+
+async fn the_guide_corrects_a_malformed_message_in_its_place(cluster: Cluster) {
+    const GUIDE: &str = include_str!("../../../../docs/guide/operating-entities.md");
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    for body in [r#"{"Do":[{"Notes":"1"}]}"#, r#"{"Do":[{"Note":"2"}]}"#, r#"{"Do":[{"Notes":"3"}]}"#] {
+        admin.send("agent", "x", body).await.unwrap();
+    }
+    cluster.until("SELECT count(*) FROM @message WHERE failures > 0", "1").await;
+
+    let recipe = &GUIDE[GUIDE.find("UPDATE leasehold_entity.message").unwrap()..];
+    let recipe = recipe.split(';').next().unwrap().replace("leasehold_entity.", "@");
+    cluster.sql(&recipe.replace("'cart'", "'agent'").replace("Append", "Notes").replace("Add", "Note"));
+    go_through(admin.pages(&Selection { kind: "agent", key: None, id: None }, Action::Retry, 9)).await;
+    agents.until("x", &["1", "2", "3"]).await;
 }
