@@ -4,6 +4,7 @@
 //! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
 
 pub(crate) mod admin;
+pub(crate) mod bulk;
 pub(crate) mod checkpoints;
 pub(crate) mod columns;
 pub(crate) mod history;

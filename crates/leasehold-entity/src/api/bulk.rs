@@ -1,18 +1,30 @@
 //! Sends a message to many keys, or to all. A checkpoint commits each page of messages together with its position in the source.
 
-use super::checkpoint::{SEPARATOR, while_held};
+use super::{
+    checkpoint::{SEPARATOR, while_held},
+    storage::FinishedSend,
+};
 use crate::{
     Checkpoint, Entity, Storage, StorageError, TARGET,
     database::{
-        CHECKPOINT, Fault, group_of,
+        CHECKPOINT, Fault,
+        bulk::has_waiting,
+        group_of,
         messages::{Message, MessageSearch, Position},
         rename::unfinished_command,
-        retry_pauses, states,
+        retry_pauses, slot_of, states,
     },
+    error::truncate_error,
+    lock,
 };
 use leasehold::{BoxError, Term};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::time::Duration;
+use std::{
+    collections::{BTreeSet, HashSet},
+    future::pending,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 
 /// The name of the checkpoint of [`Storage::send_to_many`].
@@ -21,8 +33,8 @@ const TO_MANY: &str = "leasehold.send_to_many";
 const TO_ALL: &str = "leasehold.send_to_all";
 /// The version of [`Saved`].
 const VERSION: u32 = 1;
-/// One commit sends up to so many messages, and only while fewer keys than this have waiting messages. So the receivers have a full
-/// batch of work while the next page is on its way, and a live message finds at most two pages before it.
+/// One commit sends up to so many messages. It waits until fewer keys than this have waiting messages, and its own receivers have fewer messages
+/// of the send. So the receivers have a full batch of work while the next page is on its way, and a live message finds at most two pages before it.
 const PAGE: usize = 512;
 /// How often the log shows the progress. A send of an hour then takes a few hundred lines.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -58,13 +70,15 @@ impl Storage {
     /// The name of the term's lease names the job. Its progress is the checkpoint `leasehold.send_to_many` of that lease, so a later term goes on
     /// where this one has ended, and returns at once if the job is done. The log shows the progress every 10 s.
     ///
-    /// The send pauses while 512 keys of the kind have waiting messages, also if those fail, and while the database fails. It returns early
+    /// The send pauses while 512 of its own messages wait for the receivers of its next 512 rows, while 512 keys of the kind have waiting
+    /// messages, and while the database fails. A pause of 10 s is logged as a warning, with its reason. The send returns early
     /// if the term is asked to stop. A message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
     ///
     /// # Errors
     /// Those of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`]. [`StorageError::Invalid`] for an invalid key or
-    /// message, and for a page that has the given position, or one position twice in a row.
-    /// [`StorageError::Config`] if the lease has sent to another kind. If that kind has been renamed, the job goes on under the new name.
+    /// message, with the position of its row, and for a page that has the given position, or one position twice in a row.
+    /// [`StorageError::Config`] if this term has already been told that the job is done, because a second job needs a lease of its own, and
+    /// if the lease has sent to another kind. If that kind has been renamed, the job goes on under the new name.
     /// After any error, a later call goes on behind the last message that was committed.
     pub async fn send_to_many<To, P, F>(
         &self,
@@ -85,7 +99,8 @@ impl Storage {
     /// These messages differ from others in two ways, unless a replica of release 0.1.6 or earlier handles them:
     ///
     /// * If the entity has no state when its message is due, the message is dropped without a turn. So a deleted entity stays deleted.
-    /// * The turn stores a state that was [upgraded](Entity::upgrade), even if the handler changes nothing.
+    /// * The turn stores a state that was [upgraded](Entity::upgrade), even if the handler changes nothing. From release 0.1.8 on, it also
+    ///   stores one that has a [removed field](Entity::REMOVED_FIELDS).
     ///
     /// # Errors
     /// Like [`send_to_many`](Self::send_to_many). [`StorageError::Config`] if the database does not have the kind, or is renaming it.
@@ -180,6 +195,8 @@ struct Job<'a, P> {
     storage: &'a Storage,
     term: &'a Term,
     checkpoint: Checkpoint,
+    /// The positions of a send to all are keys, which may be secret.
+    may_show_positions: bool,
     saved: Saved<P>,
     logged_at: Instant,
 }
@@ -190,10 +207,19 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         term: &'a Term,
         name: &str,
     ) -> Result<Self, StorageError> {
-        let checkpoint = storage.named_checkpoint(term, name).await?;
+        let mut checkpoint = storage.named_checkpoint(term, name).await?;
+        // A mailbox that others have filled must not stop the send to all other keys.
+        checkpoint.waits_for_room = false;
         let at_start = || Saved { kind: To::KIND.to_owned(), sent: 0, after: None, is_done: false };
         let saved = checkpoint.load(VERSION)?.unwrap_or_else(at_start);
-        let mut job = Self { storage, term, checkpoint, saved, logged_at: Instant::now() };
+        let mut job = Self {
+            storage,
+            term,
+            checkpoint,
+            may_show_positions: name == TO_MANY,
+            saved,
+            logged_at: Instant::now(),
+        };
         if job.saved.kind != To::KIND {
             job.follow_renaming(To::KIND).await?;
         }
@@ -226,6 +252,11 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         F: Future<Output = Result<Vec<(P, String, To::Protocol)>, BoxError>>,
     {
         let term = self.term;
+        if self.saved.is_done {
+            self.mark_finished()?;
+            let Saved { kind, sent, .. } = &self.saved;
+            tracing::info!(target: TARGET, lease = %term.name(), kind, sent, "a bulk send was done before, and sends nothing; a new job needs a new lease");
+        }
         let mut rows = Vec::new().into_iter();
         while !self.saved.is_done {
             if rows.len() == 0 {
@@ -236,11 +267,13 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             }
             if rows.len() == 0 {
                 self.finish().await?;
-            } else if unless_stopped(term, self.until_backlog_is_short()).await?.is_some() {
-                self.send_page::<To>(&mut rows).await?;
-            } else {
                 break;
             }
+            let receivers = rows.as_slice().iter().take(PAGE).map(|(_, key, _)| key.clone()).collect();
+            if unless_stopped(term, self.until_backlog_is_short(&receivers)).await?.is_none() {
+                break;
+            }
+            self.send_page::<To>(&mut rows).await?;
         }
         Ok(BulkSend { sent: self.saved.sent, is_done: self.saved.is_done })
     }
@@ -249,35 +282,41 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
     fn check_positions<'p>(&'p self, positions: impl Iterator<Item = &'p P>) -> Result<(), StorageError> {
         let last_sent = self.saved.after.as_ref();
         let mut previous = None;
-        for position in positions.map(Some) {
-            if position == last_sent || position == previous {
-                return Err(stopped(
-                    self.saved.sent,
+        for position in positions {
+            if [last_sent, previous].contains(&Some(position)) {
+                return Err(self.bad_row(self.saved.sent, position,
                     "its source has repeated a position, but must return only rows behind the given one, each with its own",
                 ));
             }
-            previous = position;
+            previous = Some(position);
         }
         Ok(())
     }
 
-    async fn until_backlog_is_short(&mut self) {
+    fn bad_row(&self, sent: u64, position: &P, why: &str) -> StorageError {
+        match serde_json::to_string(position) {
+            Ok(position) if self.may_show_positions => {
+                stopped(sent, &format!("at the position {}, {why}", truncate_error(position)))
+            }
+            _ => stopped(sent, why),
+        }
+    }
+
+    async fn until_backlog_is_short(&mut self, receivers: &HashSet<String>) {
         let mut pauses = retry_pauses();
+        let mut warn_at = Instant::now() + LOG_EVERY;
         loop {
-            // The search of a group with one shard visits all mailboxes, with one probe for each. So a long mailbox costs no more
-            // than a short one, and one key that is stuck does not stop the send.
-            let search = MessageSearch {
-                kind: self.saved.kind.as_str().into(),
-                count: 1,
-                shards: vec![0],
-                after: Position::default(),
-                except: Vec::new(),
-                limit: PAGE as u32,
-            };
-            match self.storage.database().search(search).await {
-                Ok(found) if found.mailboxes.len() < PAGE => return,
-                Ok(_) => self.log_progress(None),
-                Err(fault) => self.log_progress(Some(&fault.why)),
+            let reason =
+                match reason_to_pause(self.storage, &self.saved.kind, self.checkpoint.key(), receivers).await
+                {
+                    Ok(None) => return,
+                    Ok(Some(reason)) => reason,
+                    Err(fault) => format!("its database fails: {}", fault.why),
+                };
+            if Instant::now() >= warn_at {
+                warn_at = Instant::now() + LOG_EVERY;
+                let Saved { kind, sent, .. } = &self.saved;
+                tracing::warn!(target: TARGET, lease = %self.term.name(), kind, sent, reason, "a bulk send is paused");
             }
             sleep(pauses.next_delay()).await;
         }
@@ -291,6 +330,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let sent_before = self.saved.sent;
         for (position, key, message) in rows.take(PAGE) {
             self.checkpoint.send::<To>(key, message);
+            self.checkpoint.check_messages().map_err(|why| self.bad_row(sent_before, &position, &why))?;
             self.saved.after = Some(position);
             self.saved.sent += 1;
             if !self.checkpoint.has_room_for_any_message() {
@@ -301,7 +341,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             Err(StorageError::Invalid(why)) => return Err(stopped(sent_before, &why)),
             saved => saved?,
         }
-        self.log_progress(None);
+        self.log_progress();
         Ok(())
     }
 
@@ -311,17 +351,71 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         self.checkpoint.save(VERSION, &self.saved).await?;
         let Saved { kind, sent, .. } = &self.saved;
         tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, "a bulk send is done");
+        self.mark_finished()
+    }
+
+    /// Fails the second time in a term. That call is meant as another job, which would seem to be done without having sent anything.
+    fn mark_finished(&self) -> Result<(), StorageError> {
+        let mark =
+            Arc::new(FinishedSend { checkpoint: self.checkpoint.key().to_owned(), fence: self.term.fence() });
+        let mut marks = lock(&self.storage.finished_sends);
+        if marks.iter().filter_map(Weak::upgrade).any(|earlier| earlier == mark) {
+            return Err(StorageError::Config(format!(
+                "the bulk send of the lease {} is done, and a second one would send nothing: give it a lease of its own",
+                self.term.name()
+            )));
+        }
+        marks.retain(|earlier| earlier.strong_count() > 0);
+        marks.push(Arc::downgrade(&mark));
+        self.term.spawn(async move {
+            let _mark = mark;
+            pending::<()>().await;
+        });
         Ok(())
     }
 
-    fn log_progress(&mut self, error: Option<&str>) {
+    fn log_progress(&mut self) {
         if self.logged_at.elapsed() < LOG_EVERY {
             return;
         }
         self.logged_at = Instant::now();
         let Saved { kind, sent, .. } = &self.saved;
-        tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, error, "a bulk send is under way");
+        tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, "a bulk send is under way");
     }
+}
+
+/// Why the checkpoint `sender` must not yet send a page to `receivers`.
+async fn reason_to_pause(
+    storage: &Storage,
+    kind: &str,
+    sender: &str,
+    receivers: &HashSet<String>,
+) -> Result<Option<String>, Fault> {
+    let database = &**storage.database();
+    // The search of a group with one shard visits all mailboxes, with one probe for each. So a long mailbox costs no more than a short one.
+    let search = MessageSearch {
+        kind: kind.into(),
+        count: 1,
+        shards: vec![0],
+        after: Position::default(),
+        except: Vec::new(),
+        limit: PAGE as u32,
+    };
+    let mailboxes = database.search(search).await?.mailboxes;
+    if mailboxes.len() >= PAGE {
+        return Ok(Some(format!(
+            "at least {PAGE} keys have waiting messages; see `leasehold entity failures {kind}`"
+        )));
+    }
+    // Only the next receivers count, so a stuck key stops nothing once the send has passed it.
+    let keys = mailboxes.iter().map(|((_, key), _)| &**key);
+    let slots: BTreeSet<_> = keys.filter(|key| receivers.contains(*key)).map(slot_of).collect();
+    if !slots.is_empty() && has_waiting(database, kind, sender, &slots, PAGE).await? {
+        return Ok(Some(format!(
+            "at least {PAGE} of its messages wait for its next receivers; see `leasehold entity stuck {kind} --by count`"
+        )));
+    }
+    Ok(None)
 }
 
 fn stopped(sent: u64, why: &str) -> StorageError {

@@ -45,11 +45,17 @@ const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 /// # }
 /// ```
 ///
+/// # Blank fields
+///
+/// A field that the type lacks is no mismatch if it is *blank*: `null`, `false`, zero, a text of only zeros and punctuation, or a list or object of
+/// only such values. That may be the default of a later program, or a value such as `Some(0)`. So it stays in its place when a state or a
+/// checkpoint is rewritten. If its place is gone, or it is in a message or a task, a warning names it, unless it is `null`.
+///
 /// # What no comparison finds
 ///
-/// * A dropped value that is empty, zero or `false`. It is lost only if the field has another default.
 /// * A field that your code reads and then discards, as in an `upgrade` that parses the field and does not copy it.
-/// * A dropped text, list or object whose value a new field beside it also has. The field counts as renamed.
+/// * A value that is written in another form, such as `900` as `900.0`, or with less precision.
+/// * A key of a map that is read as the variant of `#[serde(other)]`, and an element of a list that your reader skips.
 /// * A value whose meaning has changed, such as euros to cents.
 /// * Dead letters, which are compared when they are revived, and the values in histories.
 /// * Changed fields beyond the first 64 of a row. In a large row, fewer are compared: 8 at 256 KiB.
@@ -62,6 +68,9 @@ const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 ///
 /// A replica that starts lists only the first and the last 500 keys, and up to 2,000 messages, timers and tasks. Of these,
 /// it reads 64 states and 64 other rows, spread over their versions and variants.
+///
+/// Two findings can be wrong, and so refuse no start: a field that `upgrade` seems to ignore, and a text that seems to be read as the variant of
+/// `#[serde(other)]`. They are logged, and fail only the strict turns of their own keys.
 #[must_use = "nothing happens until `run` is called"]
 pub struct Check<E: Entity> {
     storage: Storage,
@@ -163,7 +172,7 @@ impl<E: Entity> Check<E> {
 
 impl CheckReport {
     fn add(&mut self, key: &str, findings: Vec<Finding>) {
-        for Finding { stored, name, description } in findings {
+        for Finding { stored, name, description, .. } in findings {
             let is_same = |known: &&mut Mismatch| known.stored == stored && known.name == name;
             if let Some(known) = self.mismatches.iter_mut().find(is_same) {
                 known.rows += 1;
@@ -223,6 +232,7 @@ async fn compare_sample<E: Entity>(
             }
         }
     }
+    reasons.retain(|finding| !finding.is_guess);
     Ok(reasons)
 }
 
@@ -276,7 +286,7 @@ fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
             if needs_upgrade::<E>(state) { of_upgrade() } else { why }
         })?;
         let Ok(written) = serde_json::to_vec(&entity) else { return Ok(Vec::new()) };
-        Ok(dropped_of_state(state, &entity, &written))
+        Ok(dropped_of_state(version, &state.json, &entity, &written).findings)
     };
     findings_of("state", || format!("version {version}"), compare)
 }
@@ -295,7 +305,7 @@ fn compare_row<E: Entity>(row: &WaitingRow, tasks: &[TaskEntry<E>]) -> Vec<Findi
         (None, Some(version)) => format!("version {version}"),
         (None, None) => "from SQL".to_owned(),
     };
-    let compare = || Ok(dropped_of_message::<E>(body, &read_message::<E>(row.version, body)?));
+    let compare = || Ok(dropped_of_message::<E>(body, &read_message::<E>(row.version, body)?).findings);
     findings_of("message", name, compare)
 }
 
@@ -310,7 +320,7 @@ fn findings_of(
         Ok(Err(why)) => why,
         Err(_) => format!("this program panics when it reads a stored {stored}"),
     };
-    vec![Finding { stored, name: name(), description }]
+    vec![Finding { stored, name: name(), description, is_guess: false }]
 }
 
 impl fmt::Display for CheckReport {

@@ -1,10 +1,11 @@
 //! A stored value for any elected worker or shard.
 
 use super::{
-    json::{encode, parse},
-    mismatch::Mismatches,
-    outbox::Outbox,
+    json::{parse, round_trip},
+    mismatch::{Comparison, Mismatches},
+    outbox::{Outbox, message_body},
     reading::dropped_of_checkpoint,
+    writing::{Former, NewRow, new_row},
 };
 use crate::{
     Entity, MAX_JSON_BYTES, Storage, StorageError, TARGET, check_name,
@@ -56,8 +57,10 @@ pub struct Checkpoint {
     storage: Storage,
     owner: Arc<Owner>,
     saved: Option<State>,
-    /// Whether `saved` was written through this handle. Any other value may be that of another program.
-    has_saved: bool,
+    /// Whether `saved` was written through this handle, and has no blank fields of another program.
+    is_own: bool,
+    /// Whether a save waits while a receiver is full. A bulk send paces itself instead.
+    pub(super) waits_for_room: bool,
     mismatches: Mismatches,
     outbox: Outbox,
     /// All saves from the first message on share this lineage. Once a save with messages is rejected, a later value must not pass
@@ -136,7 +139,8 @@ impl Storage {
             storage: self.clone(),
             owner,
             saved,
-            has_saved: false,
+            is_own: false,
+            waits_for_room: true,
             mismatches: Mismatches::new(CHECKPOINT),
             outbox: Outbox::default(),
             lineage: None,
@@ -232,7 +236,8 @@ async fn keep_confirming(owner: Weak<Owner>) {
 
 impl Checkpoint {
     /// Whether a [save](Self::save) fails if the value of an earlier term has the same version, and has a field that the type would
-    /// drop. Default: it only logs a warning. To remove a field on purpose, save with another version.
+    /// drop. Default: it only logs a warning. To remove a field on purpose, save with another version. A
+    /// [blank field](crate::Check#blank-fields) is kept in either case.
     #[must_use]
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.mismatches.is_strict = is_strict;
@@ -263,7 +268,17 @@ impl Checkpoint {
         if self.lineage.is_none() {
             self.lineage = Some(self.owner.lineage());
         }
-        self.outbox.push::<To>(key.as_ref(), None, &{ message });
+        self.outbox.push::<To>(key.as_ref(), None, message_body::<To>(&{ message }, &self.mismatches));
+    }
+
+    /// Fails if one of the messages since the last save is invalid.
+    pub(super) fn check_messages(&self) -> Result<(), String> {
+        self.outbox.check().map(drop)
+    }
+
+    /// The key of its row, which its messages have as their sender.
+    pub(super) fn key(&self) -> &str {
+        &self.owner.row
     }
 
     /// Whether one more message fits into the next save, however large it is.
@@ -285,23 +300,39 @@ impl Checkpoint {
         version: u32,
         value: &T,
     ) -> Result<(), StorageError> {
-        self.compare_saved::<T>(version)?;
-        let json = encode("checkpoint", value, None).map_err(StorageError::Invalid)?;
-        let state = json.map(|json| State { version: version.into(), json });
-        self.commit(state).await
+        let NewRow { json, has_blanks, .. } = self.encode(version, value)?;
+        self.commit(Some(State { version: version.into(), json })).await?;
+        self.is_own = !has_blanks;
+        Ok(())
+    }
+
+    fn encode<T: Serialize + DeserializeOwned>(
+        &self,
+        version: u32,
+        value: &T,
+    ) -> Result<NewRow, StorageError> {
+        let former = self.compare_saved::<T>(version)?;
+        let (json, read_again) = round_trip("checkpoint", value).map_err(StorageError::Invalid)?;
+        let compare = |json: &[u8], value: &T, _: &[u8]| dropped_of_checkpoint(json, value);
+        new_row("checkpoint", json, &read_again, &former, &self.mismatches, compare)
+            .map_err(StorageError::Invalid)
     }
 
     /// `load` cannot do this, because its type need not be one that can be written.
-    fn compare_saved<T: Serialize + DeserializeOwned>(&self, version: u32) -> Result<(), StorageError> {
-        let Some(saved) = &self.saved else { return Ok(()) };
-        if self.has_saved || saved.version != i64::from(version) {
-            return Ok(());
+    fn compare_saved<T: Serialize + DeserializeOwned>(&self, version: u32) -> Result<Former, StorageError> {
+        let Some(saved) = &self.saved else { return Ok(Former::default()) };
+        if self.is_own || saved.version != i64::from(version) {
+            return Ok(Former::default());
         }
-        let mut dropped = dropped_of_checkpoint::<T>(&saved.json);
-        for finding in &mut dropped {
+        // A value that is no `T` is replaced on purpose.
+        let Ok(value) = parse::<T>(&saved.json) else { return Ok(Former::default()) };
+        let Comparison { mut findings, blanks, .. } = dropped_of_checkpoint(&saved.json, &value);
+        for finding in &mut findings {
             finding.description += &format!(" of {}", self.owner.term.name());
         }
-        self.mismatches.admit(&dropped).map_err(StorageError::Unreadable)
+        self.mismatches.admit(&findings).map_err(StorageError::Unreadable)?;
+        let written = serde_json::to_vec(&value).unwrap_or_default().into();
+        Ok(Former { stored: saved.json.clone(), written, blanks })
     }
 
     /// Removes the checkpoint, as when its partition is gone for good. Messages that were not saved are sent with this.
@@ -324,8 +355,9 @@ impl Checkpoint {
             let bytes = state.as_ref().map_or(0, |state| state.json.len());
             loop {
                 let room = self.owner.room(Sort::Call, bytes).await;
+                let is_full = self.waits_for_room && backend.destinations.is_full(sent);
                 // A worker that stops has little left to send, and its receivers may stay full for longer than it has.
-                if !backend.destinations.is_full(sent) || stop.is_made() || self.owner.check().is_err() {
+                if !is_full || stop.is_made() || self.owner.check().is_err() {
                     return Ok(room);
                 }
                 drop(room);
@@ -340,7 +372,6 @@ impl Checkpoint {
         let writes = Writes { state: Some(state.clone()), mail, ..Writes::default() };
         self.owner.commit_in(room, &lineage, writes).await?;
         self.saved = state;
-        self.has_saved = true;
         Ok(())
     }
 }

@@ -6,15 +6,16 @@
 //!
 //! `serde_ignored` cannot answer this. It sees nothing within `flatten`, untagged and internally tagged enums, or `upgrade`.
 
-use serde_json::{Value, value::RawValue};
+use super::raw::{MAX_NESTING, elements, fields, hash, offset, root};
+use serde_json::Value;
 use std::{
     cell::OnceCell,
     collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
-    hash::{DefaultHasher, Hash, Hasher},
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// So many fields of one value are probed at most. A release changes far fewer, but each key of a map that has moved looks like one.
+/// So many fields of one value are probed at most, and as many blank ones. A release changes far fewer, but
+/// each key of a map that has moved looks like one.
 const MAX_PROBED_FIELDS: usize = 64;
 /// Each probe reads the whole value, and blocks its thread. So the probed fields times the size of the value stay below this.
 const MAX_PROBED_BYTES: usize = 2 << 20;
@@ -42,27 +43,53 @@ pub(super) struct Program<'a> {
     pub(super) must_keep_variants: bool,
 }
 
-/// The paths of the values in `stored` that the program drops. `written` is what it writes after it has read `stored`.
-pub(super) fn find(stored: &[u8], written: &[u8], program: &Program<'_>) -> BTreeSet<String> {
+/// What a program does not write again.
+#[derive(Default)]
+pub(super) struct Dropped {
+    /// The paths of the fields that it lacks, unless they are blank.
+    pub(super) fields: BTreeSet<String>,
+    /// The paths of the texts that it seems to read as the variant of `#[serde(other)]`.
+    pub(super) variants: BTreeSet<String>,
+    pub(super) blanks: Vec<Blank>,
+    /// Whether there is a field that it drops on purpose.
+    pub(super) has_removed: bool,
+}
+
+/// A field that the program lacks, and that is empty, zero or `false`. A later program writes such a default into each row as soon as it has
+/// the field, so it must not be refused. But `Some(0)` looks the same, so it must not be dropped either.
+pub(super) struct Blank {
+    /// As it may be shown.
+    pub(super) path: String,
+    /// The offset of its object in the stored JSON.
+    pub(super) parent: usize,
+    pub(super) name: String,
+    pub(super) json: String,
+}
+
+/// `written` is what the program writes after it has read `stored`.
+pub(super) fn find(stored: &[u8], written: &[u8], program: &Program<'_>) -> Dropped {
     if stored == written {
-        return BTreeSet::new();
+        return Dropped::default();
     }
     // An `upgrade` may read what is no JSON, which then has no fields.
-    let Ok(stored) = serde_json::from_slice::<&RawValue>(stored) else { return BTreeSet::new() };
-    let Ok(written) = serde_json::from_slice::<&RawValue>(written) else { return BTreeSet::new() };
-    let stored = stored.get();
-    let written = written.get();
+    let Some(stored) = root(stored) else { return Dropped::default() };
+    let Some(written) = root(written) else { return Dropped::default() };
     let mut search = Search {
         prober: Prober { program, stored, written, reference: OnceCell::new() },
         names: OnceCell::new(),
-        places: VecDeque::from([Place { path: Vec::new(), stored, written: Some(written), parent: None }]),
+        places: VecDeque::from([Place {
+            path: Vec::new(),
+            path_hash: 0,
+            stored,
+            written: Some(written),
+            parent: None,
+        }]),
+        max_probed: MAX_PROBED_FIELDS.min(MAX_PROBED_BYTES / stored.len()),
         probed: BTreeMap::new(),
-        fields_left: MAX_PROBED_FIELDS.min(MAX_PROBED_BYTES / stored.len()),
-        dropped: BTreeSet::new(),
+        blank_verdicts: BTreeMap::new(),
+        dropped: Dropped::default(),
     };
-    while search.fields_left > 0
-        && let Some(place) = search.places.pop_front()
-    {
+    while let Some(place) = search.places.pop_front() {
         search.visit(&place);
     }
     search.dropped
@@ -80,11 +107,31 @@ pub(super) fn is_like_name(text: &str) -> bool {
 struct Place<'a> {
     /// A position in a list is [`ANY`].
     path: Vec<String>,
+    /// The path as a [`Digest`] has it.
+    path_hash: u64,
     stored: &'a str,
     /// What is written at the same path.
     written: Option<&'a str>,
     /// The stored object that has this as a field. `None` within a list.
-    parent: Option<&'a str>,
+    parent: Option<Parent<'a>>,
+}
+
+#[derive(Clone, Copy)]
+struct Parent<'a> {
+    json: &'a str,
+    /// A hash of the names of its fields. Variants can share a path, and mostly differ in this.
+    shape: u64,
+    /// Whether the field's value is written unchanged under another name.
+    has_copy: bool,
+}
+
+/// What the probes say of a field that is not written again.
+#[derive(Clone, Copy)]
+enum Verdict {
+    Read,
+    Unknown,
+    /// It is within a field that serde writes but does not read, so nothing was meant to be kept.
+    Skipped,
 }
 
 /// Goes through the places breadth first, so that the limits spare the outer fields.
@@ -92,80 +139,136 @@ struct Search<'a> {
     prober: Prober<'a>,
     names: OnceCell<BTreeSet<&'static str>>,
     places: VecDeque<Place<'a>>,
+    max_probed: usize,
     /// How many fields of each path were probed.
     probed: BTreeMap<String, usize>,
-    fields_left: usize,
-    dropped: BTreeSet<String>,
+    /// Each blank of a long list must be found. So one verdict stands for all with the same path, in parents of the same shape.
+    blank_verdicts: BTreeMap<(String, u64), Verdict>,
+    dropped: Dropped,
 }
 
 impl<'a> Search<'a> {
     fn visit(&mut self, place: &Place<'a>) {
         let is_missing_field = place.written.is_none() && place.parent.is_some();
-        let is_changed_text = place.written.is_some() && place.stored.starts_with('"');
+        let is_changed_text =
+            place.written.is_some() && place.stored.starts_with('"') && place.stored != "\"\"";
         let may_be_variant = is_changed_text && self.prober.program.must_keep_variants;
         if !is_missing_field && !may_be_variant {
             return self.descend(place);
         }
-        if is_blank(place.stored, MAX_DEPTH) {
-            return;
-        }
         let path = self.shown_path(&place.path, is_missing_field);
         let is_declared = |removed: &&str| *removed == path || matches(removed, &place.path);
-        if self.dropped.contains(&path) || self.prober.program.removed.iter().any(is_declared) {
+        if self.prober.program.removed.iter().any(is_declared) {
+            self.dropped.has_removed = true;
             return;
         }
-        let probed = self.probed.entry(path.clone()).or_default();
-        if *probed == MAX_PROBED_OF_PATH {
-            return;
-        }
-        *probed += 1;
-        self.fields_left -= 1;
-
-        if self.prober.is_near_value_noticed(place.stored) {
-            return self.descend(place);
-        }
-        let is_read = self.prober.is_read(place.stored);
-        let is_dropped = match place.parent {
-            // Within a field that serde writes but does not read, nothing was meant to be kept.
-            Some(parent) if is_missing_field => !is_read && self.prober.is_read(parent),
-            // The text is read, but another one gives the same.
-            _ => is_read,
-        };
-        if is_dropped {
-            self.dropped.insert(path);
-        } else if is_read {
-            self.descend(place);
+        match place.parent {
+            Some(parent) if is_missing_field && is_blank(place.stored, MAX_DEPTH) => {
+                self.visit_blank(place, parent, path)
+            }
+            Some(parent) if is_missing_field => self.visit_field(place, parent, path),
+            _ => self.visit_text(place, path),
         }
     }
 
+    fn visit_field(&mut self, place: &Place<'a>, parent: Parent<'a>, path: String) {
+        if self.dropped.fields.contains(&path) {
+            return;
+        }
+        if !self.take_probe(&path) {
+            // It counts as read, and may have blanks.
+            return self.descend(place);
+        }
+        match self.prober.verdict(place.stored, parent.json) {
+            // It is renamed as a whole, so its parts need no probes.
+            Verdict::Read if parent.has_copy => {}
+            Verdict::Read => self.descend(place),
+            Verdict::Unknown => {
+                self.dropped.fields.insert(path);
+            }
+            Verdict::Skipped => {}
+        }
+    }
+
+    fn visit_blank(&mut self, place: &Place<'a>, parent: Parent<'a>, mut path: String) {
+        let sort = (path.clone(), parent.shape);
+        let verdict = if self.blank_verdicts.len() < self.max_probed
+            || self.blank_verdicts.contains_key(&sort)
+        {
+            *self.blank_verdicts.entry(sort).or_insert_with(|| self.prober.verdict(place.stored, parent.json))
+        } else {
+            // It is safer to keep too much. Without a probe, its name may be the key of a map.
+            path = self.shown_path(&place.path, false);
+            Verdict::Unknown
+        };
+        match verdict {
+            Verdict::Read => self.descend(place),
+            Verdict::Unknown => self.dropped.blanks.push(Blank {
+                path,
+                parent: offset(self.prober.stored, parent.json),
+                name: place.path.last().cloned().unwrap_or_default(),
+                json: place.stored.to_owned(),
+            }),
+            Verdict::Skipped => {}
+        }
+    }
+
+    fn visit_text(&mut self, place: &Place<'a>, path: String) {
+        if !self.dropped.variants.contains(&path)
+            && self.take_probe(&path)
+            && self.prober.is_unknown_variant(place)
+        {
+            self.dropped.variants.insert(path);
+        }
+    }
+
+    /// Counts the probing of one more field, unless that exceeds a limit.
+    fn take_probe(&mut self, path: &str) -> bool {
+        if self.probed.values().sum::<usize>() == self.max_probed
+            || self.probed.get(path) == Some(&MAX_PROBED_OF_PATH)
+        {
+            return false;
+        }
+        *self.probed.entry(path.to_owned()).or_default() += 1;
+        true
+    }
+
     fn descend(&mut self, place: &Place<'a>) {
+        if place.path.len() == MAX_NESTING {
+            return;
+        }
         let written = place.written.unwrap_or_default();
-        let mut add = |step: String, stored: &'a str, written, parent| {
+        let mut add = |step: String, path_hash, stored: &'a str, written, parent| {
             if written != Some(stored) {
                 let path = place.path.iter().cloned().chain([step]).collect();
-                self.places.push_back(Place { path, stored, written, parent });
+                self.places.push_back(Place { path, path_hash, stored, written, parent });
             }
         };
         if place.stored.starts_with('{') {
             let stored_fields = fields(place.stored);
             let written_fields = fields(written);
+            let shape = hash(stored_fields.keys().collect::<Vec<_>>());
             let new_fields = written_fields.iter().filter(|(name, _)| !stored_fields.contains_key(*name));
             let new_values: HashSet<_> = new_fields.map(|(_, value)| *value).collect();
             for (name, value) in stored_fields {
                 let written = written_fields.get(&name).copied();
-                // A number or a boolean is too likely to equal the default of a new field.
-                let is_renamed = value.starts_with(['"', '[', '{']) && new_values.contains(value);
-                if written.is_some() || !is_renamed {
-                    add(name, value, written, Some(place.stored));
-                }
+                let path_hash = hash((place.path_hash, &name));
+                let parent = Parent { json: place.stored, shape, has_copy: new_values.contains(value) };
+                add(name, path_hash, value, written, Some(parent));
             }
-        } else {
+        } else if place.stored.starts_with('[') {
             let written_elements = elements(written);
             // A set may have another order each time.
             let kept: HashSet<_> = written_elements.iter().copied().collect();
             for (at, value) in elements(place.stored).into_iter().enumerate() {
                 if !kept.contains(value) {
-                    add(ANY.to_owned(), value, written_elements.get(at).copied(), None);
+                    add(
+                        ANY.to_owned(),
+                        hash(place.path_hash),
+                        value,
+                        written_elements.get(at).copied(),
+                        None,
+                    );
                 }
             }
         }
@@ -191,25 +294,15 @@ fn matches(declared: &str, path: &[String]) -> bool {
     steps.len() == path.len() && are_steps_alike && steps.last().copied() == path.last().map(String::as_str)
 }
 
-/// Whether a value is what `#[serde(default)]` usually gives. A later program writes that into each row as soon as it has a new field,
-/// and gets it back after a rollback. So dropping it loses nothing, and must not fail a rolling deploy.
+/// Whether a value is what `#[serde(default)]` usually gives. This only decides between keeping a field and reporting it.
 fn is_blank(json: &str, depth: usize) -> bool {
-    if json.starts_with('{') {
-        return depth > 0 && fields(json).values().all(|value| is_blank(value, depth - 1));
+    let is_blank_part = |part| depth > 0 && is_blank(part, depth - 1);
+    match json.as_bytes().first() {
+        Some(b'{') => fields(json).into_values().all(is_blank_part),
+        Some(b'[') => elements(json).into_iter().all(is_blank_part),
+        // Decimals, ids and times are written as texts, such as `"0.00"` or `"00:00:00"`.
+        _ => ["null", "false"].contains(&json) || json.chars().all(|c| c == '0' || c.is_ascii_punctuation()),
     }
-    ["null", "false", "0", "0.0", "\"\"", "[]"].contains(&json)
-}
-
-/// The fields of an object, or none for any other JSON.
-fn fields(json: &str) -> BTreeMap<String, &str> {
-    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
-    fields.into_iter().map(|(name, value)| (name, value.get())).collect()
-}
-
-/// The elements of an array, or none for any other JSON.
-fn elements(json: &str) -> Vec<&str> {
-    let elements: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
-    elements.into_iter().map(RawValue::get).collect()
 }
 
 /// Lets the program read the stored JSON with one part replaced. Each part must be a slice of `stored`.
@@ -225,31 +318,55 @@ struct Reference {
     digest: Digest,
     /// The paths that differ from one reading to the next, such as a default that is the present time.
     unsteady: BTreeSet<u64>,
+    /// The paths whose values are not the stored ones, in any order.
+    changed: BTreeSet<u64>,
 }
 
 impl Prober<'_> {
-    /// Whether a value of the same form has an effect. This probe comes first, because it rarely makes the program fail.
-    fn is_near_value_noticed(&self, part: &str) -> bool {
-        first_scalar(part).is_some_and(|scalar| self.has_effect(scalar, &near_value(scalar)))
+    fn verdict(&self, field: &str, parent: &str) -> Verdict {
+        // A value of the same form comes first, because it rarely makes the program fail.
+        let is_noticed =
+            first_scalar(field).is_some_and(|scalar| self.has_effect(scalar, &near_value(scalar), None));
+        if is_noticed || self.is_read(field) {
+            Verdict::Read
+        } else if self.is_read(parent) {
+            Verdict::Unknown
+        } else {
+            Verdict::Skipped
+        }
+    }
+
+    /// Whether a text is read and written as another, and a different text gives the same.
+    fn is_unknown_variant(&self, text: &Place<'_>) -> bool {
+        self.reference().changed.contains(&text.path_hash)
+            && !self.has_effect(text.stored, &near_value(text.stored), Some(text.path_hash))
+            && self.is_read(text.stored)
     }
 
     fn is_read(&self, part: &str) -> bool {
-        part.len() == self.stored.len() || self.has_effect(part, MISFIT)
+        part.len() == self.stored.len() || self.has_effect(part, MISFIT, None)
     }
 
-    fn has_effect(&self, part: &str, replacement: &str) -> bool {
-        let start = part.as_ptr().addr() - self.stored.as_ptr().addr();
+    /// A difference at `own_path` counts even if that path is unsteady, because the text may be what makes it so.
+    fn has_effect(&self, part: &str, replacement: &str, own_path: Option<u64>) -> bool {
+        let start = offset(self.stored, part);
         let changed = [&self.stored[..start], replacement, &self.stored[start + part.len()..]].concat();
         let Some(written) = self.rewrite(&changed) else { return true };
         if written == self.written.as_bytes() {
             return false;
         }
-        let reference = self.reference.get_or_init(|| {
+        let Reference { digest, unsteady, .. } = self.reference();
+        let differences = digest.differences(&Digest::of(&written));
+        differences.into_iter().any(|path| Some(path) == own_path || !unsteady.contains(&path))
+    }
+
+    fn reference(&self) -> &Reference {
+        self.reference.get_or_init(|| {
             let digest = Digest::of(self.written.as_bytes());
-            let again = Digest::of(&self.rewrite(self.stored).unwrap_or_default());
-            Reference { unsteady: digest.differences(&again), digest }
-        });
-        !reference.digest.differences(&Digest::of(&written)).is_subset(&reference.unsteady)
+            let unsteady = digest.differences(&Digest::of(&self.rewrite(self.stored).unwrap_or_default()));
+            let changed = digest.differences(&Digest::of(self.stored.as_bytes()));
+            Reference { digest, unsteady, changed }
+        })
     }
 
     fn rewrite(&self, json: &str) -> Option<Vec<u8>> {
@@ -287,6 +404,7 @@ fn near_value(scalar: &str) -> String {
 }
 
 /// For the hash of each path, the sum of the hashes of its values. So the order of a hash set or a hash map does not matter.
+/// Nor does the order within a text, because a set may be written as one. A probe changes a character, and so still shows.
 struct Digest(BTreeMap<u64, u64>);
 
 impl Digest {
@@ -304,7 +422,11 @@ impl Digest {
             Value::Array(elements) => elements.iter().for_each(|value| self.add(hash(path), value)),
             scalar => {
                 let sum = self.0.entry(path).or_default();
-                *sum = sum.wrapping_add(hash(scalar.to_string()));
+                let mut bytes = scalar.to_string().into_bytes();
+                if scalar.is_string() {
+                    bytes.sort_unstable();
+                }
+                *sum = sum.wrapping_add(hash(bytes));
             }
         }
     }
@@ -313,10 +435,4 @@ impl Digest {
         let paths = self.0.keys().chain(other.0.keys());
         paths.filter(|path| self.0.get(path) != other.0.get(path)).copied().collect()
     }
-}
-
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }

@@ -2,7 +2,7 @@
 
 use super::{
     json::encode,
-    outbox::Named,
+    outbox::{Named, message_body, task_body},
     runner::{Effects, Setup},
 };
 use crate::{
@@ -27,7 +27,8 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 ///
 /// A *turn* is one run of [`handle`](Self::handle) or [`alarm`](Self::alarm). The turns of a key run one after the other. Each
 /// begins with the state as it is read from its JSON, so a field that serde skips is not kept. A value that JSON would change
-/// to `null` fails the turn: a NaN, an infinity, `Some(None)` or `Some(())`. Variants of an untagged enum must differ in their JSON.
+/// to `null` fails the turn: a NaN, an infinity, `Some(None)` or `Some(())`. Variants of an untagged enum must differ in their JSON:
+/// if an earlier variant would be read and drop a field, a [strict](crate::Host::strict) turn fails, and any other warns.
 ///
 /// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes nothing, and
 /// concerns no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with the first 500 bytes of the
@@ -97,10 +98,11 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     const READS_UP_TO: u32 = Self::VERSION;
 
     /// The stored fields that this program drops on purpose. Any other such field is logged, or fails the turn if the kind is
-    /// [strict](crate::Host::strict).
+    /// [strict](crate::Host::strict). If it is empty, zero or `false`, it stays in the row instead.
     ///
     /// Each is a path as the warning shows it: the names in the JSON, joined by dots. `*` stands for any position in a list or key of
     /// a map, as in `lines.*.discount`. The path covers all within that field. Keep it while rows have the field.
+    /// [`Storage::send_to_all`](crate::Storage::send_to_all) removes the field from all rows.
     const REMOVED_FIELDS: &'static [&'static str] = &[];
 
     /// Like [`REMOVED_FIELDS`](Self::REMOVED_FIELDS), for waiting messages, timers and results. A path begins with the variant, as in
@@ -262,7 +264,8 @@ impl<E: Entity> Turn<E> {
     /// A turn may have 1,024 new messages, timers and tasks, with 1 MiB in all. If the receiver has 10,000 waiting messages, or its
     /// kind 1,000,000, a call that sends ends as [`Overloaded`](leasehold_service::Reason::Overloaded), and has no effect.
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
-        self.effects.outbox.push::<To>(key.as_ref(), None, &{ message });
+        let body = message_body::<To>(&{ message }, &self.setup.mismatches);
+        self.effects.outbox.push::<To>(key.as_ref(), None, body);
     }
 
     /// Sends this entity a message after a delay, and replaces the timer or task of that name. A name has 1 to 200 bytes. The delay
@@ -272,7 +275,8 @@ impl<E: Entity> Turn<E> {
     /// minutes. The limits are those of [`send`](Self::send).
     pub fn timer(&mut self, name: impl AsRef<str>, delay: Duration, message: E::Protocol) {
         let named = Named { name: name.as_ref(), due: Due::After(delay.min(LONGEST_DELAY)), task: None };
-        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ message });
+        let body = message_body::<E>(&{ message }, &self.setup.mismatches);
+        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), body);
     }
 
     /// Like [`timer`](Self::timer), at a time of the database's clock. One in the past is due at once.
@@ -281,7 +285,8 @@ impl<E: Entity> Turn<E> {
         let now = self.now();
         let latest = self.now() + LONGEST_DELAY;
         let named = Named { name: name.as_ref(), due: Due::At(time.clamp(now, latest)), task: None };
-        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ message });
+        let body = message_body::<E>(&{ message }, &self.setup.mismatches);
+        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), body);
     }
 
     /// Starts a task after the commit, and replaces the timer or task of that name. This turn fails if `T` was not
@@ -293,7 +298,8 @@ impl<E: Entity> Turn<E> {
         }
         let id = Some((T::KIND, AttemptId::random().to_hex()));
         let named = Named { name: name.as_ref(), due: Due::After(Duration::ZERO), task: id };
-        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ task });
+        let body = task_body(&{ task }, &self.setup.mismatches);
+        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), body);
     }
 
     /// Removes the timer or task of that name, if there is one. No later turn gets its message. A running task is dropped after

@@ -119,7 +119,8 @@ impl<E: Entity> Host<E> {
     ///
     /// If it is strict, a turn fails if its state or message has a field that the type neither reads nor
     /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Messages, timers and tasks wait for another program, and do
-    /// not become dead letters for that.
+    /// not become dead letters for that. A turn also fails if it would store such a value itself. A field that is empty, zero or `false` is
+    /// [kept, and not refused](crate::Check#blank-fields).
     ///
     /// [`serve`](Self::serve) then also fails if a sample of the rows has such a field, or a version, variant or type of task that the
     /// program cannot read. A message from SQL is only logged there. The sample can miss rare rows; [`Storage::check`] reads all.

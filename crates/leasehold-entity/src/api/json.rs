@@ -26,6 +26,14 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(
     Ok(encode_and_read(what, value, unchanged)?.map(|(json, _)| json))
 }
 
+/// The JSON of a value that is to be stored in any case, and the value that is read from it.
+pub(crate) fn round_trip<T: Serialize + DeserializeOwned>(
+    what: &str,
+    value: &T,
+) -> Result<(Bytes, T), String> {
+    Ok(encode_and_read(what, value, None)?.expect("only a value with a former JSON can be unchanged"))
+}
+
 /// Like [`encode`], with the value that is read from the JSON.
 pub(crate) fn encode_and_read<T: Serialize + DeserializeOwned>(
     what: &str,

@@ -1,5 +1,6 @@
 //! What a replica does about stored values that its program would drop, or cannot read.
 
+use super::dropped::Blank;
 use crate::{TARGET, lock};
 use leasehold::{LeaseName, extension::Instruments};
 use std::{collections::BTreeSet, sync::Mutex};
@@ -14,16 +15,42 @@ pub(super) struct Finding {
     /// The field, variant, version or type of task. Findings with the same `stored` and name have the same cause.
     pub(super) name: String,
     pub(super) description: String,
+    /// Whether the user's code may well use the value in a way that no probe shows. Such a finding refuses no start.
+    pub(super) is_guess: bool,
+}
+
+/// How a value that the program can read fits its type.
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub(super) findings: Vec<Finding>,
+    pub(super) blanks: Vec<Blank>,
+    /// Whether it has a field that is declared as removed.
+    pub(super) has_removed: bool,
 }
 
 impl Finding {
-    pub(super) fn dropped(stored: &'static str, path: String) -> Self {
+    pub(super) fn dropped(stored: &'static str, path: String, is_guess: bool) -> Self {
         let description = if path.is_empty() {
             format!("this program would drop the variant of a stored {stored}")
         } else {
             format!("this program would drop `{path}` from a stored {stored}")
         };
-        Self { stored, name: path, description }
+        Self { stored, name: path, description, is_guess }
+    }
+}
+
+/// What has been logged.
+struct Causes(Mutex<BTreeSet<(&'static str, String)>>);
+
+impl Causes {
+    const fn new() -> Self {
+        Self(Mutex::new(BTreeSet::new()))
+    }
+
+    /// Returns false if the cause is known, or is one too many.
+    fn insert(&self, stored: &'static str, name: &str) -> bool {
+        let mut causes = lock(&self.0);
+        causes.len() < MAX_MISMATCHES && causes.insert((stored, name.to_owned()))
     }
 }
 
@@ -31,29 +58,50 @@ impl Finding {
 pub(crate) struct Mismatches {
     kind: &'static str,
     pub(super) is_strict: bool,
-    logged: Mutex<BTreeSet<(&'static str, String)>>,
+    logged: Causes,
+    logged_blanks: Causes,
     /// Where they are counted, and for which group. The term of a checkpoint has no instruments.
     pub(super) metric: Option<(Instruments, LeaseName)>,
 }
 
 impl Mismatches {
     pub(super) const fn new(kind: &'static str) -> Self {
-        Self { kind, is_strict: false, logged: Mutex::new(BTreeSet::new()), metric: None }
+        Self { kind, is_strict: false, logged: Causes::new(), logged_blanks: Causes::new(), metric: None }
     }
 
     /// Logs and counts a finding, unless one with the same cause was logged before.
     pub(super) fn log(&self, finding: &Finding) {
-        let Finding { stored, name, description } = finding;
-        let is_new = {
-            let mut logged = lock(&self.logged);
-            logged.len() < MAX_MISMATCHES && logged.insert((stored, name.clone()))
-        };
-        if is_new {
+        let Finding { stored, name, description, .. } = finding;
+        if self.logged.insert(stored, name) {
             tracing::warn!(target: TARGET, kind = self.kind, stored, name, error = description, "the program does not match what is stored");
             if let Some((instruments, group)) = &self.metric {
                 instruments.entity_mismatch(group, stored);
             }
         }
+    }
+
+    /// Warns once of each blank field that no row keeps. It is mostly a default, as in any safe deploy, so it raises no alert.
+    pub(super) fn log_lost<'a>(&self, stored: &'static str, blanks: impl IntoIterator<Item = &'a Blank>) {
+        for Blank { path, json, .. } in blanks {
+            // Serde reads a missing option as it reads `null`.
+            if json != "null" && self.logged_blanks.insert(stored, path) {
+                tracing::warn!(target: TARGET, kind = self.kind, stored, name = path, "an unknown field that is empty, zero or false is not kept");
+            }
+        }
+    }
+
+    /// Like [`admit`](Self::admit), for a message or a task. Its row is used up, and so cannot keep its blanks.
+    pub(super) fn admit_work(&self, stored: &'static str, comparison: &Comparison) -> Result<(), String> {
+        self.admit(&comparison.findings)?;
+        self.log_lost(stored, &comparison.blanks);
+        Ok(())
+    }
+
+    /// Like [`admit`](Self::admit), for a value that this program is about to store, and would later refuse.
+    pub(super) fn admit_own(&self, findings: &[Finding]) -> Result<(), String> {
+        self.admit(findings).map_err(|why| {
+            format!("a new value is not read as it was written, as when two untagged variants overlap: {why}")
+        })
     }
 
     /// Logs the findings of a row. Fails if the row must not be used.

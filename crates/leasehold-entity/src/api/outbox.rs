@@ -1,13 +1,18 @@
 //! The messages, timers and tasks of one turn or checkpoint, until they are committed with it.
 
-use super::json::encode;
+use super::{
+    json::round_trip,
+    mismatch::{Comparison, Mismatches},
+    reading::{dropped_of_message, dropped_of_task},
+};
 use crate::{
-    Entity, MAX_JSON_BYTES, check_name,
+    Entity, MAX_JSON_BYTES, Task, check_name,
     database::{
         messages::{Due, Mail, NewMessage},
         slot_of,
     },
 };
+use bytes::Bytes;
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
@@ -37,12 +42,42 @@ pub(crate) struct Named<'a> {
     pub(crate) task: Option<(&'static str, String)>,
 }
 
+pub(super) fn message_body<To: Entity>(
+    message: &To::Protocol,
+    mismatches: &Mismatches,
+) -> Result<Bytes, String> {
+    body("message", message, mismatches, dropped_of_message::<To>)
+}
+
+pub(super) fn result_body<E: Entity>(result: &E::Protocol, mismatches: &Mismatches) -> Result<Bytes, String> {
+    body("result", result, mismatches, dropped_of_message::<E>)
+}
+
+pub(super) fn task_body<T: Task>(task: &T, mismatches: &Mismatches) -> Result<Bytes, String> {
+    body("task", task, mismatches, dropped_of_task)
+}
+
+/// The JSON of a new row. It is compared as its reader will compare it, so that a strict program stores no work that it would refuse.
+fn body<T: Serialize + DeserializeOwned>(
+    what: &str,
+    value: &T,
+    mismatches: &Mismatches,
+    compare: fn(&[u8], &T) -> Comparison,
+) -> Result<Bytes, String> {
+    let (json, read_again) = round_trip(what, value)?;
+    // Any other program warns when it reads the row.
+    if mismatches.is_strict {
+        mismatches.admit_own(&compare(&json, &read_again).findings)?;
+    }
+    Ok(json)
+}
+
 impl Outbox {
     pub(crate) fn push<To: Entity>(
         &mut self,
         key: &str,
         named: Option<Named<'_>>,
-        value: &(impl Serialize + DeserializeOwned),
+        body: Result<Bytes, String>,
     ) {
         let name = named.as_ref().map(|named| named.name);
         let due = named.as_ref().map_or(Due::After(Duration::ZERO), |named| named.due);
@@ -51,12 +86,11 @@ impl Outbox {
         if let Some(name) = name {
             self.cancel(name);
         }
-        let what = if task.is_some() { "task" } else { "message" };
         if let Err(why) = check_name("key of a receiver", key) {
             return self.fail(why);
         }
-        let body = match encode(what, value, None) {
-            Ok(body) => body.unwrap_or_default(),
+        let body = match body {
+            Ok(body) => body,
             Err(why) => return self.fail(why),
         };
         self.bytes += body.len();

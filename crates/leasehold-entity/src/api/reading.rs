@@ -1,10 +1,10 @@
 //! Reads stored values as the user's types, and finds what these would drop.
 
 use super::{
-    dropped::{self, Program, is_like_name},
+    dropped::{self, Dropped, Program, is_like_name},
     inspect,
     json::parse,
-    mismatch::Finding,
+    mismatch::{Comparison, Finding},
 };
 use crate::{Entity, Task, database::State, error::with_causes};
 use leasehold_service::Protocol;
@@ -75,41 +75,46 @@ pub(super) fn is_plain_enum<T: DeserializeOwned>() -> bool {
 }
 
 /// `entity` was read from `stored`, and `written` is its JSON.
-pub(super) fn dropped_of_state<E: Entity>(stored: &State, entity: &E, written: &[u8]) -> Vec<Finding> {
-    let is_upgraded = needs_upgrade::<E>(stored);
+pub(super) fn dropped_of_state<E: Entity>(
+    version: i64,
+    stored: &[u8],
+    entity: &E,
+    written: &[u8],
+) -> Comparison {
+    let is_upgraded = version < E::VERSION.into();
     // A probe can make an `upgrade` panic that unwraps, which must not end the process.
     if is_upgraded && cfg!(panic = "abort") {
-        return Vec::new();
+        return Comparison::default();
     }
     let program = Program {
-        rewrite: &|json| serde_json::to_vec(&read_version::<E>(stored.version, json.as_bytes()).ok()?).ok(),
+        rewrite: &|json| serde_json::to_vec(&read_version::<E>(version, json.as_bytes()).ok()?).ok(),
         names: &|| inspect::names(entity),
         removed: E::REMOVED_FIELDS,
         // An `upgrade` may well convert several texts to one.
         must_keep_variants: !is_upgraded,
     };
-    findings("state", &stored.json, written, &program)
+    // An `upgrade` may only ask whether a field has one certain value.
+    comparison("state", dropped::find(stored, written, &program), is_upgraded)
 }
 
-pub(super) fn dropped_of_message<E: Entity>(body: &[u8], message: &E::Protocol) -> Vec<Finding> {
+pub(super) fn dropped_of_message<E: Entity>(body: &[u8], message: &E::Protocol) -> Comparison {
     dropped_of("message", body, message, E::REMOVED_MESSAGE_FIELDS)
 }
 
-pub(super) fn dropped_of_task<T: Task>(body: &[u8], task: &T) -> Vec<Finding> {
-    let mut findings = dropped_of("task", body, task, T::REMOVED_FIELDS);
-    for finding in &mut findings {
+pub(super) fn dropped_of_task<T: Task>(body: &[u8], task: &T) -> Comparison {
+    let mut comparison = dropped_of("task", body, task, T::REMOVED_FIELDS);
+    for finding in &mut comparison.findings {
         finding.name = format!("{}.{}", T::KIND, finding.name);
         finding.description += &format!(" `{}`", T::KIND);
     }
-    findings
+    for blank in &mut comparison.blanks {
+        blank.path = format!("{}.{}", T::KIND, blank.path);
+    }
+    comparison
 }
 
-/// What is lost if a value of the type `T` replaces the saved one. A value that is no `T` is replaced on purpose.
-pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8]) -> Vec<Finding> {
-    match parse::<T>(saved) {
-        Ok(value) => dropped_of("checkpoint", saved, &value, &[]),
-        Err(_) => Vec::new(),
-    }
+pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8], value: &T) -> Comparison {
+    dropped_of("checkpoint", saved, value, &[])
 }
 
 /// `value` was read from `json`. The program's own code gets the variant of `#[serde(other)]`, and can decide about it.
@@ -118,17 +123,21 @@ fn dropped_of<T: Serialize + DeserializeOwned>(
     json: &[u8],
     value: &T,
     removed: &[&str],
-) -> Vec<Finding> {
-    let Ok(written) = serde_json::to_vec(value) else { return Vec::new() };
+) -> Comparison {
+    let Ok(written) = serde_json::to_vec(value) else { return Comparison::default() };
     let program = Program {
         rewrite: &|json| serde_json::to_vec(&parse::<T>(json.as_bytes()).ok()?).ok(),
         names: &|| inspect::names(value),
         removed,
         must_keep_variants: false,
     };
-    findings(stored, json, &written, &program)
+    comparison(stored, dropped::find(json, &written, &program), false)
 }
 
-fn findings(stored: &'static str, json: &[u8], written: &[u8], program: &Program<'_>) -> Vec<Finding> {
-    dropped::find(json, written, program).into_iter().map(|path| Finding::dropped(stored, path)).collect()
+fn comparison(stored: &'static str, dropped: Dropped, are_fields_guessed: bool) -> Comparison {
+    let Dropped { fields, variants, blanks, has_removed } = dropped;
+    let fields = fields.into_iter().map(|path| Finding::dropped(stored, path, are_fields_guessed));
+    // A reader that shortens or rounds a text looks like `#[serde(other)]`.
+    let variants = variants.into_iter().map(|path| Finding::dropped(stored, path, true));
+    Comparison { findings: fields.chain(variants).collect(), blanks, has_removed }
 }

@@ -2,13 +2,14 @@
 
 use super::{
     bulk::is_sent_to_all,
-    json::{FIRST_CAPACITY, check_size, encode, encode_and_read},
-    mismatch::{Finding, Mismatches},
-    outbox::Outbox,
+    json::{FIRST_CAPACITY, check_size, encode_and_read},
+    mismatch::{Comparison, Finding, Mismatches},
+    outbox::{Outbox, result_body},
     reading::{
         dropped_of_message, dropped_of_state, dropped_of_task, needs_upgrade, read_message, read_state,
         read_task, unregistered_task,
     },
+    writing::{Former, NewRow, new_row},
 };
 use crate::{
     Entity, Run, Task, Turn,
@@ -20,7 +21,9 @@ use crate::{
     },
     error::{truncate_error, turn_error, with_causes},
     key::{
-        handler::{Failure, Input, Outcome, RunFacts, Runner, TaskCode, TaskError, Trigger, Unreadable},
+        handler::{
+            Failure, Input, Outcome, RunFacts, Runner, TaskCode, TaskError, Trigger, Unreadable, Value,
+        },
         receipt::KEEP_RECEIPT,
     },
 };
@@ -116,18 +119,21 @@ impl<E: Entity> TaskEntry<E> {
             let ran = async move {
                 let unreadable = |why| TaskError::Unreadable(truncate_error(why));
                 let task: T = read_task(&json).map_err(unreadable)?;
-                run.setup.mismatches.admit(&dropped_of_task(&json, &task)).map_err(unreadable)?;
+                run.setup
+                    .mismatches
+                    .admit_work("task", &dropped_of_task(&json, &task))
+                    .map_err(unreadable)?;
                 drop(json);
                 let result = task.run(&run).await.map_err(|error| task_failure(with_causes(&*error)))?;
-                let json = encode("result", &result, None).map_err(task_failure)?;
-                Ok((E::Protocol::VERSION.into(), json.unwrap_or_default()))
+                let json = result_body::<E>(&result, &run.setup.mismatches).map_err(task_failure)?;
+                Ok((E::Protocol::VERSION.into(), json))
             };
             let caught = AssertUnwindSafe(ran).catch_unwind().map(|ran| {
                 ran.unwrap_or_else(|panic| Err(task_failure(panic_text("the task", &*panic).to_string())))
             });
             TaskCode { kind: T::KIND, run: caught.boxed() }
         };
-        let compare = |json: &[u8]| Ok(dropped_of_task(json, &read_task::<T>(json)?));
+        let compare = |json: &[u8]| Ok(dropped_of_task(json, &read_task::<T>(json)?).findings);
         Self { kind: T::KIND, type_id: TypeId::of::<T>(), timeout: T::TIMEOUT, code, compare }
     }
 }
@@ -170,6 +176,34 @@ impl<E: Entity> Runner for RunnerOf<E> {
     }
 }
 
+/// A state as it is read from its row.
+struct Loaded<E> {
+    entity: E,
+    /// Whether `entity` is known to be written as exactly the JSON of the row.
+    is_exact: bool,
+}
+
+impl<E: Entity> Loaded<E> {
+    fn new(cached: Option<Value>, stored: Option<&State>) -> Result<Self, String> {
+        if let Some(cached) = cached.and_then(|value| value.downcast().ok()) {
+            return Ok(*cached);
+        }
+        let entity = stored.map(read_state).transpose()?.unwrap_or_default();
+        Ok(Self { entity, is_exact: false })
+    }
+
+    /// Only the JSON of this very value shows whether a handler changes it. The stored JSON may be that of an older version, and each hash
+    /// map has an order of its own.
+    fn json(&self, stored: Option<&State>) -> Option<Bytes> {
+        if self.is_exact {
+            return stored.map(|stored| stored.json.clone());
+        }
+        let mut json = Vec::with_capacity(stored.map_or(FIRST_CAPACITY, |stored| stored.json.len()));
+        serde_json::to_writer(&mut json, &self.entity).ok()?;
+        Some(json.into())
+    }
+}
+
 async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
     let Input { owner, lineage, stored, value, is_compared, trigger } = input;
     let is_to_all = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
@@ -194,30 +228,32 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
             let message = read_message::<E>(due.version, &due.body)
                 .map_err(|why| unreadable(Unreadable::Message, why))?;
             let dropped = dropped_of_message::<E>(&due.body, &message);
-            setup.mismatches.admit(&dropped).map_err(|why| unreadable(Unreadable::Field, why))?;
+            setup
+                .mismatches
+                .admit_work("message", &dropped)
+                .map_err(|why| unreadable(Unreadable::Field, why))?;
             request = Some(message);
             row = Some(due);
         }
     }
-    let mut entity: E = match (value.and_then(|value| value.downcast().ok()), &stored) {
-        (Some(cached), _) => *cached,
-        (None, Some(stored)) => read_state(stored).map_err(|why| unreadable(Unreadable::State, why))?,
-        (None, None) => E::default(),
-    };
-    // Only this very value shows whether the handler changes it. The stored JSON may be that of an older version, and each hash
-    // map has an order of its own.
-    let mut before = Vec::with_capacity(stored.as_ref().map_or(FIRST_CAPACITY, |stored| stored.json.len()));
-    let is_serialized = serde_json::to_writer(&mut before, &entity).is_ok();
+    let loaded =
+        Loaded::<E>::new(value, stored.as_ref()).map_err(|why| unreadable(Unreadable::State, why))?;
+    let mut before = loaded.json(stored.as_ref());
+    let mut entity = loaded.entity;
+    let mut former = Former::default();
     if let Some(stored) = &stored
-        && is_serialized
-        && !is_compared
+        && let Some(written) = &before
+        && (!is_compared || is_to_all)
     {
-        let dropped = dropped_of_state(stored, &entity, &before);
-        setup.mismatches.admit(&dropped).map_err(|why| unreadable(Unreadable::Field, why))?;
+        let Comparison { findings, blanks, has_removed } =
+            dropped_of_state(stored.version, &stored.json, &entity, written);
+        setup.mismatches.admit(&findings).map_err(|why| unreadable(Unreadable::Field, why))?;
+        former = Former { stored: stored.json.clone(), written: written.clone(), blanks };
+        // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read it.
+        if is_to_all && (has_removed || needs_upgrade::<E>(stored)) {
+            before = None;
+        }
     }
-    // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read it.
-    let finishes_upgrade = is_to_all && stored.as_ref().is_some_and(needs_upgrade::<E>);
-    let before = if is_serialized && !finishes_upgrade { Some(before) } else { None };
 
     let mut turn = Turn::<E> {
         setup: setup.clone(),
@@ -247,15 +283,22 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         Some(reply) => check_reply(reply.take())?,
         None => Bytes::from_static(b"null"),
     };
-    let mut outcome = Outcome { state: None, value: None, alarm, mail, events, entry: None, reply };
+    let has_blanks = !former.blanks.is_empty();
+    let mut outcome =
+        Outcome { state: None, value: None, has_blanks, alarm, mail, events, entry: None, reply };
     if deletes {
         outcome.state = Some(None);
     } else {
         let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
         let changed = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?;
-        if let Some((json, read_again)) = changed {
+        if let Some((json, entity)) = changed {
+            let compare =
+                |json: &[u8], entity: &E, written: &[u8]| dropped_of_state(version, json, entity, written);
+            let NewRow { json, is_exact, has_blanks } =
+                new_row("state", json, &entity, &former, &setup.mismatches, compare).map_err(turn_error)?;
             outcome.state = Some(Some(State { version, json }));
-            outcome.value = Some(Box::new(read_again));
+            outcome.value = Some(Box::new(Loaded { entity, is_exact }));
+            outcome.has_blanks |= has_blanks;
         }
     }
     let has_effect = outcome.has_effect() || !recorded.is_empty() || matches!(trigger, Trigger::Row(_));

@@ -9,8 +9,14 @@ use crate::{
         lease_store::{LeaseStore, LeaseStores},
     },
 };
-use leasehold::store::{SharedStore, driver::address::normalize};
-use std::{fmt, sync::Arc};
+use leasehold::{
+    Fence,
+    store::{SharedStore, driver::address::normalize},
+};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, Weak},
+};
 
 /// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
 ///
@@ -21,7 +27,16 @@ pub struct Storage {
     pub(crate) backend: Arc<Backend>,
     pub(super) probation: Probation,
     lease_stores: Arc<LeaseStores>,
+    /// Each lives as long as its term.
+    pub(super) finished_sends: Arc<Mutex<Vec<Weak<FinishedSend>>>>,
     is_read_only: bool,
+}
+
+/// A term has been told that a bulk send is done.
+#[derive(PartialEq, Eq)]
+pub(super) struct FinishedSend {
+    pub(super) checkpoint: String,
+    pub(super) fence: Fence,
 }
 
 impl Storage {
@@ -95,6 +110,7 @@ impl Storage {
         Self {
             probation: Probation::start(&backend),
             lease_stores: Arc::default(),
+            finished_sends: Arc::default(),
             backend,
             is_read_only: false,
         }

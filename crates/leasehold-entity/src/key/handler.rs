@@ -42,7 +42,7 @@ pub(crate) struct Input<'a> {
     pub(crate) stored: Option<State>,
     /// The value of `stored`, if that was read before.
     pub(crate) value: Option<Value>,
-    /// Whether an earlier turn has compared `stored` with the program, or has written it.
+    /// Whether an earlier turn has compared `stored` with the program, or has written it, and has found no blank field to keep.
     pub(crate) is_compared: bool,
     pub(crate) trigger: Trigger<'a>,
 }
@@ -60,6 +60,8 @@ pub(crate) struct Outcome {
     pub(crate) state: Option<Option<State>>,
     /// The value of the new state.
     pub(crate) value: Option<Value>,
+    /// Whether the row may have blank fields that the program lacks. The next turn must find them again, to keep them.
+    pub(crate) has_blanks: bool,
     /// The delay of the new alarm. `Some(None)` cancels the alarm.
     pub(crate) alarm: Option<Option<Duration>>,
     pub(crate) mail: Option<Box<Mail>>,

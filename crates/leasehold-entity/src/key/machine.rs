@@ -60,7 +60,7 @@ pub(super) struct Key<C> {
     state: Option<Option<State>>,
     /// The value of `state`. A turn takes it away, so no handler's change can stay in it.
     value: Option<Value>,
-    /// Whether a turn has succeeded since `state` was read from the database. Later turns need not compare it with the program.
+    /// Whether a turn has compared `state` with the program, and has found no blank field to keep. Later turns need not do so again.
     is_compared: bool,
     keeps_history: bool,
     /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
@@ -233,7 +233,9 @@ impl<C: Queued> Key<C> {
             (Work::Row(_), Ending::SetAside(_)) => Origin::Convict,
             (Work::Row(_), _) => Origin::Row,
         };
-        self.is_compared |= matches!(ending, Ending::Done(_));
+        if let Ending::Done(outcome) = &ending {
+            self.is_compared = !outcome.has_blanks;
+        }
         let may_await_repair = matches!(
             ending,
             Ending::Failed { unreadable: Some(Unreadable::State | Unreadable::Field), .. }

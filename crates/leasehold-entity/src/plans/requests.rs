@@ -443,6 +443,12 @@ impl<'a, O: Observer> Requests<'a, O> {
         ok(states::versions(&*self.database, "k", "5", limit).await);
         self.check("list versions", LOOKUP).await;
 
+        // No index has the sender, so a long mailbox is read as a whole.
+        for (key, most_reads) in [("5", LOOKUP), (HOT, 2 * ONE_SORT)] {
+            ok(database::bulk::has_waiting(&*self.database, "k", "job", &[slot_of(key)].into(), limit).await);
+            self.check(&format!("count the messages of a bulk send to {key}"), most_reads).await;
+        }
+
         let highest = ok(newest::highest_id(&*self.database).await);
         for kind in ["k", "idle"] {
             let above = highest - i64::from(LIMIT);

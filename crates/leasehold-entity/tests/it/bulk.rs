@@ -1,6 +1,9 @@
 //! Sends to many keys and to all, and live messages beside a backlog. The faults of replicas and servers are in the simulation.
 
-use crate::cluster::{Cluster, Database, MINUTE, SECOND, SHARDS, group, network, on_both};
+use crate::{
+    cluster::{Cluster, Database, MINUTE, SECOND, SHARDS, group, network, on_both},
+    failures::logs::Warnings,
+};
 use leasehold::{
     BoxError, Node, Term,
     shards::{Layout, Shards},
@@ -22,7 +25,7 @@ use std::{
 };
 use tokio::{
     sync::{Semaphore, oneshot},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 on_both!(
@@ -30,6 +33,8 @@ on_both!(
     an_import_is_paced_and_resumed_and_each_key_gets_one_message,
     a_bad_source_stops_the_send_and_a_mended_one_goes_on,
     a_send_to_all_stores_upgrades_and_recreates_nothing,
+    a_send_to_all_finishes_the_removal_of_a_field,
+    an_import_for_few_keys_waits_for_their_turns,
     #[ignore = "takes long"]
     a_live_message_passes_the_backlog_of_one_large_transaction,
 );
@@ -90,6 +95,7 @@ impl World {
 impl<const VERSION: u32> Entity for Customer<VERSION> {
     const KIND: &str = "customer";
     const VERSION: u32 = VERSION;
+    const REMOVED_FIELDS: &[&str] = &["fax"];
     type Protocol = Msg;
     type Shared = Arc<World>;
 
@@ -255,7 +261,10 @@ async fn a_bad_source_stops_the_send_and_a_mended_one_goes_on(cluster: Cluster) 
     assert!(anew.contains("after 2 messages") && anew.contains("repeated a position"), "{anew}");
     let no_key =
         send(|_| Ok(vec![(3, "c3".into(), Msg::Add), (4, String::new(), Msg::Add)])).await.unwrap_err();
-    assert!(no_key.contains("after 2 messages") && no_key.contains("key of a receiver"), "{no_key}");
+    assert!(
+        no_key.contains("after 2 messages") && no_key.contains("position 4, the key of a receiver"),
+        "{no_key}"
+    );
 
     // One page of these messages is more than a commit may have.
     let large = |after| {
@@ -311,6 +320,105 @@ async fn a_send_to_all_stores_upgrades_and_recreates_nothing(cluster: Cluster) {
         "a|2|{\"count\":1}\nb|2|{\"count\":2}"
     );
     assert_eq!(versions().await, [(2, 2)]);
+}
+
+async fn a_send_to_all_finishes_the_removal_of_a_field(cluster: Cluster) {
+    let service = Service::start::<1>(&cluster, "a", &World::new(0)).await;
+    for (key, fax) in [("cached", "1"), ("cold", "1"), ("blank", "")] {
+        cluster.sql(&format!(
+            r#"INSERT INTO @state VALUES ('customer', '{key}', 1, '{{"count":1,"fax":"{fax}"}}')"#
+        ));
+    }
+    assert_eq!(call!(service.customers.key("cached"), Msg::Count), Ok(1));
+    let to_all = |storage: Storage, term| async move {
+        storage.send_to_all::<Customer>(&term, |_| Msg::Nothing).await
+    };
+    service.run("all", to_all).await.unwrap();
+    cluster.until("SELECT count(*) FROM @message", "0").await;
+    assert_eq!(
+        cluster.sql("SELECT DISTINCT CAST(state AS text) FROM @state WHERE kind = 'customer'"),
+        r#"{"count":1}"#
+    );
+}
+
+async fn an_import_for_few_keys_waits_for_their_turns(cluster: Cluster) {
+    const ROWS: usize = 1600;
+    let world = World::new(0);
+    let service = Service::start::<1>(&cluster, "a", &world).await;
+    // A handler gets on only when the send looks at the backlog, so a send that does not wait gets far ahead.
+    let paced = world.clone();
+    let storage = extension::intercept(&service.storage, move |request| {
+        paced.gate.add_permits(if request.verb == Verb::SearchAlarms { 128 } else { 0 });
+        Fate { runs_after: Some(Duration::ZERO), answers_after: Duration::ZERO, failure: None }
+    });
+    let of_job = world.clone();
+    let job = |storage: Storage, term| async move {
+        let source = |after: Option<usize>| {
+            let waiting = after.unwrap_or(0) - of_job.imported.load(SeqCst);
+            assert!(waiting <= MOST_WAITING, "{waiting} messages wait");
+            let rows = page(after, 512, ROWS).into_iter();
+            ready(Ok(rows.map(|(id, _, message)| (id, format!("c{}", id % 2), message)).collect()))
+        };
+        storage.send_to_many::<Customer, _, _>(&term, source).await
+    };
+    run_on(&service.node, storage, "import", job).await.unwrap();
+    world.open_gate();
+    world.until_imported(ROWS).await;
+}
+
+/// Serves a database in which the key `stuck` has so many messages that are not due during the test.
+async fn start_with_stuck_key(messages: u32) -> Service {
+    let (storage, _, sql) = extension::in_memory(UNIX_EPOCH).await.unwrap();
+    sql(&[&format!(
+        "WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {messages})
+        INSERT INTO @message (kind, key, slot, body, sent_at, due_at, failures)
+        SELECT 'customer', 'stuck', {}, '\"Add\"', 1, 3600000, 1 FROM numbers",
+        slot_of("stuck")
+    )])
+    .unwrap();
+    Service::start::<1>(&Cluster::new(Database::Memory(storage)), "a", &World::new(0)).await
+}
+
+/// Sends so many messages to the key `stuck`, and then one to another key.
+async fn send_past_stuck_key(storage: Storage, term: Term, messages: usize) -> Result<BulkSend, BoxError> {
+    let row = |id| (id, if id <= messages { "stuck" } else { "other" }.to_owned(), Msg::Add);
+    let source = |after: Option<usize>| ready(Ok((after.unwrap_or(0) + 1..=messages + 1).map(row).collect()));
+    storage.send_to_many::<Customer, _, _>(&term, source).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_key_does_not_stop_the_send() {
+    let service = start_with_stuck_key(10_001).await;
+    // The mailboxes are counted every 2 s.
+    sleep(3 * SECOND).await;
+    let job = service.run("import", |storage, term| send_past_stuck_key(storage, term, 512));
+    assert!(timeout(10 * SECOND, job).await.unwrap().unwrap().is_done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_send_says_why() {
+    let (warnings, _captured) = Warnings::capture();
+    let service = start_with_stuck_key(1).await;
+    let job = service.run("import", |storage, term| send_past_stuck_key(storage, term, 513));
+    assert!(timeout(15 * SECOND, job).await.is_err());
+    let reasons = warnings.values("reason");
+    assert!(reasons.len() == 1 && reasons[0].contains("512 of its messages wait"), "{reasons:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_send_of_a_term_is_refused() {
+    let world = World::new(9);
+    let service = Service::start::<1>(&Cluster::memory().await, "a", &world).await;
+    // The first term finishes the job, and the second finds it done.
+    for _ in 0..2 {
+        let world = world.clone();
+        let job = |storage: Storage, term: Term| async move {
+            assert_eq!(import(storage.clone(), term.clone(), world.clone(), 3).await.unwrap().sent, 3);
+            import(storage, term, world, 2).await
+        };
+        let refused = service.run("import", job).await.unwrap_err();
+        assert!(refused.contains("a second one would send nothing"), "{refused}");
+    }
 }
 
 /// The statement that sends an import to each of these keys. SQLite has no function for that, and so gets the rows that it would make.

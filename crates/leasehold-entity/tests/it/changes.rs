@@ -1,8 +1,12 @@
 //! A program is compared with the rows that another one has stored.
 
+mod rules;
 mod shapes;
 
-use crate::cluster::{Cluster, Database, MINUTE, assert_failed, group, network, on_both};
+use crate::{
+    cluster::{Cluster, Database, MINUTE, assert_failed, group, network, on_both},
+    failures::logs::Warnings,
+};
 use leasehold::{Term, observe::Measurement, shards::Shards};
 use leasehold_entity::{
     Host, ServeError, StorageError,
@@ -26,6 +30,7 @@ on_both!(
     a_start_tries_each_version_variant_and_type_of_task,
     a_check_reads_all_rows_and_needs_only_to_read,
     a_checkpoint_is_compared_before_it_is_replaced,
+    a_revived_alarm_is_no_mismatch,
 );
 
 #[derive(Serialize, Deserialize)]
@@ -273,10 +278,44 @@ async fn a_start_tries_each_version_variant_and_type_of_task(cluster: Cluster) {
         log.assert_names(&[name]);
         cluster.sql("DELETE FROM @message WHERE body NOT LIKE '%Add%'");
     }
-    cluster.sql(old_state);
+    cluster.sql(r#"UPDATE @state SET state = '{"visits":1,"email":"secret"}' WHERE key = 'secret10001'"#);
     assert!(refusal().await.contains("would drop `email`"));
     log.assert_names(&["email"]);
     assert_eq!(cluster.sql("SELECT count(*) FROM @assignment"), "0", "a refused start has taken the kind");
+
+    // No probe can show that an `upgrade` ignores a field, so that costs only the row's own key.
+    cluster.sql("DELETE FROM @state WHERE key = 'secret10001'");
+    cluster.sql(old_state);
+    let served = serve(&cluster, storage.host::<Customer>(()).strict(true)).await.unwrap();
+    log.assert_names(&["email"]);
+    assert_failed(
+        call!(served.customers.key("secret11333").timeout(MINUTE), Msg::Visit),
+        "would drop `email`",
+    );
+}
+
+async fn a_revived_alarm_is_no_mismatch(cluster: Cluster) {
+    let storage = cluster.storage().await;
+    insert_waiting(&cluster, 1, r#"'', NULL, 0, '"the alarm: its process has ended"'"#);
+    let report = storage.check::<Customer>().run().await.unwrap();
+    assert!(report.mismatches.is_empty(), "{report}");
+    serve(&cluster, storage.host::<Customer>(()).strict(true)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blank_field_of_work_is_logged_and_one_of_an_upgraded_state_is_kept() {
+    let (warnings, _captured) = Warnings::capture();
+    let (served, sql) = serve_in_memory(true).await;
+    sql(&[r#"INSERT INTO @state VALUES ('customer', 'ada', 1, ' { "visits": 0, "price": 0 } ')"#]).unwrap();
+    insert_due(&sql, r#"NULL, NULL, 1, '{"Add":{"visits":1,"is_paid":false,"unit":null,"source":""}}'"#);
+    insert_due(&sql, r#"'task', 'import', 1, '{"visits":2,"limit":"0.0"}'"#);
+    sleep(MINUTE / 6).await;
+    assert_eq!(call!(served.customers.key("ada"), Msg::Count), Ok(3));
+    assert_eq!(sql(&["SELECT state ->> 'price' FROM @state WHERE version = 2"]).unwrap(), Some(0));
+    let mut names = warnings.values("name");
+    names.sort();
+    assert_eq!(names, [r#""Add.is_paid""#, r#""import.limit""#]);
+    assert_eq!(MEASURED.get(), 0, "a safe deploy raises an alert");
 }
 
 #[tokio::test(start_paused = true)]
@@ -370,5 +409,13 @@ async fn a_checkpoint_is_compared_before_it_is_replaced(cluster: Cluster) {
         assert_eq!(matches!(saved, Err(StorageError::Unreadable(_))), !is_saved, "{saved:?}");
         assert_eq!(stored().contains("cursor"), !is_saved);
         log.assert_names(if version == 1 { &["cursor"] } else { &[] });
+    }
+
+    let newer = serde_json::json!({ "limit": 0, "visits": 1 });
+    storage.checkpoint(&term).await.unwrap().save(1, &newer).await.unwrap();
+    let mut checkpoint = storage.checkpoint(&term).await.unwrap().strict(true);
+    for visits in [2, 3] {
+        checkpoint.save(1, &Customer { visits }).await.unwrap();
+        assert_eq!(stored(), format!(r#"{{"visits":{visits},"limit":0}}"#));
     }
 }

@@ -1,6 +1,6 @@
 //! Bad code, bad rows and overload stay with their key.
 
-mod logs;
+pub(crate) mod logs;
 
 use crate::{
     cart::{Msg, Then},

@@ -96,7 +96,7 @@ async fn a_turn_sees_only_what_is_stored_and_a_read_never_writes(cluster: Cluste
     }
     // Each begins with the value that the one before has read back.
     assert_eq!([passes(2.0, 0).await, passes(2.0, 0).await], [(1, 2); 2]);
-    assert_eq!([passes(1.0, 0).await, passes(1.0, 0).await], [(0, 2), (1, 2)], "it only reads");
+    assert_eq!([passes(1.0, 0).await, passes(1.0, 0).await], [(0, 1), (1, 2)], "it only reads");
     assert_failed(call!(page, Msg::Change, 0.0, 0), "could not be read again");
     assert_eq!(cluster.sql("SELECT CAST(state->>'weight' AS text) FROM @state"), "0.0625");
     if matches!(cluster.database, Database::Postgres(_)) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A message, timer, task or result.
 pub(crate) struct WaitingRow {
     pub(crate) id: i64,
-    /// Whether it is of the kind that was asked for, and is no dead letter.
+    /// Whether it is of the kind that was asked for, and is neither a dead letter nor a revived alarm, whose body no turn reads.
     pub(crate) is_wanted: bool,
     pub(crate) key: String,
     /// The kind of a task that has no result yet.
@@ -23,7 +23,8 @@ pub(crate) struct WaitingRow {
 macro_rules! rows {
     ($body:literal, $rest:literal) => {
         concat!(
-            "SELECT id, CAST(CASE WHEN kind = $1 AND due_at IS NOT NULL THEN 1 ELSE 0 END AS bigint), key, task, version, ",
+            "SELECT id, CAST(CASE WHEN kind = $1 AND due_at IS NOT NULL AND (name IS NULL OR name <> '') THEN 1 ELSE 0 END AS bigint),
+            key, task, version, ",
             $body,
             $rest
         )

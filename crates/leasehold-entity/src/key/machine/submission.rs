@@ -131,7 +131,7 @@ fn remove_row(row: &Message, outcome: &mut Outcome) {
 }
 
 fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
-    let Outcome { state, value, alarm, mail, events, entry, reply } = outcome;
+    let Outcome { state, value, alarm, mail, events, entry, reply, has_blanks: _ } = outcome;
     let new_alarm = |delay| Alarm { slot: slot_of(key), delay, failures: 0 };
     let writes = Writes {
         state,

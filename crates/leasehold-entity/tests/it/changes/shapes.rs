@@ -144,6 +144,7 @@ async fn a_dropped_value_is_found_in_each_shape_and_named_without_keys() {
         (3, json!({ "plan": "secret" }), "plan"),
         (3, json!({ "former": { "price": 1, "tax": 2 } }), "*.tax"),
         (3, json!({ "tags": ["a", "b", "c", "d", "e"], "credit": -1 }), "credit"),
+        (3, json!({ "next_line": { "price": 0, "tax": 1 }, "days": [0, 0] }), "next_line"),
         (1, json!({ "email": "secret" }), "email"),
         (2, json!({ "email": "Secret", "phone": "secret 1" }), "phone"),
         (2, json!({ "line": "secret" }), "version 2"),

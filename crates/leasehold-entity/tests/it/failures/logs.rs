@@ -14,7 +14,7 @@ use tracing_subscriber::{Layer, layer::Context, prelude::*};
 
 /// The fields of the warnings and errors.
 #[derive(Clone, Default)]
-struct Warnings(Arc<Mutex<Vec<BTreeMap<&'static str, String>>>>);
+pub(crate) struct Warnings(Arc<Mutex<Vec<BTreeMap<&'static str, String>>>>);
 
 impl<S: tracing::Subscriber> Layer<S> for Warnings {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
@@ -30,11 +30,16 @@ impl<S: tracing::Subscriber> Layer<S> for Warnings {
 
 impl Warnings {
     /// With only one subscriber in the process, another test's thread could disable a message for all. So the guard has a second.
-    fn capture() -> (Self, (Dispatch, DefaultGuard)) {
+    pub(crate) fn capture() -> (Self, (Dispatch, DefaultGuard)) {
         let warnings = Self::default();
         let second = Dispatch::new(tracing_subscriber::registry());
         let guard = tracing_subscriber::registry().with(warnings.clone()).set_default();
         (warnings, (second, guard))
+    }
+
+    /// The values of one field so far.
+    pub(crate) fn values(&self, field: &str) -> Vec<String> {
+        self.0.lock().unwrap().iter().filter_map(|fields| fields.get(field).cloned()).collect()
     }
 
     /// Their messages in alphabetical order, each with its count if it has one.

@@ -1,0 +1,233 @@
+//! Keeps the [blank](Blank) fields that a program lacks when it rewrites a row.
+//!
+//! Such a field belongs to a stored object, its *parent*. The parent is followed in two steps: through the reading, which may rename and
+//! reorder, and through the change. An object stays the same while it stays in its place. In a list, it also does so while it moves unchanged.
+//! Nothing is matched by likeness, because that could give a value to an unrelated object.
+
+use super::{
+    dropped::Blank,
+    raw::{MAX_NESTING, elements, fields, hash, offset, root},
+};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+/// Parts of an earlier JSON, each with the part of a later JSON that it has become.
+type Pairs<'a> = Vec<(&'a str, &'a str)>;
+
+/// The three forms of a value that is rewritten.
+#[derive(Clone, Copy)]
+pub(super) struct Rewrite<'a> {
+    pub(super) stored: &'a [u8],
+    /// What the program writes for `stored`.
+    pub(super) before: &'a [u8],
+    /// What it writes after the change.
+    pub(super) after: &'a [u8],
+}
+
+/// Returns `rewrite.after` with the blanks of `rewrite.stored`, and the blanks that have no place in it. `ignores` says whether the
+/// program reads a JSON and ignores so many blanks in it. A place may now have another variant, which reads or refuses a field.
+pub(super) fn carry_over<'b>(
+    rewrite: Rewrite<'_>,
+    blanks: &'b [Blank],
+    ignores: impl Fn(&[u8], usize) -> bool,
+) -> (Vec<u8>, Vec<&'b Blank>) {
+    let [Some(stored), Some(before), Some(after)] = [rewrite.stored, rewrite.before, rewrite.after].map(root)
+    else {
+        return (rewrite.after.to_vec(), blanks.iter().collect());
+    };
+    let reading =
+        Reading { stored, blanks: blanks.iter().map(|blank| (blank.parent, &*blank.name)).collect() };
+    let read = follow(stored, before, |old, new| reading.pairs(old, new));
+    let changed = follow(before, after, pairs_of_change);
+
+    let mut placed = Vec::new();
+    let mut lost = Vec::new();
+    let mut fields_of_parents = HashMap::new();
+    let mut has_field = |parent, name| {
+        fields_of_parents
+            .entry(offset(after, parent))
+            .or_insert_with(|| fields(parent))
+            .contains_key::<String>(name)
+    };
+    for blank in blanks {
+        match read.get(&blank.parent).and_then(|parent| changed.get(&offset(before, parent))) {
+            Some(&parent) if !has_field(parent, &blank.name) => placed.push((parent, blank)),
+            _ => lost.push(blank),
+        }
+    }
+    let json = insert(after, &placed);
+    if ignores(&json, placed.len()) {
+        return (json, lost);
+    }
+    // A field that does not fit must not cost the others.
+    let paths: BTreeSet<_> = placed.iter().map(|(_, blank)| &blank.path).collect();
+    let mut fitting = Vec::new();
+    for path in paths {
+        let known_to_fit = fitting.len();
+        fitting.extend(placed.iter().copied().filter(|(_, blank)| blank.path == *path));
+        if !ignores(&insert(after, &fitting), fitting.len()) {
+            lost.extend(fitting.drain(known_to_fit..).map(|(_, blank)| blank));
+        }
+    }
+    (insert(after, &fitting), lost)
+}
+
+/// Adds each blank at the end of its parent, which is a part of `json`.
+fn insert(json: &str, placed: &[(&str, &Blank)]) -> Vec<u8> {
+    let closing_brace = |parent: &str| offset(json, parent) + parent.len() - 1;
+    let mut placed = placed.to_vec();
+    placed.sort_by_key(|(parent, _)| closing_brace(parent));
+    let mut result = String::new();
+    let mut copied = 0;
+    for (parent, Blank { name, json: value, .. }) in placed {
+        result += &json[copied..closing_brace(parent)];
+        copied = closing_brace(parent);
+        if !result.trim_end().ends_with('{') {
+            result.push(',');
+        }
+        result += &format!("{}:{value}", Value::from(name.as_str()));
+    }
+    result += &json[copied..];
+    result.into_bytes()
+}
+
+/// For the offset of each object in `earlier`, the object in `later` that it has become.
+fn follow<'a>(
+    earlier: &'a str,
+    later: &'a str,
+    pairs_within: impl Fn(&'a str, &'a str) -> Pairs<'a>,
+) -> HashMap<usize, &'a str> {
+    let mut objects = HashMap::new();
+    let mut level = vec![(earlier, later)];
+    for _ in 0..MAX_NESTING {
+        for (old, new) in std::mem::take(&mut level) {
+            if old.starts_with('{') && new.starts_with('{') {
+                objects.insert(offset(earlier, old), new);
+            }
+            if old.contains('{') {
+                level.extend(pairs_within(old, new));
+            }
+        }
+    }
+    objects
+}
+
+fn pairs_of_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
+    if old.starts_with('{') {
+        return take_same_names(&mut fields(old), &mut fields(new));
+    }
+    let old = elements(old);
+    let new = elements(new);
+    let changed_positions = old.iter().zip(&new).filter(|(old, new)| old != new).count();
+    // If two elements have changed, they may also have changed places.
+    if old.len() == new.len() && changed_positions <= 1 {
+        return old.into_iter().zip(new).collect();
+    }
+    pair_equals(&old, &new, hash, hash)
+}
+
+/// The step from the stored JSON to what the program writes for it.
+struct Reading<'a> {
+    stored: &'a str,
+    /// The parent and the name of each blank.
+    blanks: HashSet<(usize, &'a str)>,
+}
+
+impl Reading<'_> {
+    fn pairs<'a>(&self, old: &'a str, new: &'a str) -> Pairs<'a> {
+        let is_blank = |parent: &str, name: &str| self.blanks.contains(&(offset(self.stored, parent), name));
+        let of_old = |json| content(json, &is_blank, MAX_NESTING);
+        let of_new = |json| content(json, &|_, _| false, MAX_NESTING);
+        if old.starts_with('{') {
+            let mut old = fields(old);
+            let mut new = fields(new);
+            let mut pairs = take_same_names(&mut old, &mut new);
+            // An alias changes the name, and leaves the content. Names have no order that could tell equal contents apart.
+            let new = group(new.into_values(), of_new);
+            for (content, old) in group(old.into_values(), of_old) {
+                if let [old] = old[..]
+                    && let Some([new]) = new.get(&content).map(Vec::as_slice)
+                {
+                    pairs.push((old, new));
+                }
+            }
+            return pairs;
+        }
+        let old = elements(old);
+        let new = elements(new);
+        // A set may get another order. A list keeps its order, but its elements may gain and lose fields.
+        let equals = pair_equals(&old, &new, of_old, of_new);
+        let has_same_order =
+            || old.len() == new.len() && old.iter().zip(&new).all(|(old, new)| agree(old, new, MAX_NESTING));
+        if equals.len() < old.len() && has_same_order() {
+            return old.into_iter().zip(new).collect();
+        }
+        equals
+    }
+}
+
+/// Whether two values are equal in all fields that both have.
+fn agree(old: &str, new: &str, depth: usize) -> bool {
+    let pairs = match (old.as_bytes().first(), new.as_bytes().first()) {
+        (Some(b'{'), Some(b'{')) => take_same_names(&mut fields(old), &mut fields(new)),
+        (Some(b'['), Some(b'[')) => elements(old).into_iter().zip(elements(new)).collect(),
+        _ => return old == new,
+    };
+    depth > 0 && pairs.into_iter().all(|(old, new)| agree(old, new, depth - 1))
+}
+
+/// A hash that depends on no order. `is_left_out` gets each object with the name of each of its fields.
+fn content(json: &str, is_left_out: &dyn Fn(&str, &str) -> bool, depth: usize) -> u64 {
+    let of_part = |part| content(part, is_left_out, depth - 1);
+    match json.as_bytes().first() {
+        Some(b'{') if depth > 0 => {
+            let fields = fields(json).into_iter().filter(|(name, _)| !is_left_out(json, name));
+            hash(fields.map(|(name, value)| (name, of_part(value))).collect::<Vec<_>>())
+        }
+        Some(b'[') if depth > 0 => hash(elements(json).into_iter().map(of_part).fold(1, u64::wrapping_add)),
+        _ => hash(json),
+    }
+}
+
+/// Removes the fields that both objects have.
+fn take_same_names<'a>(
+    old: &mut BTreeMap<String, &'a str>,
+    new: &mut BTreeMap<String, &'a str>,
+) -> Pairs<'a> {
+    let mut pairs = Vec::new();
+    old.retain(|name, old| {
+        let Some(new) = new.remove(name) else { return true };
+        pairs.push((*old, new));
+        false
+    });
+    pairs
+}
+
+/// Pairs the elements with equal hashes, in their order. If one of several equals is gone, nothing shows which, so none is paired.
+fn pair_equals<'a>(
+    old: &[&'a str],
+    new: &[&'a str],
+    of_old: impl Fn(&'a str) -> u64,
+    of_new: impl Fn(&'a str) -> u64,
+) -> Pairs<'a> {
+    let mut new = group(new.iter().copied(), of_new);
+    let mut pairs = Vec::new();
+    for (hash, old) in group(old.iter().copied(), of_old) {
+        let new = new.remove(&hash).unwrap_or_default();
+        if new.len() >= old.len() {
+            pairs.extend(old.into_iter().zip(new));
+        }
+    }
+    pairs
+}
+
+fn group<'a>(
+    parts: impl IntoIterator<Item = &'a str>,
+    hash_of: impl Fn(&'a str) -> u64,
+) -> BTreeMap<u64, Vec<&'a str>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for part in parts {
+        groups.entry(hash_of(part)).or_default().push(part);
+    }
+    groups
+}
