@@ -1,6 +1,6 @@
 //! The statement by which a bulk send paces itself.
 
-use super::{CHECKPOINT, Database, Fault};
+use super::{CHECKPOINT, Database, Fault, columns::Columns};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -13,9 +13,13 @@ pub(crate) async fn has_waiting(
     slots: &BTreeSet<u32>,
     count: usize,
 ) -> Result<bool, Fault> {
-    const WAITING: &str = "SELECT id FROM @message @indexed_by(message_mailbox)
-        WHERE kind = $1 AND slot = @each($5) AND name IS NULL AND due_at IS NOT NULL AND sender_kind = $2 AND sender_key = $3
-        LIMIT (SELECT CAST($4 AS bigint))";
+    // Each slot has a subquery of its own, because a planner may take a list of slots for a filter.
+    const WAITING: &str = "SELECT (SELECT count(*) FROM (
+            SELECT 1 FROM @message @indexed_by(message_mailbox)
+            WHERE kind = $1 AND slot = slots.value AND name IS NULL AND due_at IS NOT NULL AND sender_kind = $2 AND sender_key = $3
+            LIMIT (SELECT CAST($4 AS bigint))) own)
+        FROM (@numbers($5)) slots";
     let values: [&str; 5] = [kind, CHECKPOINT, checkpoint, &count.to_string(), &json!(slots).to_string()];
-    Ok(database.query(WAITING, &values).await?.len() >= count)
+    let counts: Vec<i64> = Columns::read_all(database.query(WAITING, &values).await?, Columns::get)?;
+    Ok(counts.iter().sum::<i64>() >= count as i64)
 }

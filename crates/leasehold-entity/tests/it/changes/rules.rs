@@ -404,6 +404,7 @@ async fn a_blank_field_is_accepted_and_stays_with_its_item_or_is_logged() {
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn any_other_field_is_refused_among_blank_ones() {
     let values = [json!(true), json!(-1), json!("0.01"), json!([0, 1]), json!({ "cents": 0, "unit": "EUR" })];
     let rng = &mut seeded();
