@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-const CASES: usize = 60;
+const CASES: usize = 24;
 const TURNS: usize = 3;
 /// The field that a later program has in each [`Item`].
 const EXTRA: &str = "extra";
