@@ -20,6 +20,6 @@ pub struct Finished<T> {
     /// wait until the lease expires.
     pub release: Option<Release>,
     /// The standings of the term, in order. The last one is the end of the term. Repeated standings of one kind are
-    /// merged.
+    /// merged. With several names, these are the standings of the first.
     pub standings: Vec<Stood>,
 }

@@ -51,7 +51,8 @@ use tokio::sync::oneshot;
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on all replicas together.
 ///
 /// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning at once. With
-/// [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`].
+/// [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`]. A task that the work has spawned is a caller of its
+/// own, and waits.
 ///
 /// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info.
 #[derive(Debug)]
@@ -111,11 +112,12 @@ impl Lease {
     /// Holds the lease together with other *sharers*, like the readers of a read-write lock. An exclusive hold of the same name runs
     /// beside none of them. This concerns only the name that was given to [`Node::lease`].
     ///
-    /// Both kinds wait in one order, so an exclusive caller is never starved. While one waits, later sharers do not join, not even by
+    /// Both kinds wait in one order, so sharers cannot starve an exclusive caller. While one waits, later sharers do not join, not even by
     /// [`try_once`](Self::try_once).
     ///
     /// All sharers of a term have the same fence token. It is above that of each earlier exclusive holder, and below that of each later
     /// one. They neither get nor leave a note. If one crashes, the term ends a ttl after the last has left: the longest ttl of them all.
+    /// So does a term that had more than about 60 sharers at once. The note of the last exclusive holder is then lost, as by any expiry.
     ///
     /// Each sharer writes the lease's entry three times in a ttl, so this suits jobs, and not requests. It cannot have a
     /// [`crash_witness`](Self::crash_witness).

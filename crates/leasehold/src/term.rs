@@ -261,9 +261,11 @@ impl Term {
 
     /// For work that could not begin. The next term gets what this term was given: its [note](Self::inherited), and
     /// how the previous work [had ended](Predecessor::work). Without this call, only one term gets them. A note that
-    /// this term leaves replaces the earlier one.
+    /// this term leaves replaces the earlier one. In a hold of several names, this applies to all of them.
     pub fn pass_on(&self) {
-        self.claim.pass_on();
+        for claim in self.claims() {
+            claim.pass_on();
+        }
     }
 
     /// Leaves a value for the next term, as [`Self::leave_note`] does, together with the version of its schema. See

@@ -48,7 +48,7 @@ impl ScopedRenewer {
 /// A work in the hands of its caller, with its claims. Only its drop lets their leases be released (I6).
 pub(super) struct ScopedTerm {
     ctx: Context,
-    work: Arc<WorkState>,
+    pub(super) work: Arc<WorkState>,
     claims: Vec<ScopedClaim>,
     outcome: WorkerOutcome,
 }
@@ -80,8 +80,9 @@ impl ScopedTerm {
         self.work.liveness.set_idle();
     }
 
-    pub(super) fn is_trusted(&self) -> bool {
-        self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
+    /// Whether all claims are trusted, and none is about to end.
+    pub(super) fn may_begin(&self) -> bool {
+        !self.work.quiesce.is_asked() && self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
     }
 
     /// Resolves when the term of any claim is over. Cancel safe.

@@ -16,9 +16,9 @@ use crate::{
     term::{Term, WorkState},
     worker::{BoxError, SharedError, WorkResult},
 };
-use leasehold_core::{LeaseName, Moment, sync::AbortOnDrop};
+use leasehold_core::{LeaseName, Moment};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::sync::oneshot;
+use tokio::{runtime::Handle, sync::oneshot, task::JoinSet};
 use tracing::Instrument;
 
 /// The most names in one hold.
@@ -74,18 +74,37 @@ impl Several {
         Fut: Future<Output = R> + Send + 'static,
     {
         let name = self.first.clone();
-        let app = self.lease.node.context().app.clone();
+        let own = self.lease.node.context().own.clone();
         let work = |term| async { work(term).await.into_result().map_err(WorkError::new) };
-        let running = self.run(work, |error| error.0.to_string().into());
-        let (done, outcome) = oneshot::channel();
-        let _task: AbortOnDrop =
-            app.spawn(async move { drop(done.send(running.await)) }.in_current_span()).into();
-        let Ok(Outcome { returned, ended, has_begun }) = outcome.await else {
-            return Err(HoldError::Stopped { name });
+        let hold = spawn_owned(&own, Box::pin(self.hold(work)).in_current_span());
+        hold.await.unwrap_or(Err(HoldError::Stopped { name }))
+    }
+
+    /// The holds stay outside of the work's task. So their drop ends the terms even if the work blocks its thread.
+    async fn hold<T, F, Fut>(mut self: Box<Self>, work: F) -> Result<Finished<T>, HoldError>
+    where
+        T: Send + 'static,
+        F: FnOnce(Term) -> Fut + Send + 'static,
+        Fut: Future<Output = Result<T, WorkError>> + Send + 'static,
+    {
+        let term = self.acquire().await.map_err(|error| error.with_begun(false))?;
+        let state = term.work.clone();
+        let first = self.first.clone();
+        let nesting = self.nesting.clone();
+        let work = move |term: Term| async move {
+            let origin = term.work.children.origin().clone();
+            let work = Box::pin(nesting.enclose(term.of(first).unwrap_or(term), work));
+            origin.poll(work).await
         };
+        state.liveness.expect_poll();
+        let running = term.run(work, |error| error.0.to_string().into());
+        let returned = spawn_owned(&self.lease.node.context().app, running).await.flatten();
+        let ended = self.join().await;
         // The report of the term has the message of a panic.
         let returned = returned.and_then(Result::ok).map(|result| result.map_err(|error| error.0));
-        ended.and_then(|ended| ended.into_result(returned)).map_err(|error| error.with_begun(has_begun))
+        ended
+            .and_then(|ended| ended.into_result(returned))
+            .map_err(|error| error.with_begun(state.has_begun()))
     }
 
     /// Acquires all leases, runs the work, and waits for their releases.
@@ -153,7 +172,7 @@ impl Several {
             self.holds.push(hold);
             all.add(next.map_err(|_| None)?);
         }
-        if all.is_trusted() { Ok(all) } else { Err(None) }
+        if all.may_begin() { Ok(all) } else { Err(None) }
     }
 
     fn time_left(&self) -> Duration {
@@ -181,6 +200,16 @@ impl Several {
             .reduce(EndedHold::merge)
             .ok_or_else(|| HoldError::Stopped { name: self.first.clone() })
     }
+}
+
+/// Runs a task that ends with this future. `None` if its runtime has ended.
+async fn spawn_owned<T: Send + 'static>(
+    runtime: &Handle,
+    task: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn_on(task, runtime);
+    tasks.join_next().await?.ok()
 }
 
 /// The compiler cannot prove that a future is `Send` if a bare `dyn Error` is among its type parameters.

@@ -46,6 +46,12 @@ impl HoldTask {
             self.options.is_quiet,
         );
         let outcome = self.wait_and_hold(site).await;
+        if outcome.is_err()
+            && let Some(work) = &self.work
+        {
+            // A caller that has stopped polling must not keep the other leases.
+            work.liveness.expect_poll();
+        }
         self.record_leaving(&self.wanted.name);
         outcome
     }

@@ -10,7 +10,7 @@ use crate::{
     queue::{Access, LeaseChoice, Offer, Ticket, is_exclusive_waiter},
 };
 use leasehold_core::{
-    Held, Moment,
+    Candidacy, Held, Moment,
     campaign::{Defeat, Obstacle, Patience},
     store::ShareMode,
 };
@@ -52,7 +52,7 @@ impl<'a> Waiting<'a> {
         priority: i32,
     ) -> Self {
         let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
-        let within = FIRST_ANSWER_WITHIN.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2);
+        let within = time_for_answer(inbox, options);
         let is_short = end.is_some_and(|end| end.since(options.begun) < within);
         Self {
             inbox,
@@ -78,7 +78,13 @@ impl<'a> Waiting<'a> {
         }
         let obstacle = queued.obstacle();
         let mut unasked = Vec::new();
-        if self.first_answer_within.is_some() {
+        let has_shared_term = matches!(&obstacle, Some(Obstacle::Held(held)) if held.by.is_shared());
+        if self.access.is_shared() && (has_shared_term || self.first_answer_within.is_some()) {
+            // It may have waited only for other sharers of this node, or for an exclusive waiter that has left unseen.
+            self.first_answer_within = Some(time_for_answer(self.inbox, self.options));
+            self.refusals.clear();
+            unasked.push(0);
+        } else if self.first_answer_within.is_some() {
             unasked = queued.free_places();
             unasked.retain(|place| !self.refusals.contains_key(place));
         }
@@ -196,17 +202,15 @@ impl<'a> Waiting<'a> {
             .ctx
             .messenger
             .cast(MessengerMsg::Candidates { name: self.wanted.roster.clone(), done });
+        let give_up_at = self.inbox.ctx.now().after(time_for_answer(self.inbox, self.options));
+        let is_ahead = |entry: &Candidacy| entry.priority >= self.priority && is_exclusive_waiter(entry);
         loop {
-            if let Msg::Roster(roster) = next_unless_stopped(self.inbox, None).await? {
-                let is_behind = roster
-                    .iter()
-                    .flatten()
-                    .any(|entry| entry.priority >= self.priority && is_exclusive_waiter(entry));
-                return Ok(AcquireMode::Shared(if is_behind {
-                    ShareMode::BeginOnly
-                } else {
-                    ShareMode::JoinOrBegin
-                }));
+            match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
+                Msg::Roster(Some(roster)) if !roster.iter().any(is_ahead) => {
+                    return Ok(AcquireMode::Shared(ShareMode::JoinOrBegin));
+                }
+                Msg::Roster(_) | Msg::Wake => return Ok(AcquireMode::Shared(ShareMode::BeginOnly)),
+                _ => {}
             }
         }
     }
@@ -235,4 +239,8 @@ impl<'a> Waiting<'a> {
             tracing::info!(%lease, %holder, %fence, waited_s, "still waiting for the lease");
         }
     }
+}
+
+fn time_for_answer(inbox: &Inbox, options: &AcquireOptions) -> Duration {
+    FIRST_ANSWER_WITHIN.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2)
 }

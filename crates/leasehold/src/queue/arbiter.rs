@@ -350,8 +350,7 @@ impl Arbiter {
             // The roster is then read beside the release.
             self.reads.is_wanted = true;
         }
-        if !matches!(freshness, Freshness::Fresh | Freshness::Aging) || !self.places[place].can_pass_on(fence)
-        {
+        if !freshness.counts() || !self.places[place].can_pass_on(fence) {
             return None;
         }
         self.record_offer(key, place);
@@ -360,10 +359,6 @@ impl Arbiter {
 
     /// The places that are not known to be taken, and are offered to no other waiter.
     pub(super) fn free_places(&self, waiter: AttemptId) -> Vec<usize> {
-        // A sharer may get a place that is taken.
-        if waiter.is_shared() {
-            return vec![0];
-        }
         let is_free = |place: &Place| place.available_since().is_some() || place.is_offered_to(waiter);
         (0..self.places.len()).filter(|at| is_free(&self.places[*at])).collect()
     }
@@ -406,12 +401,17 @@ impl Arbiter {
             return Some(ShareMode::JoinOrBegin);
         }
         let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);
-        if ahead.waiters == 0 && (is_joinable || self.places[0].available_since().is_some()) {
-            return self.confirm_order(now, key).then_some(ShareMode::JoinOrBegin);
+        // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for ever.
+        let is_first = !self.reads.has_last_failed
+            && !self.roster.has_exclusive_ahead(key.priority(), self.listed_before(key));
+        let may_join = is_first && self.freshness(now, key).counts();
+        if is_joinable && is_first {
+            return (self.confirm_order(now, key) && may_join).then_some(ShareMode::JoinOrBegin);
         }
         if self.missed_place(now, ahead, waiter.patience).is_some() {
-            // The place may only seem free, and an exclusive waiter is overtaken only if it is.
-            return self.confirm_order(now, key).then_some(ShareMode::BeginOnly);
+            // The place may only seem free.
+            let mode = if may_join { ShareMode::JoinOrBegin } else { ShareMode::BeginOnly };
+            return self.confirm_order(now, key).then_some(mode);
         }
         self.wait(now, key, ahead);
         if is_joinable && self.reads.in_flight_since().is_none() {
@@ -476,8 +476,7 @@ impl Arbiter {
             Freshness::Stale | Freshness::BeforeArrival => {
                 let within = ROSTER_WITHIN.max(self.config.stride).min(self.waiters[&key].patience);
                 let begun = self.read_roster(now);
-                // Sharers that joined without it could keep an exclusive waiter out for ever.
-                !self.waiters[&key].access.is_shared() && self.is_due_or_wake(now, begun.after(within))
+                self.is_due_or_wake(now, begun.after(within))
             }
         }
     }

@@ -20,6 +20,12 @@ pub(super) enum Freshness {
     BeforeArrival,
 }
 
+impl Freshness {
+    pub(super) const fn counts(self) -> bool {
+        matches!(self, Self::Fresh | Self::Aging)
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Read {
     at: Moment,
@@ -33,6 +39,7 @@ pub(super) struct Reads {
     in_flight: Option<Read>,
     /// The last read, with the time of its answer.
     last: Option<Read>,
+    pub(super) has_last_failed: bool,
     /// How long the last successful read took.
     pub(super) latency: Duration,
     /// Whether the roster is known to have changed, or will be needed soon.
@@ -49,6 +56,7 @@ impl Reads {
     pub(super) fn on_answer(&mut self, now: Moment, has_succeeded: bool) {
         let Some(read) = self.in_flight.take() else { return };
         self.last = Some(Read { at: now, ..read });
+        self.has_last_failed = !has_succeeded;
         if has_succeeded {
             self.latency = now.since(read.at);
         }

@@ -216,6 +216,11 @@ impl Roster {
         self.others_before(priority, own_before).next().is_none()
     }
 
+    /// Whether an exclusive waiter is before this queue's next one, even one that is ignored.
+    pub(super) fn has_exclusive_ahead(&self, priority: i32, own_before: usize) -> bool {
+        self.others_before(priority, own_before).any(|entry| !entry.candidacy.id.is_shared())
+    }
+
     /// Whether the attempt belongs to another node, which has no waiter before the first of this queue.
     pub(super) fn is_overtaken_by(&self, attempt: AttemptId) -> bool {
         let winner = QueueId::of(attempt);

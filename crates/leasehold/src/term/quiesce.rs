@@ -68,7 +68,7 @@ impl Quiesce {
         }
     }
 
-    pub(super) fn is_asked(&self) -> bool {
+    pub(crate) fn is_asked(&self) -> bool {
         let mut request = lock(&self.request);
         request.confirm_resume();
         request.show_to_worker().is_some()

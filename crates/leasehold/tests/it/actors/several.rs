@@ -6,7 +6,7 @@ use super::{
 };
 use futures_util::future::join_all;
 use leasehold::{BoxError, ConfigError, Fence, HoldError, Node, Stopped, WorkEnd};
-use leasehold_core::Stale;
+use leasehold_core::{Stale, Verb};
 use leasehold_testkit::{Fault, steps};
 use std::{future::pending, sync::mpsc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -195,4 +195,48 @@ async fn too_many_names_and_an_invalid_one_are_refused_before_any_request() {
     assert!(matches!(term_of(with(2).and("")).await, Err(HoldError::Config(ConfigError::Name(_)))));
     assert_eq!(stage.faults.total(), requests);
     assert!(term_of(with(64)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_that_cannot_begin_passes_all_notes_on() {
+    let node = Stage::new().node("a").await;
+    fail_with_note(&node, "y").await;
+    assert!(node.lease("x").and("y").hold(async |term| term.pass_on()).await.is_ok());
+    assert_untouched(&node, "y").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_wait_that_is_no_longer_polled_loses_its_names() {
+    let node = Stage::new().node("a").await;
+    let _holder = start(node.lease("y"), 9 * TTL).await;
+    let mut forgotten = Box::pin(term_of(node.lease("x").and("y").wait(3 * SECOND)));
+    assert!(timeout(SECOND, &mut forgotten).await.is_err());
+    assert!(term_of(node.lease("x").wait(3 * TTL)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_work_begins_under_a_name_that_is_asked_to_end() {
+    let stage = Stage::new();
+    let _holder = start(stage.sound("b").await.lease("y"), 8 * SECOND).await;
+    stage.faults.always(Verb::Renew, Fault::LoseRequest);
+    let hold = start(stage.node("a").await.lease("x").and("y").grace(3 * SECOND), TTL).await;
+    sleep(5_500 * MS).await;
+    stage.faults.heal();
+    assert_eq!(hold.await.unwrap().1.fence().get(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_dropped_call_fails_the_checks_of_work_that_blocks_its_thread() {
+    let node = Node::connect("memory:").await.unwrap();
+    let (_finish, finished) = mpsc::channel::<()>();
+    let (show, shown) = tokio::sync::oneshot::channel();
+    let hold = node.lease("x").and("y").ttl(100 * TTL).hold(move |term| async move {
+        show.send(term).unwrap();
+        let _ = tokio::task::block_in_place(|| finished.recv());
+    });
+    let term = tokio::select! {
+        held = hold => panic!("{held:?}"),
+        term = shown => term.unwrap(),
+    };
+    until("the term ends", || term.check().is_err()).await;
 }

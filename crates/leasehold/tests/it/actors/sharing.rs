@@ -196,3 +196,28 @@ async fn nesting_an_upgrade_a_downgrade_and_a_crash_witness_are_refused_at_once(
     let error = term_of(node.lease("l").try_once()).await.unwrap_err();
     assert!(matches!(error, HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }));
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_the_roster_a_sharer_gets_a_vacant_lease_and_joins_no_term() {
+    for fault in [Fault::Hang, Fault::LoseRequest] {
+        for wait in [Duration::ZERO, 100 * MS, 3 * SECOND] {
+            let stage = Stage::new();
+            let node = stage.node("a").await;
+            stage.faults.always(Verb::Candidates, fault.clone());
+            assert!(timeout(3 * SECOND, term_of(share(&node).wait(wait))).await.unwrap().is_ok());
+            let _other = start(share(&stage.sound("b").await), TTL).await;
+            assert!(term_of(share(&node).wait(wait)).await.is_err(), "{fault:?}, {wait:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_does_not_fail_beside_a_term_that_it_may_join() {
+    let stage = Stage::new();
+    let _first = start(share(&stage.node("a").await), 9 * TTL).await;
+    let writer = start(stage.node("b").await.lease("l"), SECOND).await;
+    let sharer = start(share(&stage.node("c").await).wait(5 * SECOND), SECOND).await;
+    sleep(3_990 * MS).await;
+    writer.abort();
+    assert_eq!(sharer.await.unwrap().1.fence(), Fence::FIRST);
+}

@@ -519,9 +519,22 @@ fn a_sharer_overtakes_an_exclusive_waiter_only_for_a_vacant_lease_and_notices_wh
 fn a_sharer_does_not_join_without_the_roster() {
     let mut script = Script::new(1, &[]);
     script.answers_reads = false;
-    script.share(Access::Shared);
-    script.run_until(4_000);
-    assert_eq!(script.actions, [Action::ReadRoster]);
+    let key = script.share(Access::Shared);
+    script.expect_at(1_000, Action::OfferShared(key, BeginOnly));
+    script.refuse_sharer(key);
+    script.step(|arbiter, now| arbiter.on_roster(now, None));
+    script.answers_reads = true;
+    script.expect_at(1_300, Action::OfferShared(key, JoinOrBegin));
+}
+
+#[test]
+fn no_sharer_joins_ahead_of_an_exclusive_waiter_that_has_missed_its_window() {
+    let mut script = Script::new(1, &[entry(1, 1), sharer(2, 1)]);
+    let key = script.share(Access::Shared);
+    script.see(&shared(1, &sharer(2, 1), TTL));
+    assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 0);
+    script.see(&vacant(1));
+    assert_eq!(script.count(Action::OfferShared(key, BeginOnly)), 1);
 }
 
 #[test]
