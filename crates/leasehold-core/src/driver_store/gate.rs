@@ -34,6 +34,9 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 const POLLS_PER_WAKE_UP: u32 = 20;
 /// A caller that waits for a gate gets an error after this many failures in a row.
 const MAX_FAILURES: usize = 3;
+/// So many versions by other holders count as an extension. The second was written after the extension began, and the third was sent
+/// after that, with the whole ttl. So a distant holder keeps the gate although its neighbours win every swap.
+const VERSIONS_AS_EXTENSION: usize = 3;
 /// So many fit into the value of an entry.
 const MAX_HOLDERS: usize = 100;
 
@@ -225,19 +228,28 @@ impl<D: Driver> Holder<D> {
 
     /// Gives the gate a whole `ttl`, which was `before` so far. Returns whether this is still a holder.
     async fn extend(&self, gate: &mut Gate, before: Duration, ttl: Duration) -> Result<bool, DriverError> {
+        let mut newer_versions = 0;
         // After a conflict, another holder has written, or the answer to an earlier extension was lost.
         while self.holds(gate) {
-            let swap = match ttl == before {
-                true => Swap::extend(self.key.clone(), gate.version.clone(), ttl),
-                // A new version, so that an extension with the shorter ttl fails if it arrives late.
-                false => Swap::put(self.key.clone(), gate.condition(), gate.value.clone(), Some(ttl)),
+            if self.mode == Mode::Shared && newer_versions == VERSIONS_AS_EXTENSION {
+                return Ok(true);
+            }
+            let swap = if ttl == before && gate.holders().count() == 1 {
+                Swap::extend(self.key.clone(), gate.version.clone(), ttl)
+            } else {
+                // A new version makes a late write fail, which could shorten the time. It may have the shorter ttl, or be that of another
+                // holder, and etcd counts a ttl from before the write arrives.
+                Swap::put(self.key.clone(), gate.condition(), gate.value.clone(), Some(ttl))
             };
             match self.shared.swap(swap).await? {
                 Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
                     gate.version = version;
                     return Ok(true);
                 }
-                Swapped::Conflict(Some(entry)) if entry.liveness.is_live() => *gate = entry.into(),
+                Swapped::Conflict(Some(entry)) if entry.liveness.is_live() => {
+                    newer_versions += usize::from(entry.version != gate.version);
+                    *gate = entry.into();
+                }
                 Swapped::Conflict(_) => break,
             }
         }

@@ -4,6 +4,7 @@
 mod common;
 mod driver;
 mod formats;
+mod gates;
 mod grant;
 mod handoff;
 mod properties;

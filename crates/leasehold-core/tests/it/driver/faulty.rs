@@ -7,11 +7,14 @@ use leasehold_core::{
     },
     memory::{MemoryDriver, MemorySubscription},
 };
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
-use tokio::task::yield_now;
+use tokio::{task::yield_now, time::sleep};
 
 /// What a driver does wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,18 +61,24 @@ pub(crate) struct Faulty {
     /// Without dice, each request is answered at once.
     dice: Option<Dice>,
     flaw: Option<Flaw>,
+    /// How long each write takes to arrive.
+    latency: Option<Duration>,
 }
 
 impl Faulty {
     pub(super) fn new(driver: MemoryDriver, dice: Dice, flaw: Option<Flaw>) -> Self {
-        Self { capabilities: driver.capabilities().clone(), driver, dice: Some(dice), flaw }
+        Self { capabilities: driver.capabilities().clone(), driver, dice: Some(dice), flaw, latency: None }
     }
 
     /// A server that hosts share, so that its fences follow its clock. It has no faults.
     pub(crate) fn faultless_server(driver: MemoryDriver) -> Self {
         let mut capabilities = driver.capabilities().clone();
         capabilities.reach = Reach::Network;
-        Self { driver, capabilities, dice: None, flaw: None }
+        Self { driver, capabilities, dice: None, flaw: None, latency: None }
+    }
+
+    pub(crate) fn distant_server(driver: MemoryDriver, latency: Duration) -> Self {
+        Self { latency: Some(latency), ..Self::faultless_server(driver) }
     }
 }
 
@@ -116,6 +125,9 @@ impl Driver for Faulty {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        if let Some(latency) = self.latency {
+            sleep(latency).await;
+        }
         let Some(dice) = &self.dice else { return self.driver.compare_and_swap(swaps).await };
         let mut answers = Vec::new();
         for swap in swaps {
