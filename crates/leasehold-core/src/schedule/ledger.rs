@@ -150,10 +150,11 @@ impl Ledger {
     #[must_use]
     pub fn to_text(&self) -> Arc<str> {
         let (mut stored, mut past, mut details) = (self.clone(), self.past.clone(), self.details.clone());
+        let backfilled = self.backfilled_ahead();
         loop {
             stored.past = details.merged_with(&past);
             let text = self.format.write(&stored);
-            if text.len() <= MAX_BYTES || !(details.shrink() || drop_oldest(&mut past)) {
+            if text.len() <= MAX_BYTES || !(details.shrink() || drop_oldest(&mut past, backfilled)) {
                 return text.into();
             }
         }
@@ -192,10 +193,29 @@ impl Ledger {
             self.past.remove(place).into_iter().for_each(|earlier| self.details.add_earlier(earlier));
         }
         self.past.push_front(run);
+        let backfilled = self.backfilled_ahead();
         while self.past.len() > MAX_PAST {
-            drop_oldest(&mut self.past);
+            drop_oldest(&mut self.past, backfilled);
         }
         self.details.retain(&self.past);
+    }
+
+    /// Whether the job may have run for an open slot before, by hand or in an attempt that does not count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_run(&self, slot: Slot) -> bool {
+        self.past.iter().any(|run| run.slot == slot)
+            || self.backfilled_ahead().is_some_and(|last| slot <= last)
+    }
+
+    /// The latest slot that was backfilled before the schedule has come to it. A ledger has no room for all slots of a backfill, so this
+    /// one stands for those before it.
+    fn backfilled_ahead(&self) -> Option<Slot> {
+        let by_hand = self.past.iter().filter(|run| run.is_manual()).map(|run| run.slot);
+        let is_undecided =
+            |slot: &Slot| *slot > self.through || self.runs.iter().any(|run| run.slot == *slot);
+        let is_in_timetable = |slot: &Slot| self.definition.timetable.next(slot.plus(-1)) == Some(*slot);
+        by_hand.filter(is_undecided).filter(is_in_timetable).max()
     }
 
     /// When the schedule was [retired](Self::retire), unless a replica has served it since.
@@ -389,9 +409,11 @@ impl Ledger {
     }
 }
 
-/// Drops the oldest run. The last success goes last, because alerts ask for it. Returns false if there is no run.
-fn drop_oldest(past: &mut VecDeque<PastRun>) -> bool {
+/// Drops the oldest run. The last success goes last, because alerts ask for it, and so does the backfill of the slot `backfilled`.
+/// Returns false if there is no run.
+fn drop_oldest(past: &mut VecDeque<PastRun>, backfilled: Option<Slot>) -> bool {
     let success = past.iter().position(|run| run.outcome == SlotOutcome::Done);
-    let oldest = (0..past.len()).rfind(|place| Some(*place) != success);
-    past.remove(oldest.unwrap_or(0)).is_some()
+    let backfill = past.iter().position(|run| run.is_manual() && Some(run.slot) == backfilled);
+    let oldest = (0..past.len()).rfind(|place| ![success, backfill].contains(&Some(*place)));
+    past.remove(oldest.or(backfill).unwrap_or(0)).is_some()
 }

@@ -149,8 +149,7 @@ pub(super) async fn run_job(
         found_mark: Arc::default(),
     };
     // The number alone does not tell, because interrupted attempts and runs by hand do not count.
-    let is_first =
-        attempt == 1 && occasion != Occasion::Backfill && ledger.past.iter().all(|past| past.slot != slot);
+    let is_first = attempt == 1 && occasion != Occasion::Backfill && !ledger.may_have_run(slot);
     let is_marked_already = || is_first && run.found_mark.load(Relaxed);
     let job = async {
         let outcome = settings.job.run(run.clone()).await;

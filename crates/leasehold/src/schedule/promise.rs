@@ -99,6 +99,8 @@ impl Promise for AtLeastOnce {
 /// store may also have lost data, or the job may have repeated its own commit, and then nothing is missing. So the slot is not tried
 /// again, it never pauses the schedule, and the next [window](Run::since) begins after it. To avoid the latter cause, return the
 /// error of a commit, and let the schedule retry.
+///
+/// After a backfill of slots that the schedule has yet to catch up on, no slot up to the last of them fails for its mark.
 #[derive(Debug, Clone, Copy)]
 pub struct ExactlyOnce {
     attempts: u32,

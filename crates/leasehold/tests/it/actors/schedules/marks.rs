@@ -4,7 +4,7 @@ use super::super::stage::{SECOND, Stage, until};
 use super::{MINUTE, Runs, minute, minutely, reports};
 use leasehold::{
     BoxError,
-    schedule::{Committed, ExactlyOnce, Failure, Run, Slot, SlotOutcome},
+    schedule::{Committed, ExactlyOnce, Failure, Missed, Run, Slot, SlotOutcome},
 };
 use std::{
     collections::BTreeMap,
@@ -144,4 +144,30 @@ async fn a_mark_that_an_earlier_run_explains_counts_as_done() {
     assert_eq!(reports(&log), [(1, "done"), (2, "failed"), (2, "done")]);
     let slot = Slot::from_unix(1_767_225_660);
     assert_eq!(schedule.backfill(slot..=slot).await.unwrap(), [(slot, SlotOutcome::Done)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_slots_of_a_long_backfill_count_as_done_when_the_schedule_catches_up() {
+    let stage = Stage::new();
+    let marks = Marks::default();
+    let catching_up = |node| {
+        minutely(node, ExactlyOnce::default()).missed(Missed::CatchUp { max: 100, window: 60 * MINUTE })
+    };
+    let first = stage.node("a").await;
+    let _stopped = catching_up(&first).run(marks.job()).await.unwrap();
+    let _ = first.shutdown(10 * SECOND).await;
+    sleep(24 * MINUTE + MINUTE / 2).await;
+
+    let slot = |minute: i64| Slot::from_unix(1_767_225_600 + 60 * minute);
+    let operator = stage.node("operator").await;
+    let by_hand = catching_up(&operator).attach(marks.job()).await.unwrap();
+    assert_eq!(by_hand.backfill(slot(3)..=slot(23)).await.unwrap().len(), 21);
+    // Another environment has taken the slot after those.
+    marks.0.lock().unwrap().insert(slot(24), slot(23));
+
+    let (second, log) = stage.told("b").await;
+    let _schedule = catching_up(&second).run(marks.job()).await.unwrap();
+    until("it has caught up", || reports(&log).len() >= 24).await;
+    let expected: Vec<_> = (1..=23).map(|minute| (minute, "done")).chain([(24, "failed")]).collect();
+    assert_eq!(reports(&log), expected);
 }
