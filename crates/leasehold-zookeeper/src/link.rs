@@ -154,9 +154,8 @@ impl Link {
             Some(Err(Error::AuthFailed)) => return Err(failure(&Error::AuthFailed)),
             _ => return Err(self.diagnose_no_connection().await),
         };
-        if present.is_none() {
-            self.ensure_chroot(&client).await?;
-        }
+        // The ensemble may have lost its data since the last session.
+        self.ensure_chroot(&client).await?;
         let client = client.chroot(&*self.config.chroot).map_err(|_| StoreErrorKind::Other)?;
         Ok(Session { client, member, password })
     }
@@ -198,11 +197,11 @@ impl Link {
     /// Creates the chroot, if its parent exists.
     async fn ensure_chroot(&self, client: &Client) -> Result<(), DriverError> {
         let chroot = &*self.config.chroot;
-        if self.ask(|| client.check_stat(chroot)).await.map_err(|error| failure(&error))?.is_some() {
+        if self.ask_new(|| client.check_stat(chroot)).await.map_err(|error| failure(&error))?.is_some() {
             return Ok(());
         }
         let options = self.options(CreateMode::Persistent);
-        match self.ask(|| client.create(chroot, b"", &options)).await {
+        match self.ask_new(|| client.create(chroot, b"", &options)).await {
             Ok(_) | Err(Error::NodeExists) => Ok(()),
             Err(Error::NoNode) => {
                 let (parent, _) = chroot.rsplit_once('/').unwrap_or_default();
@@ -243,14 +242,35 @@ impl Link {
         mode.with_acls(if self.config.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() })
     }
 
-    /// Sends a request, and again if the server has throttled it, which it does before it carries anything out.
+    /// Sends a request of the present session.
     pub(crate) async fn ask<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        self.repeat_if_throttled(|| self.with_timeout(request())).await
+    }
+
+    /// Sends a request of a session that is being opened. Its answer must not pass for one of the session that it is to replace.
+    async fn ask_new<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let limits = self.limits();
+        self.repeat_if_throttled(|| {
+            let answer = timeout(limits.request(), limits.timed(request()));
+            async { answer.await.unwrap_or(Err(Error::Timeout)) }
+        })
+        .await
+    }
+
+    /// The server throttles a request before it carries anything out.
+    async fn repeat_if_throttled<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let (asked, mut pauses) = (BootClock.now(), None);
         loop {
-            match self.with_timeout(request()).await {
+            match request().await {
                 Err(Error::Throttled) if BootClock.now().since(asked) < self.limits().request() => {
                     sleep(pauses.get_or_insert_with(|| backoff(PAUSES.0, PAUSES.1)).next_delay()).await;
                 }

@@ -28,6 +28,16 @@ pub(crate) async fn of_one_server(server: &mut ZooKeeperServer) {
     );
 }
 
+pub(crate) async fn a_store_goes_on_when_its_server_comes_back_empty(server: &mut ZooKeeperServer) {
+    let store = open_impatient(&server.url()).await;
+    let before = retry_acquire(&store, &request("wiped", "me")).await;
+    server.kill().await;
+    std::fs::remove_dir_all(server.dir().join("version-2")).unwrap();
+    server.restart().await.unwrap();
+    let after = retry_acquire(&store, &request("wiped", "me")).await;
+    assert!(after.fence > before.fence, "{after:?} follows {before:?}");
+}
+
 /// A stall may end so short a session at any time, so all requests are retried.
 #[tokio::test]
 async fn a_session_that_has_expired_costs_no_lease_and_no_watch() {
