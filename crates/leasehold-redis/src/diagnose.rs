@@ -146,8 +146,9 @@ impl Server {
     /// If a setting is unknown, assume the worst.
     fn durability(&self) -> Durability {
         let setting = |name: &str| self.settings.as_ref().ok()?.get(name).map(String::as_str);
+        let pauses_syncs = setting("no-appendfsync-on-rewrite") == Some("yes");
         match (setting("appendonly"), setting("appendfsync")) {
-            (Some("yes"), Some("always")) => Durability::PowerLoss,
+            (Some("yes"), Some("always")) if !pauses_syncs => Durability::PowerLoss,
             (Some("yes"), _) => Durability::ProcessCrash,
             _ => Durability::Server,
         }
@@ -191,8 +192,7 @@ fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
              while they are still held. Set appendonly to yes."
         };
         add(Severity::Warning, "no-persistence", text.to_owned());
-    } else if setting("appendfsync").is_some_and(|sync| sync != "always") {
-        let text = "appendfsync is not set to always. A power loss may undo the last second, including leases acquired in it.";
+    } else if let Some(text) = unsynced_writes(setting("appendfsync"), setting("no-appendfsync-on-rewrite")) {
         add(Severity::Info, "last-second", text.to_owned());
     }
     if let Some(timeout) = setting("timeout").and_then(|timeout| timeout.parse::<f64>().ok())
@@ -218,6 +218,23 @@ fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
         add(Severity::Info, "failover-may-lose", text.to_owned());
     }
     found
+}
+
+/// What a power loss may undo. Without a sync, Linux writes data out after 30 s by default.
+fn unsynced_writes(appendfsync: Option<&str>, no_sync_on_rewrite: Option<&str>) -> Option<&'static str> {
+    match (appendfsync?, no_sync_on_rewrite) {
+        ("no", _) => Some(
+            "appendfsync is set to no. A power loss may undo the last 30 s, including leases acquired in them.",
+        ),
+        (_, Some("yes")) => Some(
+            "no-appendfsync-on-rewrite is set to yes. While the server saves a snapshot or rewrites its log, a power loss may \
+             undo the last 30 s, including leases acquired in them.",
+        ),
+        ("always", _) => None,
+        _ => Some(
+            "appendfsync is not set to always. A power loss may undo the last second, including leases acquired in it.",
+        ),
+    }
 }
 
 fn not_allowed(command: &str) -> Finding {

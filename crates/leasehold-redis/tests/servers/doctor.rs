@@ -27,6 +27,17 @@ async fn a_store_promises_what_its_server_keeps_and_the_doctor_names_the_dangers
     }
 }
 
+#[tokio::test]
+async fn a_server_that_leaves_syncs_to_the_system_may_lose_half_a_minute() {
+    let pausing = Redis::new().appendonly("always").config("no-appendfsync-on-rewrite", "yes");
+    for server in [pausing, Redis::new().appendonly("no")] {
+        let server = server.start().await.unwrap();
+        assert_eq!(survives(&server.url()).await, Durability::ProcessCrash);
+        let found = open(&server.url()).await.diagnose().await.unwrap();
+        assert!(matches!(&found[..], [finding] if finding.text.contains("the last 30 s")), "{found:?}");
+    }
+}
+
 /// Whichever it is: a lease is as safe as the one server that has its slot.
 #[tokio::test]
 async fn what_endangers_one_server_of_a_cluster_is_found_and_named() {
