@@ -215,3 +215,11 @@ fn variables_that_cannot_work_are_named_before_anything_is_opened() {
     }
     assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
 }
+
+#[tokio::test]
+async fn a_replica_without_a_store_warns_of_its_default() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut carts = spawn_carts(dir.path(), "LEASEHOLD_STOER=memory: OTEL_SDK_DISABLED=true");
+    let warning = carts.error_line("LEASEHOLD_STORE is not set", PATIENCE).await;
+    assert!(warning.contains("sqlite:leases.db"), "{warning}");
+}

@@ -1,9 +1,10 @@
 //! The variables of a replica.
 
-use crate::Transport;
+use crate::{Transport, support::TARGET};
 use leasehold::{BoxError, ReplicaId, store::driver::address::duration};
 use std::{env, net::SocketAddr, time::Duration};
 
+const DEFAULT_STORE: &str = "sqlite:leases.db";
 const TLS_FILES: &str = "LEASEHOLD_TLS_CA, LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_KEY";
 
 pub(super) struct Environment {
@@ -72,7 +73,13 @@ impl Environment {
             None if exposed.is_none() => Transport::loopback(),
             None => return Err(format!("LEASEHOLD_LISTEN is not a loopback address: set {TLS_FILES}").into()),
         };
-        let store = store.unwrap_or_else(|| "sqlite:leases.db".to_owned());
+        let store = store.unwrap_or_else(|| {
+            tracing::warn!(target: TARGET,
+                store = DEFAULT_STORE,
+                "LEASEHOLD_STORE is not set, so only replicas in this directory share the store"
+            );
+            DEFAULT_STORE.to_owned()
+        });
         Ok(Self { store, replica, listen, advertise, stop_within, transport })
     }
 }
