@@ -13,6 +13,7 @@ mod commits;
 mod counts;
 mod functions;
 mod history;
+mod locks;
 mod messages;
 mod queries;
 mod reads;
@@ -264,6 +265,26 @@ impl Postgres {
     }
 
     async fn try_call(
+        &self,
+        on: &Session,
+        function: &Function,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, CallFailure> {
+        if let Some(locks) = &function.locks
+            && let Some(table) = locks.locked_table(on).await
+        {
+            return Err(self.obstacle(&table, "is locked by another transaction").into());
+        }
+        let answer = self.call_behind_check(on, function, values).await;
+        if let Some(locks) = &function.locks
+            && answer.as_ref().is_err_and(|failure| failure.code == Some(SqlState::LOCK_NOT_AVAILABLE))
+        {
+            locks.on_timeout();
+        }
+        answer
+    }
+
+    async fn call_behind_check(
         &self,
         on: &Session,
         function: &Function,

@@ -201,3 +201,53 @@ async fn a_mailbox_does_not_stay_full_because_it_can_no_longer_be_counted() {
     sleep(2 * MINUTE).await;
     tell().await.unwrap();
 }
+
+#[cfg(feature = "_all-tests")]
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_lock_on_histories_holds_up_other_kinds_only_once() {
+    // A lone call without messages tries two functions.
+    count_waits_for_lock("history", note(1), "2").await;
+}
+
+#[cfg(feature = "_all-tests")]
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_lock_on_messages_holds_up_other_kinds_only_once() {
+    count_waits_for_lock("message", send("y", []), "1").await;
+}
+
+/// All commits wait while one waits for a lock, so that must not happen for each key. `step` needs the table.
+#[cfg(feature = "_all-tests")]
+async fn count_waits_for_lock(table: &str, step: Step, expected: &str) {
+    let cluster = Cluster::postgres().await;
+    cluster.storage().await;
+    let (audited, plain) = serve_both_kinds(&cluster, &cluster.url()).await;
+    // A sequence also counts the commits that are rolled back.
+    cluster.sql(
+        "CREATE SEQUENCE public.attempts;
+        CREATE FUNCTION count_attempt() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM nextval('public.attempts'); RETURN NEW; END $$;
+        CREATE TRIGGER counted BEFORE INSERT ON @state FOR EACH ROW WHEN (NEW.key LIKE 'waits-%') EXECUTE FUNCTION count_attempt()",
+    );
+    let attempts = "SELECT last_value FROM attempts WHERE is_called";
+    let call = async |key: String, timeout| {
+        audited.all.key(key).timeout(timeout).tell(Msg::Do(vec![note(0), step.clone()])).await
+    };
+    let mut locker = cluster.connect();
+    locker.sql(&format!("BEGIN; LOCK @{table} IN SHARE MODE")).await;
+    let beside = async {
+        cluster.until(attempts, expected).await;
+        for number in 0..5 {
+            call(format!("waits-{number}"), SECOND / 20).await.unwrap_err();
+            plain.tell("x", [note(number)]).await.unwrap();
+        }
+        assert_eq!(cluster.sql(attempts), expected);
+        locker.sql("COMMIT").await;
+    };
+    let (first, ()) = tokio::join!(call("waits-first".into(), MINUTE), beside);
+    // It is given up if the lock has lasted for five seconds.
+    if first.is_err() {
+        assert_failed(first, "is locked by another transaction");
+    }
+    call("later".into(), MINUTE).await.unwrap();
+}

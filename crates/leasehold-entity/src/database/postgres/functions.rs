@@ -1,6 +1,11 @@
 //! The functions in `sql`: their installation, and the statements that call them.
 
-use super::{history, invalid, messages, revision::STORED_REVISION};
+use super::{
+    history, invalid,
+    locks::{Access, LockCheck},
+    messages,
+    revision::STORED_REVISION,
+};
 use crate::{StorageError, database::Revision};
 use leasehold_postgres::{
     Schema,
@@ -157,6 +162,8 @@ pub(super) struct Variants {
 pub(super) struct Function {
     pub(super) cheap: Query,
     pub(super) thorough: Query,
+    /// `None` if it needs only the tables that all requests need.
+    pub(super) locks: Option<LockCheck>,
 }
 
 /// A session keeps 16 prepared statements, and each function needs two. A function's *place* is below this number, and differs from
@@ -234,7 +241,9 @@ impl<'a> Statement<'a> {
         let tables: Vec<_> = self.tables.iter().map(|table| format!("\"{}\".{table}", self.schema)).collect();
         let cheap = self.behind(&cheap_check(&tables), "false");
         let thorough = self.behind(&thorough_check(&tables), "bool_or(row_security_active(t))");
+        let access = if self.setting == FOR_READS { Access::Read } else { Access::Write };
         Function {
+            locks: LockCheck::new(&tables[TABLES.len()..], access),
             cheap: Query::new(cheap, &self.types, place.map(|place| place + PLACES)),
             thorough: Query::new(thorough, &self.types, place),
         }

@@ -1,0 +1,56 @@
+//! Keeps a lock on a table that only some requests need, as for `CREATE INDEX`, from holding up the others.
+//!
+//! A session sends one request at a time, so all requests wait while one waits for a lock. A function that has once waited in vain is
+//! therefore refused without a wait, until its tables are free.
+
+use leasehold_postgres::extension::{Query, Session};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// What a function does with its tables.
+#[derive(Clone, Copy)]
+pub(super) enum Access {
+    Read,
+    Write,
+}
+
+/// Looks for the locks that one function would wait for.
+pub(super) struct LockCheck {
+    query: Query,
+    has_timed_out: AtomicBool,
+}
+
+impl LockCheck {
+    /// Returns `None` if there are no tables.
+    pub(super) fn new(tables: &[String], access: Access) -> Option<Self> {
+        if tables.is_empty() {
+            return None;
+        }
+        let modes = match access {
+            Access::Read => "AccessExclusiveLock",
+            Access::Write => "ShareLock,ShareRowExclusiveLock,ExclusiveLock,AccessExclusiveLock",
+        };
+        // A lock that is not granted yet counts too, because later requests queue behind it.
+        let sql = format!(
+            "SELECT relation::regclass::text FROM pg_locks WHERE locktype = 'relation' AND mode = ANY ('{{{modes}}}') \
+             AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
+             AND relation = ANY (ARRAY['{}']::regclass[]) LIMIT 1",
+            tables.join("', '")
+        );
+        Some(Self { query: Query::new(sql, &[], None), has_timed_out: AtomicBool::new(false) })
+    }
+
+    pub(super) fn on_timeout(&self) {
+        self.has_timed_out.store(true, Relaxed);
+    }
+
+    /// A table that is still locked since the last timeout. If the server does not tell, the function has to try.
+    pub(super) async fn locked_table(&self, on: &Session) -> Option<String> {
+        if !self.has_timed_out.load(Relaxed) {
+            return None;
+        }
+        let rows = on.query(&self.query, &[]).await.unwrap_or_default();
+        let table = rows.first().and_then(|row| row.try_get(0).ok());
+        self.has_timed_out.store(table.is_some(), Relaxed);
+        table
+    }
+}
