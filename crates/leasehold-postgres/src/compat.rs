@@ -117,7 +117,7 @@ impl Config {
         Ok(Self { connections, ..self })
     }
 
-    #[deprecated = "use `migrate=yes` in the address"]
+    #[deprecated = "use `migrate=true` in the address"]
     pub fn migrating(self, migrates: bool) -> Self {
         Self { migrates, ..self }
     }

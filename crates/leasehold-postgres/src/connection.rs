@@ -19,6 +19,9 @@ use std::{
 use tokio::{runtime::Handle, sync::mpsc, task::AbortHandle, time::timeout};
 use tokio_postgres::{AsyncMessage, Client, Error, Notification, Row, Socket, types::ToSql};
 
+/// The code of the warnings that our own SQL raises for the operator. Other warnings are not logged, since a user's trigger may quote rows.
+const OPERATOR_WARNING: &str = "01LH0";
+
 /// The parameters of a statement.
 pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
 
@@ -243,6 +246,9 @@ async fn drive(
             }
             Ok(AsyncMessage::Notice(notice)) if warns_of_no_standby(&notice) => {
                 unreplicated.fetch_add(1, Ordering::Release);
+            }
+            Ok(AsyncMessage::Notice(notice)) if notice.code().code() == OPERATOR_WARNING => {
+                tracing::warn!("{}", notice.message());
             }
             Ok(_) => {}
             Err(error) => {

@@ -102,7 +102,7 @@ fn check_facts(facts: &HashMap<String, String>) -> Vec<Finding> {
     if let Some(sequence) = fact("lagging-sequence") {
         let text = format!(
             "The sequence {sequence} is behind its table, as after logical replication, so new candidates and messages \
-             overtake earlier ones. Run `leasehold doctor --migrate` as its owner."
+             overtake earlier ones. Run `leasehold doctor --migrate --store URL` as its owner."
         );
         add(Severity::Warning, "sequence-behind", text);
     }

@@ -241,8 +241,8 @@ fn kind_of(error: &DbError) -> StoreErrorKind {
 
 /// The schema is missing or incomplete.
 pub(crate) const NOT_LAID_OUT: &str = "the store's schema does not exist in this database: run `leasehold doctor \
-                                       --migrate`, add `migrate=yes` to the address, or let an administrator run the \
-                                       SQL that `leasehold doctor --print-sql` prints";
+                                       --migrate --store URL`, add `migrate=true` to the address, or let an administrator \
+                                       run the SQL that `leasehold doctor --print-sql` prints";
 
 fn kind_of_client(error: &tokio_postgres::Error) -> StoreErrorKind {
     let said = describe_client_error(error);

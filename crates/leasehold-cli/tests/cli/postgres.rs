@@ -50,7 +50,7 @@ fn a_verb_that_reads_creates_the_schema_only_if_the_address_asks(database: &impl
 /// An init container of each pod does it.
 fn any_number_of_hosts_may_lay_out_a_database_at_once(url: &str) {
     let mut run = on(url, &["run", "job", "--", "echo", "worked"]);
-    exits(&mut run, 69, "doctor --migrate");
+    exits(&mut run, 69, "doctor --migrate --store URL`, add `migrate=true`");
     for _ in 0..2 {
         for mut host in [(); 6].map(|()| Running::start(on(url, &["doctor", "--migrate"]))) {
             assert_eq!(host.code(), 0, "{}", host.stderr());

@@ -23,6 +23,25 @@ impl Tables<'_> {
         self.query(INVALID, &[], Columns::get).await
     }
 
+    /// The statements that add the missing tables to each publication that lists `owner`.
+    pub(crate) async fn missing_publications(&self) -> Result<Vec<String>, Fault> {
+        const MISSING: &str = "SELECT format('ALTER PUBLICATION %I ADD TABLE %s', p.pubname, string_agg(c.oid::regclass::text, ', ' ORDER BY c.relname))
+            FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class o ON o.oid = r.prrelid
+                JOIN pg_namespace n ON n.oid = o.relnamespace JOIN pg_class c ON c.relnamespace = n.oid AND c.relkind = 'r'
+            WHERE o.oid = to_regclass('@owner') AND NOT EXISTS (
+                SELECT FROM pg_publication_tables t WHERE t.pubname = p.pubname AND t.schemaname = n.nspname AND t.tablename = c.relname)
+            GROUP BY p.pubname ORDER BY 1";
+        self.query(MISSING, &[], Columns::get).await
+    }
+
+    /// The tables whose replica identity was an index that has been dropped.
+    pub(crate) async fn with_lost_identity(&self) -> Result<Vec<String>, Fault> {
+        const LOST: &str = "SELECT c.oid::regclass::text FROM pg_class c
+            WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout')) AND relreplident = 'i'
+                AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisreplident) ORDER BY 1";
+        self.query(LOST, &[], Columns::get).await
+    }
+
     /// The tables whose row security may hide rows from the role.
     #[cfg(feature = "postgres")]
     pub(crate) async fn with_hidden_rows(&self) -> Result<Vec<String>, Fault> {

@@ -58,7 +58,7 @@ impl Admin {
             let table = self.database.table("receipt");
             let text = format!(
                 "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
-                --migrate` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON {table} (key)"
+                --migrate --database URL` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON {table} (key)"
             );
             findings.push(finding(Warning, "no-receipt-index", &text));
         }
@@ -74,6 +74,20 @@ impl Admin {
                 its owner: REINDEX INDEX CONCURRENTLY {index}"
             );
             findings.push(finding(Warning, "invalid-index", &text));
+        }
+        for statement in tables.missing_publications().await? {
+            let text = format!(
+                "A publication has only some of the tables, so its subscribers cannot take over the entities. Unless you intend \
+                that, run this as its owner: {statement}"
+            );
+            findings.push(finding(Warning, "unpublished-tables", &text));
+        }
+        for table in tables.with_lost_identity().await? {
+            let text = format!(
+                "The table {table} has lost its replica identity, so commits fail while it is published. Run this as its owner: \
+                ALTER TABLE {table} REPLICA IDENTITY DEFAULT"
+            );
+            findings.push(finding(Warning, "no-replica-identity", &text));
         }
         let missing = tables.missing_rights().await?.join("; ");
         if !missing.is_empty() {

@@ -132,3 +132,32 @@ async fn the_steps_keep_a_publication_of_listed_tables_of_0_1_5_whole() {
 async fn the_steps_keep_a_publication_of_all_tables_of_0_1_6_whole() {
     upgrade(WITH_HISTORIES, false).await;
 }
+
+#[tokio::test]
+async fn an_upgrade_keeps_what_is_attached_to_the_key_of_owners_or_refuses_to_begin() {
+    let cluster = Cluster::postgres().await;
+    cluster.server().sql(&format!("CREATE ROLE app; {}", fixture(WITH_MESSAGES, "postgres.sql")));
+    cluster.sql(
+        "ALTER TABLE @owner REPLICA IDENTITY USING INDEX owner_pkey, CLUSTER ON owner_pkey;
+        ALTER INDEX @owner_pkey SET (fillfactor = 50); COMMENT ON INDEX @owner_pkey IS 'it''s ours';
+        CREATE PUBLICATION entities FOR TABLE @owner (kind, lease, fence)",
+    );
+    let Err(refusal) = Admin::open(&cluster.url(), true).await else { panic!("commits would fail") };
+    assert!(refusal.to_string().contains("without a list of columns"), "{refusal}");
+    assert_eq!(cluster.sql(COMMIT), "0");
+
+    cluster.sql("ALTER PUBLICATION entities SET TABLE @owner");
+    let admin = Admin::open(&cluster.url(), true).await.unwrap();
+    assert_eq!(cluster.sql(COMMIT), "0");
+    let attached =
+        "SELECT indnatts, indisreplident, indisclustered, reloptions, obj_description(oid, 'pg_class')
+        FROM pg_index JOIN pg_class ON oid = indexrelid WHERE relname = 'owner_pkey'";
+    assert_eq!(cluster.sql(attached), "3|t|t|{fillfactor=50}|it's ours");
+
+    let is_reported =
+        async || admin.diagnose().await.unwrap().iter().any(|it| it.code == "no-replica-identity");
+    assert!(!is_reported().await);
+    // The upgrades of 0.1.6 and 0.1.7 have left this.
+    cluster.sql("ALTER TABLE @owner DROP CONSTRAINT owner_pkey, ADD PRIMARY KEY (kind, lease, era)");
+    assert!(is_reported().await);
+}

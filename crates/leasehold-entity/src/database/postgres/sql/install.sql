@@ -11,6 +11,8 @@ DECLARE
   -- The tables, sequences, functions and types that were there before.
   earlier pg_catalog.oid[];
   command pg_catalog.text;
+  -- leasehold logs the warnings that have this code.
+  for_operator CONSTANT pg_catalog.text := '01LH0';
 BEGIN
 PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 PERFORM pg_advisory_xact_lock(hashtextextended('leasehold entities', 0));
@@ -103,7 +105,7 @@ LOOP
     EXECUTE command;
   EXCEPTION WHEN insufficient_privilege THEN
     -- The publication may belong to a third role, for example. The replicas work without this.
-    RAISE WARNING 'have this run by a role that may: %', command;
+    RAISE WARNING 'have this run by a role that may: %', command USING ERRCODE = for_operator;
   END;
 END LOOP;
 PERFORM set_config('lock_timeout', patience, true);
@@ -112,7 +114,7 @@ EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insuff
   IF is_new THEN
     RAISE;
   END IF;
-  RAISE WARNING 'the tables of the entities were not upgraded: %', SQLERRM;
+  RAISE WARNING 'the tables of the entities were not upgraded: %', SQLERRM USING ERRCODE = for_operator;
 END layout_1;
 
 -- Without this index, an erasure reads all receipts. Commits wait while it is built, so that is left to you if there are many.
@@ -123,7 +125,8 @@ IF to_regclass('@schema@.receipt') IS NOT NULL
     PERFORM set_config('lock_timeout', '2s', true);
     IF pg_relation_size('@schema@.receipt') > 64 * 1024 * 1024 THEN
       RAISE WARNING 'there are many receipts, so run this yourself: %', CASE WHEN to_regclass('@schema@.receipt_key') IS NULL
-        THEN 'CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)' ELSE 'REINDEX INDEX CONCURRENTLY @schema@.receipt_key' END;
+        THEN 'CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)' ELSE 'REINDEX INDEX CONCURRENTLY @schema@.receipt_key' END
+        USING ERRCODE = for_operator;
     ELSIF to_regclass('@schema@.receipt_key') IS NULL THEN
       CREATE INDEX receipt_key ON @schema@.receipt (key);
     ELSE
@@ -131,7 +134,7 @@ IF to_regclass('@schema@.receipt') IS NOT NULL
     END IF;
     PERFORM set_config('lock_timeout', patience, true);
   EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction OR lock_not_available THEN
-    RAISE WARNING 'the receipts were not indexed by their keys: %', SQLERRM;
+    RAISE WARNING 'the receipts were not indexed by their keys: %', SQLERRM USING ERRCODE = for_operator;
   END;
 END IF;
 

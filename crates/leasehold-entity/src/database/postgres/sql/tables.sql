@@ -68,7 +68,33 @@ END IF;
 -- Beside an open snapshot, the old versions of a row stay in the index, and the check of its unique key visits them all. So the key of a
 -- shard's row ends with a number that rises every few dozen commits. Only `assign` inserts these rows, so each shard still has one.
 IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = '@schema@.owner'::regclass AND attname = 'era') THEN
-  ALTER TABLE @schema@.owner ADD era bigint NOT NULL DEFAULT 0, DROP CONSTRAINT owner_pkey, ADD PRIMARY KEY (kind, lease, era);
+  DECLARE
+    old_key record;
+  BEGIN
+    SELECT i.indisreplident, i.indisclustered, i.indisreplident OR t.relreplident = 'd' AS is_identity,
+        ' WITH (' || array_to_string(c.reloptions, ', ') || ')' AS options,
+        (SELECT ' USING INDEX TABLESPACE ' || quote_ident(spcname) FROM pg_tablespace WHERE oid = c.reltablespace) AS place,
+        obj_description(c.oid, 'pg_class') AS index_comment, obj_description(k.oid, 'pg_constraint') AS key_comment
+      INTO old_key
+      FROM pg_constraint k JOIN pg_index i ON i.indexrelid = k.conindid JOIN pg_class c ON c.oid = k.conindid JOIN pg_class t ON t.oid = k.conrelid
+      WHERE k.conrelid = '@schema@.owner'::regclass AND k.contype = 'p';
+    -- A list of columns would lack a part of the new key, and each commit would fail. Servers before version 15 have no `prattrs`.
+    IF old_key.is_identity AND EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+      WHERE r.prrelid = '@schema@.owner'::regclass AND (p.pubupdate OR p.pubdelete) AND to_jsonb(r) ->> 'prattrs' IS NOT NULL) THEN
+      RAISE 'the key of the table `owner` gets a new column, so publish that table without a list of columns first';
+    END IF;
+    -- The new key gets what an administrator has attached to the old one.
+    ALTER TABLE @schema@.owner ADD era bigint NOT NULL DEFAULT 0, DROP CONSTRAINT owner_pkey;
+    EXECUTE concat('ALTER TABLE @schema@.owner ADD CONSTRAINT owner_pkey PRIMARY KEY (kind, lease, era)', old_key.options, old_key.place);
+    EXECUTE format('COMMENT ON INDEX @schema@.owner_pkey IS %L', old_key.index_comment);
+    EXECUTE format('COMMENT ON CONSTRAINT owner_pkey ON @schema@.owner IS %L', old_key.key_comment);
+    IF old_key.indisreplident THEN
+      ALTER TABLE @schema@.owner REPLICA IDENTITY USING INDEX owner_pkey;
+    END IF;
+    IF old_key.indisclustered THEN
+      ALTER TABLE @schema@.owner CLUSTER ON owner_pkey;
+    END IF;
+  END;
 END IF;
 
 -- The store of leases whose replicas use each kind, with an empty `lease`, and each checkpoint.
