@@ -93,6 +93,14 @@ pub fn of_job(text: &str) -> Result<Duration, DurationError> {
     Ok(span)
 }
 
+/// Like [`of_job`], where zero can only mean no time at all.
+pub(super) fn of_job_or_zero(text: &str) -> Result<Duration, DurationError> {
+    match of_job(text) {
+        Err(DurationError::Zero { .. }) => Ok(Duration::ZERO),
+        other => other,
+    }
+}
+
 /// The drain of `elect`: 1 ms to 12 h.
 ///
 /// # Errors

@@ -23,8 +23,8 @@ pub struct HealthOptions {
     pub health_retries: Option<u32>,
 
     /// The time that the command may take to become healthy. Checks that begin in it and fail do not count, until one has
-    /// succeeded [default: none].
-    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
+    /// succeeded [default: 0s].
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job_or_zero, allow_hyphen_values = true)]
     pub health_start_period: Option<Duration>,
 }
 

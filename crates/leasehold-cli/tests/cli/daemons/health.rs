@@ -36,6 +36,8 @@ fn only_failures_in_a_row_count() {
 fn the_start_period_ends_with_the_first_success_or_with_its_time() {
     let (checks, said) = until_unhealthy("[ $n = 5 ]", &["--health-start-period=1h"]);
     assert_eq!((checks, said.lines().count()), (6, 1), "{said}");
+    let (checks, said) = until_unhealthy("false", &["--health-start-period=0s"]);
+    assert_eq!(checks, 1, "{said}");
     let (_, said) = until_unhealthy("false", &["--health-start-period=100ms"]);
     assert!(said.contains("no check has succeeded"), "{said}");
 }
