@@ -92,6 +92,15 @@ fn program() -> Exit {
             say::note(format_args!("the {option}'s password remains visible in the process list: {error}"));
         }
     }
+    if verbs::changes_in_steps(&parsed.cli.verb) {
+        signals::before_ending(|| {
+            say::note("interrupted: only a part of the changes may have been made, so repeat the command");
+            say::finish();
+        });
+    }
+    if matches!(parsed.cli.verb, cli::Verb::Elect(_) | cli::Verb::Cron(_) | cli::Verb::Crontab(_)) {
+        systemd::reserve_socket();
+    }
     let common = &parsed.cli.common;
     let observed = match observed::Observed::begin(common) {
         Ok(observed) => observed,

@@ -36,6 +36,27 @@ pub fn prepare() {
     ttou.thread_block().ok();
 }
 
+/// Calls `report` before INT, TERM or HUP ends the process. Like [`prepare`], it must be called before other threads exist.
+///
+/// The process still dies of the signal, or a shell would go on with its loop. A thread waits for it, since output can block the main one.
+pub(crate) fn before_ending(report: fn()) {
+    let ignored = ignored_mask();
+    let ends = [NixSignal::SIGINT, NixSignal::SIGTERM, NixSignal::SIGHUP];
+    let ends: SigSet = ends.into_iter().filter(|signal| ignored & (1 << (*signal as i32 - 1)) == 0).collect();
+    ends.thread_block().ok();
+    let waiting = std::thread::Builder::new().spawn(move || {
+        let signal = ends.wait().expect("the signals are valid");
+        report();
+        ends.thread_unblock().ok();
+        nix::sys::signal::raise(signal).ok();
+        // The first process of a container does not die of its own signal.
+        std::process::exit(128 + signal as i32);
+    });
+    if waiting.is_err() {
+        ends.thread_unblock().ok();
+    }
+}
+
 /// A listener for those signals. Each listener gets each signal, but two of one kind in quick succession may be merged.
 #[derive(Debug)]
 pub struct Signals {

@@ -1,10 +1,31 @@
 //! Notifies systemd, if it has started us with a notification socket.
 
 use sd_notify::NotifyState;
-use std::time::Duration;
+use std::{
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+const SOCKET: &str = "NOTIFY_SOCKET";
 
 /// The time for the releases after the commands have ended, as the manual recommends for `TimeoutStopSec`.
 const RELEASE_TIME: Duration = Duration::from_secs(10);
+
+static IS_RESERVED: AtomicBool = AtomicBool::new(false);
+
+/// From now on, only this process speaks for the unit. A verb that outlives its commands needs that: if one of them reported that it stops,
+/// systemd would kill the whole unit. Under the other verbs, the unit ends with the command, and may wait for its readiness.
+pub(crate) fn reserve_socket() {
+    IS_RESERVED.store(true, Relaxed);
+}
+
+/// Keeps a command from inheriting a socket that is [reserved](reserve_socket).
+pub(crate) fn hide_reserved_socket(command: &mut Command) {
+    if IS_RESERVED.load(Relaxed) {
+        command.env_remove(SOCKET);
+    }
+}
 
 /// Reports readiness although no command runs. Otherwise systemd would end a waiting replica of `Type=notify` after its
 /// start timeout.
@@ -21,7 +42,7 @@ pub(crate) fn extend_stop_timeout(work: Duration) {
 
 /// Sending blocks while systemd does not read. A failure cannot be helped, so it is ignored.
 fn in_background(send: impl FnOnce() -> std::io::Result<()> + Send + 'static) {
-    if std::env::var_os("NOTIFY_SOCKET").is_some() {
+    if std::env::var_os(SOCKET).is_some() {
         tokio::task::spawn_blocking(send);
     }
 }

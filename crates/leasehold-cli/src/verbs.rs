@@ -63,6 +63,16 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     done.unwrap_or_else(|exit| exit)
 }
 
+/// Whether a signal can end the verb between two of its changes, so that it must be repeated.
+pub(crate) const fn changes_in_steps(verb: &Verb) -> bool {
+    match verb {
+        Verb::Entity(entity) => entity::changes_in_steps(&entity.verb),
+        Verb::Prune(prune) => !prune.dry_run,
+        Verb::Doctor(doctor) => doctor.migrate,
+        _ => false,
+    }
+}
+
 /// Validates the options of the lease, before the store is opened.
 fn timing(holding: &Holding) -> Result<Timing, Exit> {
     holding.health.unused().into_iter().for_each(say::note);

@@ -399,7 +399,7 @@ fn leases(layout: &Layout) -> Vec<String> {
 }
 
 /// The result is rounded up, so that no alarm is early.
-fn millis(duration: Duration) -> i64 {
+pub(crate) fn millis(duration: Duration) -> i64 {
     duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(i64::MAX)
 }
 

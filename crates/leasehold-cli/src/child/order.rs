@@ -4,6 +4,7 @@ use super::{
     Account, Capture, Tail,
     output::{Destination, Relay},
 };
+use crate::systemd;
 use sha2::{Digest, Sha256};
 use std::{
     collections::BTreeMap,
@@ -210,6 +211,7 @@ impl Order {
                 command.env_remove(name);
             }
         }
+        systemd::hide_reserved_socket(&mut command);
         if self.other_user().is_some() {
             // Our environment may have credentials.
             command.env_clear();

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(super) const STATUSES: &str = "\
 Exit status:
     0  done
-   64  wrong usage; or there is no such kind, id or checkpoint
+   64  wrong usage; or there is no such kind, id, group or checkpoint
    69  the database could not be reached or used; the message says if a change may have been made
    70  internal error";
 
@@ -114,7 +114,7 @@ pub enum EntityVerb {
         kind: String,
         /// The key.
         key: String,
-        /// Print at most N timers, tasks, messages and dead letters, each.
+        /// Print at most N timers, tasks, messages and dead letters, each. If there are more, also print up to N causes of their failures.
         #[arg(long, short = 'n', value_name = "N", default_value_t = 20)]
         limit: u16,
     },
@@ -199,6 +199,9 @@ pub enum EntityVerb {
         /// Also let entries expire sooner. This deletes all that are older than TIME.
         #[arg(long)]
         shorten: bool,
+        /// Only count what would change, and what would be deleted.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Rename a kind in all tables, before you start a program with another `KIND`. The kind keeps its group.
     ///

@@ -64,9 +64,14 @@ const fn changes(verb: &EntityVerb) -> bool {
         | EntityVerb::Send { .. }
         | EntityVerb::Erase { .. }
         | EntityVerb::Reset { .. } => true,
-        EntityVerb::KeepHistory { .. } => true,
+        EntityVerb::KeepHistory { dry_run, .. } => !*dry_run,
         _ => false,
     }
+}
+
+/// Whether a command writes in several steps.
+pub(super) const fn changes_in_steps(verb: &EntityVerb) -> bool {
+    changes(verb) && !matches!(verb, EntityVerb::Send { .. } | EntityVerb::Reset { .. })
 }
 
 struct Operator {
@@ -101,11 +106,13 @@ impl Operator {
             EntityVerb::Show { kind, key, limit } => {
                 // One more shows that there are more.
                 let entity = admin.entity(&kind, &key, usize::from(limit) + 1).await?;
+                let causes = self.causes_if_cut(&entity, limit.into()).await?;
                 let unknown = (common.store.is_none() && !self.json).then_some("unknown without --store");
                 let owner = owner(&entity.lease, common).await;
                 let render = if self.json { render::entity_json } else { render::entity_text };
                 print(&render(
                     &entity,
+                    &causes,
                     owner.as_ref().ok().and_then(Option::as_deref).or(unknown),
                     limit.into(),
                 ))?;
@@ -139,8 +146,11 @@ impl Operator {
                 Ok(())
             }
             EntityVerb::Versions { kind } => self.versions(&kind).await,
-            EntityVerb::KeepHistory { kind, time, shorten } => {
+            EntityVerb::KeepHistory { kind, time, shorten, dry_run } => {
                 let shortening = if shorten { Shortening::Allowed } else { Shortening::Forbidden };
+                if dry_run {
+                    return self.preview_retention(&kind, time, shortening).await;
+                }
                 self.keep_history(&kind, time, shortening).await
             }
             EntityVerb::Rename { old, new } => {

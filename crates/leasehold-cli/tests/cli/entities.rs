@@ -271,6 +271,10 @@ fn versions_are_counted_and_the_retention_is_corrected(site: &Site) {
     assert_eq!(site.json("entity versions cart"), [json!({ "version": 1, "states": 1 })]);
     site.fails("entity versions carts", 64, "never had entities");
 
+    assert_eq!(
+        site.text("entity keep-history cart 10y --dry-run"),
+        "would extend 2 entries, and shorten 0, which deletes 0\n"
+    );
     let extended = site.json("entity keep-history cart 10y");
     assert_eq!(extended, [json!({ "extended": 2, "shortened": 0, "kept_longer": 0 })]);
     assert!(
@@ -440,6 +444,26 @@ fn a_backup_is_restored(site: &Site, mut service: Service) -> Service {
     assert_eq!((service.items("ada"), stored()), (vec![ODD.to_owned()], before));
     assert!(!site.text("doctor").contains("warning"));
     service
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn tables_that_an_upgrade_cannot_publish_are_named() {
+    let server = block_on(Postgres::new().start()).unwrap();
+    let files = Store::new();
+    let database = format!("postgres://app@{}/postgres?response_timeout=30s", server.addr());
+    let site = Site { store: files.url(), database, files, server: Some(server) };
+    site.sql("CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO app");
+    site.text("doctor --migrate");
+    // Without `assign`, the tables have no revision.
+    site.sql("DROP FUNCTION @assign; DROP TABLE @history; CREATE PUBLICATION copy FOR TABLE @owner");
+    site.noted("doctor --migrate", "ALTER PUBLICATION copy ADD TABLE leasehold_entity.history");
+
+    let findings = site.text("doctor");
+    let (_, remedy) = findings.split_once("run this as its owner: ").expect(&findings);
+    assert!(findings.contains("unpublished-tables") && remedy.contains(".history,"), "{findings}");
+    site.sql(remedy.lines().next().unwrap());
+    assert!(!site.text("doctor").contains("unpublished-tables"));
 }
 
 fn an_upgrade_that_is_left_out_fails(site: &Site, owner: &str) {

@@ -43,3 +43,17 @@ fn a_replica_in_line_is_ready() {
         assert!(told.contains("READY=1") && told.contains("STATUS="), "{told}");
     }
 }
+
+/// A daemon that reports its own stop would make systemd kill the replica. A unit with `run` may wait for its command's readiness.
+#[test]
+fn only_a_command_that_ends_with_its_wrapper_may_notify_systemd() {
+    let script = "echo ${NOTIFY_SOCKET:+inherited}.; exec sleep 100";
+    for (verb, expected) in
+        [(&["elect", JOB][..], "."), (&["cron", JOB, "--every=1s"], "."), (&["run", JOB], "inherited.")]
+    {
+        let store = Store::new();
+        let mut command = store.with_script(verb, &[], script);
+        command.env("NOTIFY_SOCKET", store.path("notify"));
+        assert_eq!(Running::start(command).line(), expected, "{verb:?}");
+    }
+}

@@ -4,6 +4,7 @@
 //! oldest, and shortened from the oldest to the newest. A new entry takes its earliest expiry from the stored entry before it, so no
 //! owner has to learn of a correction.
 
+use super::{Database, Fault, columns::Columns};
 use std::{sync::Arc, time::Duration};
 
 /// The key and the sequence number of an entry.
@@ -46,4 +47,31 @@ pub(crate) struct Corrected {
     pub(crate) too_late: u64,
     /// The last entry that it has visited. `None` if the pass is over.
     pub(crate) last: Option<EntryPosition>,
+}
+
+/// The times of a stored entry, in milliseconds since its commit.
+pub(crate) struct Lifetime {
+    pub(crate) position: EntryPosition,
+    pub(crate) age_ms: i64,
+    /// `None` if it has expired, or is a tombstone.
+    pub(crate) kept_ms: Option<i64>,
+}
+
+/// Reads up to `limit` entries behind a position, and changes nothing.
+pub(crate) async fn lifetimes(
+    database: &dyn Database,
+    kind: &str,
+    (key, sequence): &EntryPosition,
+    limit: u32,
+) -> Result<Vec<Lifetime>, Fault> {
+    const PAGE: &str = "SELECT key, sequence, CAST(@millis(@now) - @millis(committed_at) AS bigint),
+            CASE WHEN expires_at > @now THEN CAST(@millis(expires_at) - @millis(committed_at) AS bigint) END
+        FROM @history @indexed_by(history_pkey) WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint))
+        ORDER BY key, sequence LIMIT (SELECT CAST($4 AS bigint))";
+    let rows = database.query(PAGE, &[kind, key, &sequence.to_string(), &limit.to_string()]).await?;
+    Columns::read_all(rows, |row| Lifetime {
+        position: (row.get(), row.get()),
+        age_ms: row.get(),
+        kept_ms: row.optional(),
+    })
 }

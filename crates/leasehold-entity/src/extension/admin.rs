@@ -23,7 +23,7 @@ pub use failures::{Failures, Group};
 pub use filter::Filter;
 pub use rename::Renamed;
 pub use repairs::{Action, Options, Page, Pages, Progress, Scope, Selection};
-pub use retention::{Retention, Shortening};
+pub use retention::{Retention, RetentionPreview, Shortening};
 pub use stuck::StuckKeys;
 
 use crate::{

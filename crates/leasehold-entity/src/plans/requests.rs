@@ -18,7 +18,7 @@ use crate::{
             Due, KnownTasks, Mail, MessageSearch, NewMessage, PAGE_ROWS, PageRead, TaskSearch, Update,
         },
         newest::{self, NewestSearch},
-        retention::{Direction, ExpiryStep},
+        retention::{self, Direction, ExpiryStep},
         slot_of,
         states::{self, samples},
         waits,
@@ -451,6 +451,8 @@ impl<'a, O: Observer> Requests<'a, O> {
             self.check("search for the newest messages", LOOKUP).await;
         }
 
+        ok(retention::lifetimes(&*self.database, "k", &(HOT.to_owned(), ROWS as i64 / 2), LIMIT).await);
+        self.check("list expiries", LOOKUP).await;
         for (direction, keep) in [(Direction::Extend, 1000 * HOUR), (Direction::Shorten, 100 * HOUR)] {
             let from = (HOT.to_owned(), ROWS as i64 / 2);
             let step = ExpiryStep { kind: "k".into(), keep, direction, from, limit: LIMIT };

@@ -4,7 +4,7 @@ use crate::{
     agent::{Agent, Agents, Step, World, note},
     cluster::{Cluster, Database, MINUTE, on_both},
 };
-use leasehold_entity::extension::admin::{Admin, Error, Retention, Shortening};
+use leasehold_entity::extension::admin::{Admin, Error, Retention, RetentionPreview, Shortening};
 use std::{cell::Cell, time::Duration};
 
 on_both!(
@@ -68,6 +68,13 @@ async fn a_shorter_time_lasts_beside_the_owner_and_no_number_returns(cluster: Cl
     agents.tell("x", [note(4)]).await.unwrap();
     assert_eq!(lasting(&cluster), "idle|7\nof another kind|1\nx|4");
 
+    let preview = async |shortening| admin.preview_retention("agent", HOUR, shortening).await.unwrap();
+    let nothing = RetentionPreview::default();
+    assert_eq!(preview(Shortening::Forbidden).await, RetentionPreview { kept_longer: 11, ..nothing });
+    assert_eq!(
+        preview(Shortening::Allowed).await,
+        RetentionPreview { would_shorten: 11, would_delete: 10, ..nothing }
+    );
     let refused = correct(&admin, HOUR, Shortening::Forbidden).await;
     assert_eq!(refused, Retention { kept_longer: 11, ..Retention::default() });
     let allowed = correct(&admin, HOUR, Shortening::Allowed).await;
@@ -76,6 +83,7 @@ async fn a_shorter_time_lasts_beside_the_owner_and_no_number_returns(cluster: Cl
     assert_eq!(lasting(&cluster), "of another kind|1");
     assert_eq!(numbers(&agents, "x").await, [4, 5], "I28");
     assert_eq!(correct(&admin, HOUR, Shortening::Allowed).await, Retention::default());
+    assert_eq!(preview(Shortening::Allowed).await, nothing);
 
     cluster.until("SELECT count(*) FROM @history WHERE key = 'idle'", "0").await;
     agents.tell("idle", [note(8)]).await.unwrap();

@@ -2,7 +2,7 @@
 
 use super::{Operator, print, report};
 use crate::{exit::Exit, say, verbs::status::table};
-use leasehold_entity::extension::admin::{Retention, Shortening};
+use leasehold_entity::extension::admin::{Retention, RetentionPreview, Shortening};
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -35,15 +35,31 @@ impl Operator {
             }
         };
         let retention = self.admin.keep_history(kind, time, shortening, tell).await?;
-        let mut text = summary(retention);
-        if retention.kept_longer > 0 {
-            text = format!(
-                "{text}; {} expire later than that, which only --shorten changes",
-                retention.kept_longer
-            );
-        }
+        let text = summary(retention) + &note_on_longer(retention.kept_longer);
         report(&self.line(&json!(retention), &text))
     }
+
+    pub(super) async fn preview_retention(
+        &self,
+        kind: &str,
+        time: Duration,
+        shortening: Shortening,
+    ) -> Result<(), Exit> {
+        let preview = self.admin.preview_retention(kind, time, shortening).await?;
+        let RetentionPreview { would_extend, would_shorten, would_delete, kept_longer } = preview;
+        let text = format!(
+            "would extend {would_extend} entries, and shorten {would_shorten}, which deletes {would_delete}{}",
+            note_on_longer(kept_longer)
+        );
+        print(&self.line(&json!(preview), &text))
+    }
+}
+
+fn note_on_longer(kept_longer: u64) -> String {
+    if kept_longer == 0 {
+        return String::new();
+    }
+    format!("; {kept_longer} expire later than that, which only --shorten changes")
 }
 
 fn summary(retention: Retention) -> String {

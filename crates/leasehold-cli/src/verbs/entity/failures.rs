@@ -7,7 +7,7 @@ use crate::{
     say,
     verbs::status::table::{self, none},
 };
-use leasehold_entity::extension::admin::{Action, Group, MOST_COUNTED, Options, Selection};
+use leasehold_entity::extension::admin::{Action, Entity, Filter, Group, MOST_COUNTED, Options, Selection};
 use serde_json::json;
 
 impl Operator {
@@ -36,6 +36,17 @@ impl Operator {
             );
         }
         Ok(())
+    }
+
+    /// The failures of an entity if one of its lists is cut, since its only error can be behind the cut.
+    pub(super) async fn causes_if_cut(&self, entity: &Entity, limit: usize) -> Result<Vec<Group>, Exit> {
+        if entity.rows.iter().all(|rows| rows.len() <= limit) {
+            return Ok(Vec::new());
+        }
+        let mut failures =
+            self.admin.failures(&entity.kind, Some(&entity.key), &Filter::default(), MOST_COUNTED).await?;
+        failures.groups.truncate(limit);
+        Ok(failures.groups)
     }
 
     pub(super) async fn dead_letters(

@@ -1,7 +1,7 @@
 //! Entities and their messages, for people and as JSON. Stored JSON is never parsed into values, which would round its numbers.
 
 use crate::{escape, verbs::status::table::none};
-use leasehold_entity::extension::admin::{Alarm, Entity, HistoryRow, Message};
+use leasehold_entity::extension::admin::{Alarm, Entity, Group, HistoryRow, Message};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -84,19 +84,22 @@ pub(super) fn entry_text(entry: &HistoryRow) -> String {
     ))
 }
 
-pub(super) fn entity_json(entity: &Entity, owner: Option<&str>, limit: usize) -> String {
+pub(super) fn entity_json(entity: &Entity, causes: &[Group], owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
-    let fields = json!({
+    let mut fields = json!({
         "kind": kind, "key": key, "shard": shard, "lease": lease, "fence": fence, "owner": owner, "alarm": alarm,
         "version": state.as_ref().map(|state| state.version), "has_more": rows.iter().any(|rows| rows.len() > limit),
     });
+    if !causes.is_empty() {
+        fields["causes"] = json!(causes);
+    }
     let lists = SORTS.iter().zip(rows).map(|((name, _), rows)| {
         (*name, format!("[{}]", rows.iter().take(limit).map(message_json).collect::<Vec<_>>().join(",")))
     });
     object(&fields, lists.chain([stored("state", state.as_ref().map_or("null", |state| &state.json))])) + "\n"
 }
 
-pub(super) fn entity_text(entity: &Entity, owner: Option<&str>, limit: usize) -> String {
+pub(super) fn entity_text(entity: &Entity, causes: &[Group], owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
     let alarm = alarm.as_ref().map(|Alarm { due_at_ms, failures, error, failing_since_at_ms, .. }| {
         let since = failing_since_at_ms.map(|at| format!(" since {}", time(Some(at)))).unwrap_or_default();
@@ -120,6 +123,12 @@ pub(super) fn entity_text(entity: &Entity, owner: Option<&str>, limit: usize) ->
         };
         lines.extend(rows.iter().take(limit).map(|row| (label_of(row), message_text(row))));
         lines.extend((rows.len() > limit).then(|| (*label, "and more; raise --limit".to_owned())));
+    }
+    for Group { id, trigger, failing, dead_letters, error, .. } in causes {
+        lines.push((
+            "cause",
+            format!("group {id} ({trigger}), failing {failing}, dead letters {dead_letters}: {error}"),
+        ));
     }
     lines.iter().map(|(label, text)| format!("{label:<11}  {}\n", escape::line(text))).collect()
 }

@@ -7,7 +7,7 @@ use crate::{
     say,
 };
 use leasehold_entity::extension::admin::{
-    Action, MOST_COUNTED, Message, Options, Page, Progress, Scope, Selection,
+    Action, Filter, MOST_COUNTED, Message, Options, Page, Progress, Scope, Selection,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -61,6 +61,16 @@ impl Operator {
         let which = Selection { kind, key: repair.filter.key.as_deref(), id: None };
         let progress = self.go_through(&which, action, &options).await?;
         self.sum_up(&progress, &options)?;
+        if progress.changed == 0
+            && let Some(group) = &repair.filter.group
+            && self.lacks_group(kind, group).await?
+        {
+            say::note(format_args!(
+                "nothing was changed, because the kind `{kind}` has no group {group}, or no longer; `leasehold entity failures` lists its groups"
+            ));
+            // The manual's repair is `revive` and then `retry`, and the first can leave nothing of the group.
+            return if action == Action::Retry { Ok(()) } else { Err(Exit::Usage) };
+        }
         if repair.dry_run {
             return Ok(());
         }
@@ -70,6 +80,13 @@ impl Operator {
             self.say_what_is_left(kind, &progress).await;
         }
         Ok(())
+    }
+
+    /// Whether it is certain that no work of the kind is in this group.
+    async fn lacks_group(&self, kind: &str, group: &str) -> Result<bool, Exit> {
+        let filter = Filter { group: Some(group.to_owned()), ..Filter::default() };
+        let failures = self.admin.failures(kind, None, &filter, MOST_COUNTED).await?;
+        Ok(failures.groups.is_empty() && !failures.is_partial)
     }
 
     /// An id that names nothing fails the command, but not the other ids.

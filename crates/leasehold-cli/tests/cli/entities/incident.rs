@@ -1,7 +1,7 @@
 //! A bad deploy makes the work of many keys fail. An operator finds the causes, and repairs them as the guide says.
 
 use super::{HOUR, Site};
-use crate::launch::{Store, block_on, eventually, output};
+use crate::launch::{Running, Store, block_on, eventually, output};
 use leasehold::{
     BoxError, Node,
     shards::{Layout, Shards},
@@ -12,9 +12,10 @@ use leasehold_testkit::{
     postgres::Postgres,
     steps::{TTL, count_down},
 };
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{collections::BTreeMap, ops::Range, os::unix::process::ExitStatusExt, time::Duration};
 
 #[derive(Serialize, Deserialize)]
 enum Msg {
@@ -233,6 +234,40 @@ fn work_is_selected_by_age_name_and_order_in_postgres() {
     in_postgres(select_work);
 }
 
+#[test]
+fn an_entity_with_a_cut_list_shows_the_error_behind_the_cut() {
+    in_sqlite(|site| {
+        Replica::start(site, Build::Mended, PATIENT).stop();
+        for _ in 0..3 {
+            site.send(0..1, &Msg::Remind);
+        }
+        site.sql("UPDATE @message SET name = 'timer-' || id, due_at = due_at + id");
+        site.sql("UPDATE @message SET failures = 1, error = 'out of paper' WHERE id = (SELECT max(id) FROM @message)");
+        let show = format!("entity show order {} --limit 2", key(0));
+        assert!(site.text(&show).contains("failing 1, dead letters 0: out of paper"));
+        assert_eq!(site.json(&show)[0]["causes"][0]["error"], "out of paper");
+    });
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn an_interrupted_change_says_that_it_must_be_repeated_and_dies_of_its_signal() {
+    in_postgres(|site| {
+        Replica::start(site, Build::Mended, PATIENT).stop();
+        site.sql(
+            "CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(600); END $$;
+            CREATE TRIGGER hang BEFORE DELETE ON @state EXECUTE FUNCTION hang()",
+        );
+        let mut erasure = Running::start(site.command("entity erase order o-1"));
+        let hanging = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+        block_on(site.server.as_ref().unwrap().until(hanging, "1"));
+        erasure.signal(Signal::TERM);
+        assert_eq!(erasure.wait().signal(), Some(Signal::TERM.as_raw()));
+        let said = erasure.stderr();
+        assert!(said.contains("repeat the command"), "{said}");
+    });
+}
+
 fn repair_a_thousand_keys(site: &Site) {
     cause_incident(site);
     let [messages, timers, alarms] = find_three_groups(site);
@@ -439,4 +474,8 @@ fn a_selection_must_be_given_and_make_sense(site: &Site) {
     site.fails("entity drop order 7 --error x", 64, "cannot be used with");
     site.fails("entity drop order --error=", 64, "must not be empty");
     site.fails("entity retry order --group 7", 64, "eight hexadecimal digits");
+    for repair in ["revive", "set-aside", "drop"] {
+        site.fails(&format!("entity {repair} order --group 0123abcd"), 64, "has no group 0123abcd");
+    }
+    site.noted("entity retry order --group 0123abcd", "has no group 0123abcd");
 }

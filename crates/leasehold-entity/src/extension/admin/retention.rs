@@ -1,13 +1,13 @@
 //! Sets the expiries of the stored entries of a kind's histories.
 
-use super::{Admin, Error, Result};
+use super::{Admin, Error, Result, unchanged};
 use crate::database::{
-    Fault, FaultKind, require_current_tables,
-    retention::{Corrected, Direction, ExpiryStep},
+    Fault, FaultKind, millis,
+    retention::{Corrected, Direction, EntryPosition, ExpiryStep, lifetimes},
     retry_pauses,
 };
 use serde::Serialize;
-use std::time::Duration;
+use std::{cmp::Ordering, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// How many entries one step visits. Commits that append entries wait for it, so it must take only milliseconds.
@@ -31,7 +31,50 @@ pub struct Retention {
     pub kept_longer: u64,
 }
 
+/// How many entries a correction would meet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct RetentionPreview {
+    pub would_extend: u64,
+    pub would_shorten: u64,
+    /// Those of the shortened ones that would expire at once.
+    pub would_delete: u64,
+    /// Those that expire later than they should, if shortening is forbidden.
+    pub kept_longer: u64,
+}
+
 impl Admin {
+    /// Counts what [`keep_history`](Self::keep_history) would change. It only reads.
+    pub async fn preview_retention(
+        &self,
+        kind: &str,
+        keep: Duration,
+        shortening: Shortening,
+    ) -> Result<RetentionPreview> {
+        self.layout(kind).await?;
+        self.need_current_tables().await?;
+        let keep_ms = millis(keep);
+        let mut preview = RetentionPreview::default();
+        let mut position = EntryPosition::default();
+        loop {
+            let page = lifetimes(&*self.database, kind, &position, STEP).await.map_err(unchanged)?;
+            if page.is_empty() {
+                return Ok(preview);
+            }
+            for entry in page {
+                match (entry.kept_ms.map(|kept_ms| kept_ms.cmp(&keep_ms)), shortening) {
+                    (None | Some(Ordering::Equal), _) => {}
+                    (Some(Ordering::Less), _) => preview.would_extend += 1,
+                    (Some(Ordering::Greater), Shortening::Forbidden) => preview.kept_longer += 1,
+                    (Some(Ordering::Greater), Shortening::Allowed) => {
+                        preview.would_shorten += 1;
+                        preview.would_delete += u64::from(entry.age_ms >= keep_ms);
+                    }
+                }
+                position = entry.position;
+            }
+        }
+    }
+
     /// Lets each entry of a kind expire `keep` after its commit, unless it has expired already. Calls `on_step` after each step.
     pub async fn keep_history(
         &self,
@@ -41,9 +84,7 @@ impl Admin {
         mut on_step: impl FnMut(Retention),
     ) -> Result<Retention> {
         self.layout(kind).await?;
-        require_current_tables(&*self.database)
-            .await
-            .map_err(|error| Error::Unavailable(error.to_string()))?;
+        self.need_current_tables().await?;
         let passes: &[Direction] = match shortening {
             Shortening::Allowed => &[Direction::Extend, Direction::Shorten],
             Shortening::Forbidden => &[Direction::Extend],
