@@ -64,9 +64,10 @@ pub(crate) async fn lifetimes(
     (key, sequence): &EntryPosition,
     limit: u32,
 ) -> Result<Vec<Lifetime>, Fault> {
+    // With the affinity of a bare cast, SQLite would search only by the key.
     const PAGE: &str = "SELECT key, sequence, CAST(@millis(@now) - @millis(committed_at) AS bigint),
             CASE WHEN expires_at > @now THEN CAST(@millis(expires_at) - @millis(committed_at) AS bigint) END
-        FROM @history @indexed_by(history_pkey) WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint))
+        FROM @history @indexed_by(history_pkey) WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint) + 0)
         ORDER BY key, sequence LIMIT (SELECT CAST($4 AS bigint))";
     let rows = database.query(PAGE, &[kind, key, &sequence.to_string(), &limit.to_string()]).await?;
     Columns::read_all(rows, |row| Lifetime {
