@@ -89,10 +89,10 @@ const SHARDS: u32 = 8;
 async fn serve(replica: Replica) -> Result<Shop, BoxError> {
     let group = |name| replica.node.shards(name, SHARDS).crash_witness(true);
     let host = replica.storage.host::<Product>(()).strict(true);
-    let products = replica.serve_entities(group(Product::KIND), host).await?;
+    let products = replica.serve_entities(group("product"), host).await?;
     let name = replica.node.replica().to_string();
     let host = replica.storage.host::<Cart>(name).strict(true);
-    let carts = replica.serve_entities(group(Cart::KIND), host).await?;
+    let carts = replica.serve_entities(group("cart"), host).await?;
     Ok((carts, products))
 }
 
@@ -120,8 +120,8 @@ fn each_item_counts_once_under_faults() {
 
     leasehold_test_cluster::run(0..12, async |cluster| {
         cluster.start(3, serve).await;
-        let ada = cluster.network.entities::<CartMsg>(Cart::KIND, SHARDS)?.key("ada");
-        let tea = cluster.network.entities::<ProductMsg>(Product::KIND, SHARDS)?.key("tea");
+        let ada = cluster.network.entities::<CartMsg>("cart", SHARDS)?.key("ada");
+        let tea = cluster.network.entities::<ProductMsg>("product", SHARDS)?.key("tea");
         let shopping = async {
             for id in 0..30 {
                 while call!(ada.once(id.to_string()), CartMsg::Add, "tea".into()).is_err() {
