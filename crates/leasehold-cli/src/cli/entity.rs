@@ -209,6 +209,9 @@ pub enum EntityVerb {
         old: String,
         /// The new name, which no kind may have.
         new: String,
+        /// Do not ask the store whether replicas still serve the kind. All their calls will fail.
+        #[arg(long)]
+        force: bool,
     },
     /// Print the lease and the name of each checkpoint that has a value.
     Checkpoints {

@@ -143,7 +143,10 @@ impl Operator {
                 let shortening = if shorten { Shortening::Allowed } else { Shortening::Forbidden };
                 self.keep_history(&kind, time, shortening).await
             }
-            EntityVerb::Rename { old, new } => {
+            EntityVerb::Rename { old, new, force } => {
+                if !force {
+                    need_unserved(admin, &old, common).await?;
+                }
                 let moved = admin.rename(&old, &new).await?;
                 let text = format!(
                     "moved {} states, and {} messages, timers and tasks, from `{old}` to `{new}`",
@@ -214,12 +217,27 @@ impl Operator {
 }
 
 /// The replica that holds the lease. Only the store knows it.
-async fn owner(lease: &LeaseName, mut common: Common) -> Result<Option<String>, Exit> {
-    let Some(url) = common.store.take() else { return Ok(None) };
-    common.store = Some(session::without_migration(&url).unwrap_or(url));
-    let session = Session::open_to_read(common).await?;
+async fn owner(lease: &LeaseName, common: Common) -> Result<Option<String>, Exit> {
+    let Some(session) = open_store(common).await? else { return Ok(None) };
     let record = session.handle.inspect(lease).await.map_err(|error| session::store_failed(&error))?;
     Ok(if let LeaseState::Held { claim, .. } = record.state { Some(claim.replica.to_string()) } else { None })
+}
+
+/// Only the store knows whether replicas run, and the command does not require one.
+async fn need_unserved(admin: &Admin, kind: &str, common: Common) -> Result<(), Exit> {
+    if let Some(session) = open_store(common).await? {
+        admin.need_unserved(kind, &session.handle).await?;
+    } else {
+        say::note("without --store, it is not checked whether replicas still serve the kind");
+    }
+    Ok(())
+}
+
+/// Opens the store to read, if one is named.
+async fn open_store(mut common: Common) -> Result<Option<Session>, Exit> {
+    let Some(url) = common.store.take() else { return Ok(None) };
+    common.store = Some(session::without_migration(&url).unwrap_or(url));
+    Session::open_to_read(common).await.map(Some)
 }
 
 /// The argument, or else standard input.

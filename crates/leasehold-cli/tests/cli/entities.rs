@@ -226,6 +226,12 @@ fn entities_are_operated_in_postgres_by_a_role_with_the_printed_rights() {
 fn operate(site: &Site) {
     let service = Service::start(site);
     assert_eq!(site.json("entity kinds"), [json!({ "kind": "cart", "group": "carts", "shards": 2 })]);
+    site.fails(
+        &format!("entity rename cart basket --store {}", site.store),
+        64,
+        "still serves the kind `cart`",
+    );
+    site.fails(&format!("entity rename cart cart --force --store {}", site.store), 64, "names are the same");
     messages_arrive_and_all_is_shown(site, &service);
     versions_are_counted_and_the_retention_is_corrected(site);
     the_history_comes_in_pages(site, &service);
@@ -241,10 +247,10 @@ fn operate(site: &Site) {
 fn the_kind_is_renamed_and_back(site: &Site) {
     let keys = site.text("entity list cart");
     site.fails("entity rename crat basket", 64, "no entities of the kind `crat`");
-    assert_eq!(site.json("entity rename cart basket")[0]["states"], keys.lines().count());
+    assert_eq!(site.json(&format!("entity rename cart basket --store {}", site.store))[0]["states"], keys.lines().count());
     assert_eq!(site.json("entity kinds"), [json!({ "kind": "basket", "group": "carts", "shards": 2 })]);
     assert_eq!(site.text("entity list basket"), keys);
-    assert!(site.text("entity rename basket cart").ends_with("from `basket` to `cart`\n"));
+    assert!(site.noted("entity rename basket cart", "not checked").ends_with("from `basket` to `cart`\n"));
 }
 
 fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {

@@ -183,6 +183,12 @@ async fn every_column_with_a_kind_is_renamed_also_after_an_interruption(cluster:
     ] {
         assert!(refused.contains("`leasehold entity rename old new`"), "{refused}");
     }
+    let findings = admin.diagnose().await.unwrap();
+    assert_eq!(
+        findings.iter().filter(|finding| finding.code == "unfinished-renaming").count(),
+        1,
+        "{findings:?}"
+    );
     cluster.sql("DELETE FROM @alarm WHERE kind = 'new' AND key = 'k7'");
     admin.rename("old", "new").await.unwrap();
 

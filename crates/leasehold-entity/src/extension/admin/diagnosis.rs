@@ -62,6 +62,17 @@ impl Admin {
             );
             findings.push(finding(Warning, "no-receipt-index", &text));
         }
+        let kinds = self.kinds().await?;
+        let mut commands: Vec<_> =
+            kinds.iter().filter_map(|kind| database::rename::unfinished_command(&kind.group)).collect();
+        commands.sort_unstable();
+        commands.dedup();
+        for command in commands {
+            let text = format!(
+                "A renaming is unfinished, so no replica can serve its kind. Let `{command}` finish, or repeat it."
+            );
+            findings.push(finding(Warning, "unfinished-renaming", &text));
+        }
         Ok(findings)
     }
 

@@ -10,7 +10,8 @@ use crate::{
         rename::{Renaming, unfinished_command},
     },
 };
-use leasehold::shards::Layout;
+use leasehold::{StoreHandle, shards::Layout};
+use leasehold_service::extension::successor;
 use serde::Serialize;
 
 /// What one run has moved to the new name.
@@ -22,6 +23,23 @@ pub struct Renamed {
 }
 
 impl Admin {
+    /// Fails if the group of a kind has replicas in this store. A kind that is being renamed passes, because they cannot serve it.
+    pub async fn need_unserved(&self, kind: &str, store: &StoreHandle) -> Result<()> {
+        let Some([group, count]) = self.group(kind).await? else { return Ok(()) };
+        if unfinished_command(&group).is_some() {
+            return Ok(());
+        }
+        let layout = Layout::new(&group, count.parse().unwrap_or_default())
+            .map_err(|error| Error::Unavailable(error.to_string()))?;
+        match successor::has_members(store, &layout).await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(Error::Usage(format!(
+                "the group `{group}` still serves the kind `{kind}`, and all its calls would fail: stop its replicas, or add --force"
+            ))),
+            Err(error) => Err(Error::Unavailable(error.to_string())),
+        }
+    }
+
     /// Gives all rows of the kind `old` to the kind `new`, which keeps the group. Running owners can commit nothing from the start on.
     /// After an error, no replica serves either name until a repetition has succeeded. A repetition after a success moves the messages
     /// that were sent to the old name since.
