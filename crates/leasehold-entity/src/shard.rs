@@ -34,7 +34,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::OnceCell,
+    sync::{OnceCell, SetOnce},
     time::{Instant, timeout},
 };
 
@@ -58,6 +58,7 @@ pub(crate) struct Shard {
     keys: Weak<dyn Keys>,
     actor: OnceLock<ActorRef<Input>>,
     suspects: OnceCell<Suspects>,
+    is_retired: SetOnce<()>,
 }
 
 impl Shard {
@@ -80,6 +81,7 @@ impl Shard {
             keys,
             actor: OnceLock::new(),
             suspects: OnceCell::new(),
+            is_retired: SetOnce::new(),
         })
     }
 
@@ -131,7 +133,7 @@ impl Shard {
         self.kind.is_assigned.wait().await;
         let retirement = lock(&self.kind.retirement).clone();
         if let Some(reason) = retirement {
-            self.outlet.retire(reason);
+            self.retire(reason);
         } else if let Err(error) = self.owner.claim().await {
             self.retire_if_replaced(error).await?;
         } else {
@@ -170,10 +172,29 @@ impl Shard {
         if self.owner.lacks_row()
             && let Some(reason) = self.kind.check_assignment().await?
         {
-            self.outlet.retire(reason);
+            self.retire(reason);
             return Ok(());
         }
         Err(error)
+    }
+
+    /// The term goes on only to refuse calls with this reason.
+    fn retire(&self, reason: Reason) {
+        self.outlet.retire(reason);
+        let _ = self.is_retired.set(());
+    }
+
+    /// Runs work until the term ends or the shard is retired. In both cases, another owner begins it again.
+    pub(crate) fn spawn_while_owner(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
+        let shard = self.clone();
+        let work = Box::pin(work);
+        self.owner.term.spawn(async move {
+            tokio::select! {
+                biased;
+                _ = shard.is_retired.wait() => {}
+                () = work => {}
+            }
+        });
     }
 
     /// Ends the term, so that the next one claims the rows again.

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 
 /// Which group has replaced another.
 pub mod successor {
-    pub use crate::successor::{announce, has_members, named_by, read, refusal};
+    pub use crate::successor::{Fitness, announce, fitness, has_members, named_by, read, refusal};
 }
 
 impl Readiness {

@@ -55,10 +55,33 @@ pub async fn read(store: &StoreHandle, group: &Layout) -> Result<Option<Layout>,
     Ok(entries.iter().rev().find_map(parse))
 }
 
-/// Whether a group has replicas. One that has crashed counts for the ttl of the group's leases, and for at most a minute.
-pub async fn has_members(store: &StoreHandle, group: &Layout) -> Result<bool, StoreError> {
+/// How well the best member of a group can serve, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fitness {
+    /// The group has no member.
+    Absent,
+    /// No member takes shards.
+    Draining,
+    /// The members lead only because no other can.
+    Unfit,
+    /// A member takes its share.
+    Fit,
+}
+
+/// What the members say of themselves. One that has crashed counts for the ttl of the group's leases, and for at most a minute.
+pub async fn fitness(store: &StoreHandle, group: &Layout) -> Result<Fitness, StoreError> {
     let entries = store.candidates(&roster(group.name(), "members")).await?;
-    Ok(entries.iter().any(|entry| Share::of(entry).is_some()))
+    let members = entries.iter().filter_map(Share::of).map(|share| match share {
+        Share::Active(_) => Fitness::Fit,
+        Share::Quarantined(_) => Fitness::Unfit,
+        Share::Draining => Fitness::Draining,
+    });
+    Ok(members.max().unwrap_or(Fitness::Absent))
+}
+
+/// Whether a group has replicas, whatever their [`fitness`].
+pub async fn has_members(store: &StoreHandle, group: &Layout) -> Result<bool, StoreError> {
+    Ok(fitness(store, group).await? != Fitness::Absent)
 }
 
 #[test]

@@ -209,6 +209,10 @@ impl Cluster {
         round::play_at(moment, &self.world, &mut self.begin_round()).await;
     }
 
+    pub(crate) fn begin_fault(&self, replica: &str, kind: Kind) {
+        self.world.begin_scripted(self.host(replica), kind);
+    }
+
     pub(crate) fn keep_commits_open(&self) {
         if self.world.trial.postgres.is_some() {
             let fault = Fault::brief_open_commits(&mut self.rng.borrow_mut());

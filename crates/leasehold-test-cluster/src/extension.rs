@@ -113,3 +113,13 @@ pub fn faults() -> impl Iterator<Item = &'static str> {
 pub fn faults_of_postgres() -> impl Iterator<Item = &'static str> {
     crate::postgres::LIMITS.into_iter().chain([Moment::OpenCommit.name()])
 }
+
+/// Cuts a replica off from the database until it restarts or the cluster heals.
+pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
+    cluster.begin_fault(replica, Kind::DatabaseDown { hangs });
+}
+
+/// Lets nobody reach a replica until it restarts or the cluster heals.
+pub fn put_behind_firewall(cluster: &Cluster, replica: &str, is_silent: bool) {
+    cluster.begin_fault(replica, Kind::Firewall { is_silent, stops_itself: false, breaks_connections: true });
+}

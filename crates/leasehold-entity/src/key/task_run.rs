@@ -83,7 +83,7 @@ pub(super) fn start(
     let run = TaskRun { keys: keys.clone(), key: key.clone(), row, kind, id, timeout };
     let due = shard.kind.due.clone();
     let key = key.clone();
-    shard.owner.term.spawn(async move {
+    shard.spawn_while_owner(async move {
         let has_result = Abortable::new(run.run(events, suspect, hold), registration).await;
         // A page leaves out the rows that have a place.
         drop(place);

@@ -1,7 +1,7 @@
 //! Which group serves a kind.
 //!
 //! A group that has lost its kind is *retired*. It keeps its leases, so that it can tell its callers where the kind is. If the group
-//! that has the kind has no replica left, a retired group takes the kind back. None of this is needed for safety: the owner rows let
+//! that has the kind is less fit to serve, a retired group takes the kind back. None of this is needed for safety: the owner rows let
 //! only one group commit.
 
 mod formers;
@@ -24,13 +24,19 @@ use crate::{
 use formers::Formers;
 use futures_util::future::join_all;
 use leasehold::shards::Layout;
-use leasehold_service::{Reason, extension::successor};
+use leasehold_service::{
+    Reason,
+    extension::successor::{self, Fitness},
+};
 use neighbours::Neighbours;
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
 /// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only after this time.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
+/// A group with members loses its kind only if so many checks in a row find it less fit. A new member is in quarantine for a moment,
+/// and the groups do not recover from a common outage at the same time.
+const CHECKS_TO_TAKE_BACK: u32 = 3;
 
 /// What the table `assignment` says to one group about its kind.
 enum Assignment {
@@ -101,10 +107,7 @@ impl Kind {
 
         let retirement = match (obstacle, assignment) {
             (Some(why), _) => Some(Reason::Database(why)),
-            (None, Assignment::Other(group)) => {
-                let remark = format!(" for the entities of the kind `{}`", self.name);
-                Some(successor::refusal(group, self.layout.name(), &remark))
-            }
+            (None, Assignment::Other(group)) => Some(self.refusal_for(group)),
             (None, _) => None,
         };
         let before = std::mem::replace(&mut *lock(&self.retirement), retirement.clone());
@@ -121,18 +124,42 @@ impl Kind {
         Ok(retirement)
     }
 
-    /// Takes the kind from a group that has no replica. The next check finds out whether that has worked.
-    async fn take_back_from(&self, other: &Layout) -> bool {
-        let store = self.node.store_handle();
-        // A replica that has left its group must not take the kind, and nor must one whose store has just lost all members.
-        let is_abandoned = successor::has_members(store, other).await.is_ok_and(|has| !has)
-            && successor::has_members(store, &self.layout).await.is_ok_and(|has| has);
-        if !is_abandoned {
+    fn refusal_for(&self, present: &Layout) -> Reason {
+        let remark = format!(" for the entities of the kind `{}`", self.name);
+        successor::refusal(present, self.layout.name(), &remark)
+    }
+
+    /// A replica that has lost its database learns from the store that another group has the kind. Returns whether that is so.
+    async fn retire_if_announced(&self) -> bool {
+        if self.backend.health.unfit.borrow().is_none() {
             return false;
         }
+        let Ok(Some(present)) = successor::read(self.node.store_handle(), &self.layout).await else {
+            return false;
+        };
+        let reason = self.refusal_for(&present);
+        *lock(&self.retirement) = Some(reason.clone());
+        self.update_shards(Some(&reason));
+        true
+    }
+
+    /// The fitness of the other group, if it is known to be below that of this one. Between equals the kind stays where it is, also
+    /// if the store has just lost the members of both.
+    async fn lower_fitness_of(&self, other: &Layout) -> Option<Fitness> {
+        let store = self.node.store_handle();
+        let theirs = successor::fitness(store, other).await.ok()?;
+        if theirs == Fitness::Fit {
+            return None;
+        }
+        let ours = successor::fitness(store, &self.layout).await.ok()?;
+        (theirs < ours).then_some(theirs)
+    }
+
+    /// The next check finds out whether this has worked.
+    async fn take_back_from(&self, other: &Layout) -> bool {
         tracing::warn!(
             target: TARGET, kind = &*self.name, group = %self.layout.name(), from = %other.name(),
-            "the group of these entities has no replica left, so this group takes them back"
+            "the group of these entities has no replica left that is fit to serve, so this group takes them back"
         );
         self.backend.database.assign(&self.name, &self.layout, Some(other.name().as_str())).await.is_ok()
     }
@@ -141,7 +168,7 @@ impl Kind {
     fn update_shards(&self, retirement: Option<&Reason>) {
         for shard in self.led_shards() {
             match (shard.outlet.retirement(), retirement) {
-                (None, Some(reason)) => shard.outlet.retire(reason.clone()),
+                (None, Some(reason)) => shard.retire(reason.clone()),
                 (told, reason) if told != reason => {
                     shard.fail("the group of its kind has changed again".into());
                 }
@@ -158,13 +185,20 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
     let mut formers = Formers::default();
     let Some(mut neighbours) = kind.upgrade().map(|kind| Neighbours::of(&kind)) else { return };
     let mut pause = CHECK_EVERY;
+    let mut checks_less_fit = 0;
     loop {
         sleep(pause).await;
         pause = CHECK_EVERY;
+        let checks_before = std::mem::take(&mut checks_less_fit);
         let Some(kind) = kind.upgrade() else { return };
         let database = &*kind.backend.database;
         let assignment = Assignment::read(database, &kind.name, &kind.layout);
-        let Some(assignment) = upkeep.run(database, assignment).await else { continue };
+        let Some(assignment) = upkeep.run(database, assignment).await else {
+            if kind.retire_if_announced().await {
+                formers.point_to(None, &kind).await;
+            }
+            continue;
+        };
         // The store reports its own failures, and the search for contests those of this table.
         let Ok(retirement) = kind.note_assignment(&assignment).await else { continue };
         kind.update_shards(retirement.as_ref());
@@ -178,11 +212,16 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
             _ => None,
         };
         if let Some(other) = present.filter(|present| **present != kind.layout)
-            && kind.take_back_from(other).await
+            && let Some(fitness) = kind.lower_fitness_of(other).await
         {
-            // Calls are waiting.
-            pause = Duration::ZERO;
-            continue;
+            formers.add_unfit(other);
+            checks_less_fit = checks_before + 1;
+            let is_due = fitness == Fitness::Absent || checks_less_fit >= CHECKS_TO_TAKE_BACK;
+            if is_due && kind.take_back_from(other).await {
+                // Calls are waiting.
+                pause = Duration::ZERO;
+                continue;
+            }
         }
         formers.point_to(present, &kind).await;
         neighbours.look_if_due(&kind).await;

@@ -1,7 +1,10 @@
 //! One watch for all the leases behind a proxy.
 
 use super::client::Client;
-use crate::{REMIND_EVERY, Reason, TARGET, lock, successor};
+use crate::{
+    REMIND_EVERY, Reason, TARGET, lock,
+    successor::{self, Fitness},
+};
 use leasehold::{
     Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
@@ -149,7 +152,7 @@ impl Leases {
         }
     }
 
-    /// A shard of entities may be vacant because another group has them.
+    /// A shard of entities may be vacant or out of reach while another group has them.
     pub(super) async fn check_successor(&self) -> Result<(), Reason> {
         let Some(succession) = &self.succession else { return Ok(()) };
         let Some((layout, _)) = &self.layout else { return Ok(()) };
@@ -170,8 +173,12 @@ impl Leases {
         if let Some(announced) = successor::read(store, layout).await? {
             return Ok(Some(announced));
         }
-        // After a rollback, no program knows of this group any more. So the caller begins again with its own.
-        if layout != origin && !successor::has_members(store, layout).await? {
+        if layout == origin {
+            return Ok(None);
+        }
+        // After a rollback, no program may know of this group any more. So the caller begins again with its own.
+        let fitness = successor::fitness(store, layout).await?;
+        if fitness == Fitness::Absent || fitness < successor::fitness(store, origin).await? {
             return Ok(Some(origin.clone()));
         }
         Ok(None)

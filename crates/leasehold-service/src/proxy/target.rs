@@ -253,7 +253,16 @@ impl Resolver {
             self.state.send_replace(State::Searching(reason.clone()));
         }
         // A known leader may outlast an outage of the store. If it has not, the store is why no other is found.
-        let route = Box::pin(leases.client.find(search)).await.map_err(|reason| match refreshed {
+        let found = Box::pin(leases.client.find(search)).await;
+        // A leader that cannot be reached cannot say that its group has lost the kind.
+        if found.is_err()
+            && is_retry
+            && refreshed.is_ok()
+            && let Err(moved @ Reason::Layout(_)) = leases.check_successor().await
+        {
+            return Err(moved);
+        }
+        let route = found.map_err(|reason| match refreshed {
             Err(of_store) if reason.is_transient() => of_store,
             _ => reason,
         })?;

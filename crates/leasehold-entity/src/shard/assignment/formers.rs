@@ -5,25 +5,40 @@ use leasehold::{RosterEntry, shards::Layout};
 use leasehold_service::extension::successor;
 use std::collections::BTreeMap;
 
-/// For each former group, the successor that this replica has announced.
 #[derive(Default)]
-pub(super) struct Formers(BTreeMap<String, (Layout, RosterEntry)>);
+pub(super) struct Formers {
+    /// For each former group, the successor that this replica has announced.
+    announced: BTreeMap<String, (Layout, RosterEntry)>,
+    /// The groups that could not serve the kind, and so may be unable to send their callers on.
+    unfit: BTreeMap<String, Layout>,
+}
 
 impl Formers {
+    /// Counts a group among the former ones for as long as it has members.
+    pub(super) fn add_unfit(&mut self, group: &Layout) {
+        self.unfit.insert(group.name().as_str().to_owned(), group.clone());
+    }
+
     /// `present` is the group that has the kind, if callers can use it. A step that fails is tried again by the next call.
     pub(super) async fn point_to(&mut self, present: Option<&Layout>, kind: &Kind) {
-        self.0.retain(|_, (announced, _)| Some(&*announced) == present);
+        self.announced.retain(|_, (announced, _)| Some(&*announced) == present);
         let Some(present) = present else { return };
-        for name in &kind.settings.replacing {
+        for (name, group) in self.unfit.clone() {
+            if successor::has_members(kind.node.store_handle(), &group).await.is_ok_and(|has| !has) {
+                self.unfit.remove(&name);
+                self.announced.remove(&name);
+            }
+        }
+        for name in kind.settings.replacing.iter().chain(self.unfit.keys()) {
             let Ok(kinds) = kinds_of(&*kind.backend.database, name).await else { continue };
             // That group has got this kind back, or its name now serves another.
             if !kinds.is_empty() {
-                self.0.remove(name);
-            } else if !self.0.contains_key(name)
+                self.announced.remove(name);
+            } else if !self.announced.contains_key(name)
                 && let Ok(former) = Layout::new(name, 1)
                 && let Ok(entry) = successor::announce(&kind.node, &former, present).await
             {
-                self.0.insert(name.clone(), (present.clone(), entry));
+                self.announced.insert(name.clone(), (present.clone(), entry));
             }
         }
     }

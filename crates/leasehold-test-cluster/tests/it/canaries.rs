@@ -1,0 +1,171 @@
+//! The only replica of a new group takes a kind from healthy replicas, and may then be unable to serve it.
+
+use crate::{
+    MS, SECOND,
+    support::{
+        tables::count,
+        waits::{TTL, until_count, within},
+    },
+};
+use leasehold_entity::prelude::*;
+use leasehold_test_cluster::{Cluster, extension};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use serde::{Deserialize, Serialize};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+use tokio::time::sleep;
+
+const KEYS: [&str; 3] = ["a", "b", "c"];
+const WITH_OLD_GROUP: &str = "@assignment WHERE group_name = 'old'";
+
+#[test]
+#[ignore = "takes long"]
+fn a_canary_without_its_database_loses_the_kind() {
+    crate::databases::run(crate::seeds(2), async |cluster| {
+        disable_canary(cluster, extension::cut_off_database).await
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_canary_that_nobody_reaches_loses_the_kind() {
+    crate::databases::run(crate::seeds(2), async |cluster| {
+        disable_canary(cluster, extension::put_behind_firewall).await
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_retired_shard_drops_its_tasks() {
+    crate::databases::run(crate::seeds(1), async |cluster| {
+        let finished = start_old_group(cluster).await;
+        let cells = cluster.network.entities::<Msg>("old", 2)?;
+        for key in KEYS {
+            call!(cells.key(key), Msg::Start)?;
+        }
+        start_canary(cluster, finished.clone()).await;
+        until_count(60 * SECOND, "I20", "@message", 0).await;
+        assert_eq!(finished.load(Relaxed), KEYS.len(), "both groups have run a task to its end");
+        assert_eq!(count(WITH_OLD_GROUP), 0, "a healthy canary has lost the kind");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_program_that_replaces_another_group_is_refused() {
+    crate::databases::run(crate::seeds(1), async |cluster| {
+        start_old_group(cluster).await;
+        let program = async |replica: Replica| {
+            let host = replica.storage.host::<Cell>(Arc::default()).replacing("older");
+            let served = replica.serve_entities(replica.node.shards("new", 4).ttl(TTL), host).await;
+            assert!(served.is_err_and(|error| error.to_string().contains("belong to the group `old`")));
+            Ok(())
+        };
+        cluster.start(1, program).await;
+        assert_eq!(count(WITH_OLD_GROUP), 1);
+        Ok(())
+    });
+}
+
+#[derive(Serialize, Deserialize)]
+enum Msg {
+    Add(Reply<u32>),
+    Start(Reply<()>),
+    Done,
+}
+protocol!(Msg, name = "cell");
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cell {
+    total: u32,
+}
+
+impl Entity for Cell {
+    const KIND: &str = "cell";
+    type Protocol = Msg;
+    /// How many runs of tasks have finished, on all replicas.
+    type Shared = Arc<AtomicUsize>;
+
+    async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        match message {
+            Msg::Add(reply) => {
+                self.total += 1;
+                reply.send(self.total);
+            }
+            Msg::Start(reply) => {
+                turn.start("job", Job {});
+                reply.send(());
+            }
+            Msg::Done => {}
+        }
+        Ok(())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Job {}
+
+impl Task for Job {
+    const KIND: &str = "job";
+    type Entity = Cell;
+
+    async fn run(self, run: &Run<Cell>) -> Result<Msg, BoxError> {
+        sleep(15 * SECOND).await;
+        run.shared().fetch_add(1, Relaxed);
+        Ok(Msg::Done)
+    }
+}
+
+async fn start_old_group(cluster: &Cluster) -> Arc<AtomicUsize> {
+    let finished = Arc::<AtomicUsize>::default();
+    let shared = finished.clone();
+    let program = async move |replica: Replica| {
+        let host = replica.storage.host::<Cell>(shared.clone()).task::<Job>();
+        Ok(replica.serve_entities(replica.node.shards("old", 2).ttl(TTL), host).await?)
+    };
+    cluster.start(2, program).await;
+    finished
+}
+
+async fn start_canary(cluster: &Cluster, finished: Arc<AtomicUsize>) {
+    let program = async move |replica: Replica| {
+        let host = replica.storage.host::<Cell>(finished.clone()).task::<Job>().replacing("old");
+        Ok(replica.serve_entities(replica.node.shards("new", 4).ttl(TTL), host).await?)
+    };
+    sleep(StdRng::seed_from_u64(cluster.seed()).random_range(500..3000) * MS).await;
+    cluster.start(1, program).await;
+}
+
+async fn disable_canary(cluster: &Cluster, fault: fn(&Cluster, &str, bool)) -> Result<(), BoxError> {
+    let finished = start_old_group(cluster).await;
+    start_canary(cluster, finished).await;
+    let callers = [cluster.network.entities::<Msg>("old", 2)?, cluster.network.entities::<Msg>("new", 4)?];
+    // Both callers send the same id, so each step counts once.
+    let add = async |step: u32| {
+        for cells in &callers {
+            for key in KEYS {
+                let cell = cells.key(key).once(step.to_string()).timeout(5 * SECOND);
+                assert_eq!(
+                    within(75 * SECOND, "I19", async || call!(cell, Msg::Add)).await,
+                    step,
+                    "I14, I15"
+                );
+            }
+        }
+    };
+    add(1).await;
+    let hangs = cluster.seed().is_multiple_of(2);
+    fault(cluster, "r3", hangs);
+    add(2).await;
+
+    cluster.heal().await;
+    for _ in 0..20 {
+        assert_eq!(count(WITH_OLD_GROUP), 1, "the kind has left a group that is fit");
+        sleep(SECOND).await;
+    }
+    add(3).await;
+    Ok(())
+}
