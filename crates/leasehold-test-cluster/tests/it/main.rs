@@ -16,6 +16,7 @@ mod elections;
 mod findings;
 mod hangs;
 mod histories;
+mod holds;
 mod mailboxes;
 mod mailroom;
 mod marks;

@@ -1,0 +1,187 @@
+//! The rules of `docs/contributing/holds.md`, for a finished history whose times are those of one clock.
+
+use super::history::{Call, Ending, History, Scene, Settings};
+use crate::MS;
+use leasehold::store::WorkEnd;
+use std::{ops::Range, time::Duration};
+use tokio::time::Instant;
+
+/// How long a node relies on its list of waiters.
+const CACHE: Duration = Duration::from_millis(50);
+const WINDOW: Duration = Duration::from_millis(100);
+/// When a node looks whether those before it still wait.
+const FIRST_LOOK: Duration = Duration::from_millis(10);
+/// The stride of the store in memory.
+const STRIDE: Duration = Duration::from_millis(4);
+
+pub(super) fn check(history: &History, settings: Settings) -> Result<(), String> {
+    no_place_stays_idle(history, settings)?;
+    if settings.scene != Scene::LostAnswers {
+        callers_are_served_in_order(history, settings)?;
+    }
+    if settings.scene.is_calm() {
+        waits_end_in_time(history, settings)?;
+        refusals_have_a_reason(history, settings)?;
+        successors_learn_of_their_predecessors(history, settings)?;
+    }
+    Ok(())
+}
+
+/// The time for the requests between two terms: the release, the roster, the watch and each place.
+fn requests(settings: Settings) -> Duration {
+    settings.latency * (5 + settings.places()) + MS
+}
+
+/// The longest time for which a free place may wait for its next caller.
+fn longest_idle(settings: Settings) -> Duration {
+    let look = FIRST_LOOK + STRIDE * (settings.nodes - 2) + 2 * requests(settings);
+    match settings.scene {
+        Scene::Patient if settings.places() == 1 => requests(settings),
+        Scene::Patient | Scene::Leaving | Scene::Hasty => look,
+        Scene::Crash => look + WINDOW,
+        Scene::LostAnswers | Scene::Faults => settings.ttl / 2,
+    }
+}
+
+/// The times in which no work had the place.
+fn vacancies(history: &History, place: u32) -> Vec<Range<Instant>> {
+    let mut vacancies = Vec::new();
+    let mut since = history.calls[0].arrived;
+    for term in history.terms_of(place) {
+        vacancies.push(since..term.began);
+        since = term.ended.unwrap();
+    }
+    vacancies.push(since..Instant::now());
+    vacancies
+}
+
+fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), String> {
+    for place in 0..settings.places() {
+        for mut vacancy in vacancies(history, place) {
+            if let Some(crashed) = history.crashed
+                && (vacancy.start..=vacancy.end).contains(&crashed)
+            {
+                vacancy.start = crashed + settings.ttl;
+            }
+            for call in &history.calls {
+                let idle = vacancy.end.min(call.waited_until()) - vacancy.start.max(call.arrived);
+                if idle > longest_idle(settings) {
+                    return Err(format!(
+                        "the place {place} is idle for {idle:?} of {vacancy:?}, while {call:?} waits"
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<(), String> {
+    // Callers ask for several places at once, and their answers come in any order.
+    let slack = if settings.places() == 1 { Duration::ZERO } else { longest_idle(settings) };
+    for term in &history.terms {
+        let served = &history.calls[term.call];
+        // A short wait leaves others less than a window, and any wait may end with a request out of turn.
+        if served.plan.wait.is_some_and(|wait| wait < 3 * WINDOW || term.began >= served.arrived + wait) {
+            continue;
+        }
+        for (index, passed) in history.calls.iter().enumerate() {
+            if deadline(passed).min(passed.waited_until()) <= term.began + slack {
+                continue;
+            }
+            let is_local = passed.node == served.node;
+            let known_at =
+                passed.arrived + requests(settings) + if is_local { Duration::ZERO } else { CACHE };
+            let is_ahead = if is_local && index < term.call {
+                passed.plan.priority >= served.plan.priority
+            } else if passed.plan.priority == served.plan.priority {
+                passed.arrived + requests(settings) < served.arrived && known_at < term.began
+            } else {
+                passed.plan.priority > served.plan.priority && known_at < term.began
+            };
+            if is_ahead && (is_local || !may_be_ignored(history, settings, passed, term.began)) {
+                return Err(format!("{served:?} overtakes {passed:?}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether another node may have passed a waiter of this call's node in the last ten windows, for example one that had just arrived.
+fn may_be_ignored(history: &History, settings: Settings, call: &Call, now: Instant) -> bool {
+    let recent = history
+        .terms
+        .iter()
+        .filter(|term| term.began < now && now - term.began <= 10 * WINDOW + requests(settings));
+    recent.map(|term| &history.calls[term.call]).any(|served| {
+        served.node != call.node
+            && history.calls.iter().any(|waiter| {
+                let was_ahead = (waiter.plan.priority, served.arrived + requests(settings))
+                    >= (served.plan.priority, waiter.arrived);
+                waiter.node == call.node
+                    && was_ahead
+                    && (waiter.arrived..waiter.waited_until()).contains(&served.waited_until())
+            })
+    })
+}
+
+fn deadline(call: &Call) -> Instant {
+    call.plan.wait.map_or_else(Instant::now, |wait| call.arrived + wait)
+}
+
+fn waits_end_in_time(history: &History, settings: Settings) -> Result<(), String> {
+    for call in &history.calls {
+        if call.waited_until() > deadline(call) + requests(settings) {
+            return Err(format!("{call:?} waits for too long"));
+        }
+        if call.was_refused && call.waited_until() < deadline(call) {
+            return Err(format!("{call:?} gives up early"));
+        }
+    }
+    for term in &history.terms {
+        let call = &history.calls[term.call];
+        if term.ended > call.left.map(|left| left + MS) {
+            return Err(format!("{term:?} outlives {call:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn refusals_have_a_reason(history: &History, settings: Settings) -> Result<(), String> {
+    let vacancies: Vec<_> = (0..settings.places()).flat_map(|place| vacancies(history, place)).collect();
+    for call in history.calls.iter().filter(|call| call.was_refused) {
+        let around = call.arrived - requests(settings)..call.waited_until() + requests(settings);
+        let was_free =
+            vacancies.iter().any(|vacancy| vacancy.start < around.start && around.end < vacancy.end);
+        // A cancelled caller may have had a grant that no work has seen.
+        let mut cancelled = history.calls.iter().filter(|other| other.began.is_none() && !other.was_refused);
+        if was_free && !cancelled.any(|other| around.contains(&other.waited_until())) {
+            return Err(format!("{call:?} is refused beside a free place"));
+        }
+    }
+    Ok(())
+}
+
+fn successors_learn_of_their_predecessors(history: &History, settings: Settings) -> Result<(), String> {
+    for place in 0..settings.places() {
+        for (last, next) in history.terms_of(place).zip(history.terms_of(place).skip(1)) {
+            let call = &history.calls[last.call];
+            let was_cancelled =
+                call.plan.cancel_after.is_some_and(|after| Some(call.arrived + after) <= last.ended);
+            let is_right = match last.ending {
+                None => next.previous_work == WorkEnd::Killed,
+                // The work ended at the moment of its cancellation, so either may count.
+                Some(_) if was_cancelled => true,
+                Some(Ending::Output) => {
+                    next.previous_work == WorkEnd::Finished
+                        && next.inherited.is_some() == call.plan.leaves_note
+                }
+                Some(Ending::Error | Ending::Panic) => next.previous_work == WorkEnd::Failed,
+            };
+            if !is_right {
+                return Err(format!("I9: {next:?} follows {last:?} of {call:?}"));
+            }
+        }
+    }
+    Ok(())
+}
