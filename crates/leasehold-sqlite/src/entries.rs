@@ -4,12 +4,13 @@ use crate::{error::Fault, session, shared::Shared};
 use leasehold_core::{
     Clock, LeaseName, Moment, StoreErrorKind,
     driver::{
-        Attachment, Collection, Entry, Key, Listed, Liveness, Selection, SessionId, Swap, Swapped, Write,
+        Attachment, Collection, Condition, Entry, Key, Listed, Liveness, Selection, SessionId, Swap, Swapped,
+        Version, Write,
     },
     timing::MAX_TTL,
 };
 use rusqlite::{Connection, OptionalExtension, Row};
-use std::{borrow::Cow, cell::RefCell, collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, cell::RefCell, collections::BTreeMap, sync::Arc, time::Duration};
 
 macro_rules! select {
     ($which:literal) => {
@@ -27,6 +28,9 @@ const COUNT_OF_SESSION: &str = "SELECT count(*) FROM entry WHERE session = ?1 AN
 const PUT: &str = "INSERT OR REPLACE INTO entry (number, created, collection, name, item, value, boot, until, session) \
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9) RETURNING version";
 const EXTEND: &str = "UPDATE entry SET boot = ?2, until = ?3 WHERE number = ?1";
+/// Must match only rows that `Entries::liveness` calls live (I3).
+const RENEW: &str = "UPDATE entry SET until = ?9 WHERE collection = ?1 AND name = ?2 AND item = ?3 AND version = ?4 \
+                     AND boot = ?5 AND until > ?6 AND until <= ?7 AND (session IS NULL OR session = ?8)";
 const DELETE: &str = "DELETE FROM entry WHERE collection = ?1 AND name = ?2 AND item = ?3";
 /// Must match the condition of the index exactly.
 const PURGE: &str = "DELETE FROM entry WHERE collection NOT IN ('lease', 'fence') AND until <= ?1";
@@ -36,8 +40,8 @@ const ATTACH: &str =
 const DETACH: &str = "DELETE FROM attachment WHERE collection = ?1 AND name = ?2 AND item = ?3";
 
 /// All statements. They are prepared when the file is opened, so a missing table or column is detected then.
-pub(crate) const STATEMENTS: [&str; 12] =
-    [GET, LIST, SINCE, LAST, COUNT_OF_SESSION, PUT, EXTEND, DELETE, PURGE, ATTACHMENT, ATTACH, DETACH];
+pub(crate) const STATEMENTS: [&str; 13] =
+    [GET, LIST, SINCE, LAST, COUNT_OF_SESSION, PUT, EXTEND, RENEW, DELETE, PURGE, ATTACHMENT, ATTACH, DETACH];
 
 /// Changed entries with their present state, or `None` if they must be read.
 pub(crate) type Changes = Vec<(Key, Option<Entry>)>;
@@ -167,12 +171,18 @@ impl<'c> Entries<'c> {
     /// Makes a change if its condition holds.
     pub(crate) fn swap(&self, swap: &Swap) -> Result<Swapped, Fault> {
         let key = &swap.key;
+        if swap.write == Write::Extend
+            && let Condition::Unchanged { version, live: true } = &swap.condition
+            && let Some(ttl) = swap.ttl
+            && self.renew(key, version, ttl)?
+        {
+            return Ok(Swapped::Done(version.clone()));
+        }
         let present = self.find(key)?;
         if !swap.condition.holds(present.as_ref().map(|stored| &stored.entry)) {
             return Ok(Swapped::Conflict(present.map(|stored| stored.entry)));
         }
-        // Longer times would be taken for damage.
-        let until = swap.ttl.map(|ttl| nanos(self.now.after(ttl.min(MAX_TTL))));
+        let until = swap.ttl.map(|ttl| self.expiry(ttl));
         let boot = until.map(|_| self.shared.boot());
         let is_attached = present.is_some();
         let version: i64 = match (&swap.write, present) {
@@ -210,6 +220,22 @@ impl<'c> Entries<'c> {
             _ => _ = self.conn.prepare_cached(DETACH)?.execute(key_params(key))?,
         }
         Ok(Swapped::Done(version.to_string().into()))
+    }
+
+    /// Extends a live entry without reading it. Returns false if the row must be read to decide.
+    fn renew(&self, key: &Key, version: &Version, ttl: Duration) -> Result<bool, Fault> {
+        let Ok(version) = version.parse::<i64>() else { return Ok(false) };
+        let (collection, name, item) = key_params(key);
+        let boot = self.shared.boot();
+        let now = nanos(self.now);
+        let latest = self.expiry(MAX_TTL);
+        let row = (collection, name, item, version, boot, now, latest, self.own.as_deref(), self.expiry(ttl));
+        Ok(self.conn.prepare_cached(RENEW)?.execute(row)? == 1)
+    }
+
+    /// When an entry that is written now expires. A time beyond the longest ttl would be taken for damage.
+    fn expiry(&self, ttl: Duration) -> i64 {
+        nanos(self.now.after(ttl.min(MAX_TTL)))
     }
 
     /// Whether an entry still needs the proof that this session has ended.

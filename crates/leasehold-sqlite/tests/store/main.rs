@@ -14,6 +14,7 @@ mod lifetime;
 mod modes;
 mod names;
 mod parts;
+mod renewals;
 mod support;
 mod takeover;
 mod waking;
