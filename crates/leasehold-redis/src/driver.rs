@@ -158,7 +158,7 @@ impl RedisDriver {
     }
 
     async fn probe_for(&self, keys: &[Key]) -> Result<(), DriverError> {
-        if self.needs_probe(keys) { self.client.probe_shards(None).await } else { Ok(()) }
+        if self.needs_probe(keys) { Box::pin(self.client.probe_shards(None)).await } else { Ok(()) }
     }
 
     /// Whether the answer for one of so many entries is a refusal that may concern only other keys of its script. The server has
@@ -314,7 +314,7 @@ impl RedisDriver {
     }
 
     async fn keys(&self, collection: Collection, selection: Selection<'_>) -> Result<Vec<Key>, DriverError> {
-        let mut keys = self.all_keys(collection).await?;
+        let mut keys = Box::pin(self.all_keys(collection)).await?;
         keys.retain(|key| selection.covers(&key.group));
         Ok(keys)
     }
@@ -496,7 +496,7 @@ impl Driver for RedisDriver {
         let renewals = || swaps.iter().filter(|swap| Kind::of(swap) == Kind::Extension);
         let patience = renewals().filter_map(|swap| swap.ttl).min().map(renewal_patience);
         if self.needs_probe(renewals().map(|swap| &swap.key))
-            && let Err(error) = self.client.probe_shards(patience).await
+            && let Err(error) = Box::pin(self.client.probe_shards(patience)).await
         {
             return vec![Err(error); swaps.len()];
         }

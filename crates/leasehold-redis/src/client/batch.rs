@@ -23,7 +23,8 @@ impl Client {
                 return answer;
             }
         }
-        self.ask_alone(request).await
+        // Boxed, so that a call in a batch takes no room for connecting and repeating.
+        Box::pin(self.ask_alone(request)).await
     }
 
     /// Until the result is dropped, no call goes alone that could join a batch.

@@ -18,8 +18,10 @@ use std::time::Duration;
 
 impl RedisDriver {
     /// Makes one change of a permanent entry, other than its expiry.
+    ///
+    /// The steps for sessions and replicas are boxed, because every acquire and release would otherwise take room for them.
     pub(super) async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
-        let session = if swap.ephemeral { self.session.open().await? } else { NONE };
+        let session = if swap.ephemeral { Box::pin(self.session.open()).await? } else { NONE };
         let version = new_version();
         let wait = self.client.config().wait.filter(|_| swap.confirmed);
         let request = self.string_request(swap, &version, session, wait.is_some());
@@ -37,7 +39,7 @@ impl RedisDriver {
             return Ok(Swapped::Unconfirmed(version, kind));
         }
         if wait.is_some() && swap.key.collection.is_watched() {
-            self.publish(swap, &version, session, server_time.time).await;
+            Box::pin(self.publish(swap, &version, session, server_time.time)).await;
         }
         Ok(Swapped::Done(version))
     }
@@ -49,7 +51,7 @@ impl RedisDriver {
         wait: Option<Wait>,
     ) -> Result<(Answer, Option<StoreErrorKind>), DriverError> {
         let Some(wait) = wait else { return Ok((self.client.ask(request).await?, None)) };
-        let answer = self.client.ask_then_wait(&request, wait).await?;
+        let answer = Box::pin(self.client.ask_then_wait(&request, wait)).await?;
         Ok((
             Answer { value: answer.value, is_repeated: answer.is_repeated },
             replication_error(answer.replicas, wait),
