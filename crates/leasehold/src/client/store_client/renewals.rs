@@ -22,7 +22,7 @@ use leasehold_core::{
     tenure::{Action, Answer, Event, Tenure},
 };
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap},
     fmt,
     sync::Arc,
     time::Duration,
@@ -90,15 +90,25 @@ pub(super) struct Renewals {
     traces: Traces,
     kept: HashMap<AttemptId, TrackedClaim>,
     /// When each claim needs attention, the next one first.
-    schedule: BTreeSet<(Moment, AttemptId)>,
+    schedule: BTreeMap<Wake, AttemptId>,
+    /// How many claims were kept so far.
+    grants: u64,
     /// The renewals to send now.
     due: Vec<DueRenewal>,
     pub(super) alarm: Alarm,
 }
 
+/// When a claim needs attention.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Wake {
+    at: Moment,
+    /// Claims of one moment are renewed in the order of their grants, because their memory and their rows lie in that order.
+    grant: u64,
+}
+
 struct TrackedClaim {
     keep: Box<Keep>,
-    wake_at: Moment,
+    wake: Wake,
     /// Whether the renewer was told of a failure, but not yet of a success after it.
     is_in_jeopardy: bool,
 }
@@ -110,7 +120,8 @@ impl Renewals {
             meters: RenewalMeters::new(args.is_metered.then(|| args.meters.clone())),
             traces: args.traces.clone(),
             kept: HashMap::new(),
-            schedule: BTreeSet::new(),
+            schedule: BTreeMap::new(),
+            grants: 0,
             due: Vec::new(),
             alarm: Alarm::calling(move || urgent.send(Urgent::RenewalsDue)),
         }
@@ -119,14 +130,16 @@ impl Renewals {
     /// Renews a claim from now on. `begun` are the first actions of its tenure.
     pub(super) fn keep(&mut self, keep: Box<Keep>, begun: Vec<Action>) {
         let (attempt, now) = (keep.scope.grant.claim().attempt, self.clock.now());
-        self.kept.insert(attempt, TrackedClaim { keep, wake_at: now, is_in_jeopardy: false });
+        self.grants += 1;
+        let wake = Wake { at: now, grant: self.grants };
+        self.kept.insert(attempt, TrackedClaim { keep, wake, is_in_jeopardy: false });
         self.perform(attempt, now, begun);
         self.set_timer(now);
     }
 
     pub(super) fn forget(&mut self, attempt: AttemptId) {
         if let Some(kept) = self.kept.remove(&attempt) {
-            self.schedule.remove(&(kept.wake_at, attempt));
+            self.schedule.remove(&kept.wake);
         }
     }
 
@@ -142,8 +155,8 @@ impl Renewals {
         self.alarm.clear();
         let now = self.clock.now();
         let mut woken = Vec::new();
-        if self.schedule.first().is_some_and(|(at, _)| *at <= now) {
-            while let Some((at, attempt)) = self.schedule.first().copied()
+        if self.schedule.first_key_value().is_some_and(|(first, _)| first.at <= now) {
+            while let Some((&Wake { at, .. }, &attempt)) = self.schedule.first_key_value()
                 && (at <= now || self.may_go_with_others(attempt, now))
             {
                 self.schedule.pop_first();
@@ -198,7 +211,7 @@ impl Renewals {
     }
 
     fn perform(&mut self, attempt: AttemptId, now: Moment, todo: Vec<Action>) {
-        let Some(TrackedClaim { keep, wake_at, is_in_jeopardy }) = self.kept.get_mut(&attempt) else {
+        let Some(TrackedClaim { keep, wake, is_in_jeopardy }) = self.kept.get_mut(&attempt) else {
             return;
         };
         let grant = &keep.scope.grant;
@@ -215,9 +228,9 @@ impl Renewals {
                 }),
                 Action::Extend(until) => grant.extend(until),
                 Action::WakeAt(at) => {
-                    self.schedule.remove(&(*wake_at, attempt));
-                    self.schedule.insert((at, attempt));
-                    *wake_at = at;
+                    self.schedule.remove(wake);
+                    wake.at = at;
+                    self.schedule.insert(*wake, attempt);
                 }
                 Action::Announce(Standing::Held { until }) if !*is_in_jeopardy => {
                     keep.news.call(News::Renewed(until));
@@ -254,8 +267,8 @@ impl Renewals {
 
     /// Sets one timer for all claims.
     fn set_timer(&mut self, now: Moment) {
-        let Some((first, _)) = self.schedule.first() else { return self.alarm.clear() };
-        let at = (*first).min(now.after(LONGEST_SLEEP));
+        let Some((first, _)) = self.schedule.first_key_value() else { return self.alarm.clear() };
+        let at = first.at.min(now.after(LONGEST_SLEEP));
         self.alarm.set_by(at, at.since(now));
     }
 }
