@@ -17,6 +17,7 @@ mod elections;
 mod findings;
 mod hangs;
 mod histories;
+mod holds;
 mod mailboxes;
 mod mailroom;
 mod maintenance;
