@@ -132,12 +132,12 @@ tests:
     alert_rule_test:
       - { alertname: LeaseholdTwoLeaders, eval_time: 4m, exp_alerts: [] }
       - alertname: LeaseholdTwoLeaders
-        eval_time: 5m
+        eval_time: 6m
         exp_alerts:
           - exp_labels: { severity: critical, job: feed, lease: l }
             exp_annotations:
               summary: "2 replicas lead l"
-              description: "For 2 minutes 2 living replicas of feed have trusted the lease l. Only fences keep their writes apart."
+              description: "For 3 minutes 2 living replicas of feed have trusted the lease l. Only fences keep their writes apart."
               runbook_url: docs/runbook.md#leaseholdtwoleaders
 
   # Processes come and go, so no counter of theirs ever tells more than one term.
@@ -333,7 +333,7 @@ tests:
           - exp_labels: { severity: critical, job: shop, instance: a }
             exp_annotations:
               summary: "a cannot commit its entities"
-              description: "For two minutes, every commit of a has failed, so its calls wait."
+              description: "For three minutes, every commit of a has failed, so its calls wait."
               runbook_url: docs/runbook.md#leaseholdentitycommitsfail
       - alertname: LeaseholdEntityAlarmsLate
         eval_time: 10m
@@ -397,7 +397,7 @@ tests:
       - { series: 'leasehold_entity_tasks_slow{job="shop",instance="a",lease="orders"}', values: "0x4 2x4 0x5" }
       - { series: 'leasehold_entity_unserved_age_seconds{job="shop",instance="a",lease="mail"}', values: "0+60x15" }
       - { series: 'leasehold_entity_unserved_age_seconds{job="shop",instance="a",lease="stock"}', values: "0+60x15" }
-      - { series: 'leasehold_entity_backlog{job="warehouse",instance="w",lease="stock"}', values: "7x15" }
+      - { series: 'leasehold_entity_backlog{job="shop",instance="w",lease="stock"}', values: "7x15" }
       - { series: 'leasehold_entity_disk_full_total{job="shop",instance="a"}', values: "_x3 1x11" }
     alert_rule_test:
       - alertname: LeaseholdEntityTasksWait
@@ -420,10 +420,10 @@ tests:
       - alertname: LeaseholdEntityKindUnserved
         eval_time: 10m
         exp_alerts:
-          - exp_labels: { severity: warning, lease: mail }
+          - exp_labels: { severity: warning, job: shop, lease: mail }
             exp_annotations:
               summary: "Nobody serves mail"
-              description: "Work for mail has waited for 10m 0s, and no replica reports that it serves this group."
+              description: "Work for mail has waited for 10m 0s, and no replica of shop reports that it serves this group."
               runbook_url: docs/runbook.md#leaseholdentitykindunserved
       - alertname: LeaseholdEntityDiskFull
         eval_time: 4m

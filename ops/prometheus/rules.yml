@@ -2,7 +2,7 @@
 # Each `runbook_url` is a path in the repository: put the address of your copy in front.
 #
 # Each deployment needs a `job` of its own, at least within its `namespace`, if there is that label. Keep both in each `by` and `on`.
-# Right for scrape intervals up to a minute.
+# Right for samples that are up to a minute apart, and less than a minute late. So a window that needs two samples has three minutes.
 groups:
   - name: leasehold
     rules:
@@ -10,7 +10,7 @@ groups:
       # value stays wherever metrics are pushed, until it is stale. But its trust does not move any more, and that of
       # a living leader is another at each evaluation.
       - record: replica:leasehold_leader:live
-        expr: leasehold_leader * (changes(leasehold_trust_remaining_seconds[2m]) > bool 0)
+        expr: leasehold_leader * (changes(leasehold_trust_remaining_seconds[3m]) > bool 0)
 
       - record: lease:leasehold_leaders:live
         expr: sum by (namespace, job, lease) (replica:leasehold_leader:live)
@@ -64,12 +64,12 @@ groups:
       - alert: LeaseholdTwoLeaders
         expr: lease:leasehold_leaders:live > 1
         # As long as the window above: so long may a frozen leader still look alive.
-        for: 2m
+        for: 3m
         labels:
           severity: critical
         annotations:
           summary: "{{ $value }} replicas lead {{ $labels.lease }}"
-          description: "For 2 minutes {{ $value }} living replicas of {{ $labels.job }} have trusted the lease {{ $labels.lease }}. Only fences keep their writes apart."
+          description: "For 3 minutes {{ $value }} living replicas of {{ $labels.job }} have trusted the lease {{ $labels.lease }}. Only fences keep their writes apart."
           runbook_url: docs/runbook.md#leaseholdtwoleaders
 
       - alert: LeaseholdFlapping
@@ -259,10 +259,10 @@ groups:
         # does not count.
         expr: |
           sum by (namespace, job, lease, error_type) (
-            rate(leasehold_call_duration_seconds_count{outcome!="ok", error_type!~"overloaded|turn|cancelled"}[2m])
-            unless rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[2m])
-          ) / on (namespace, job, lease) group_left () sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.05
-        for: 3m
+            rate(leasehold_call_duration_seconds_count{outcome!="ok", error_type!~"overloaded|turn|cancelled"}[3m])
+            unless rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[3m])
+          ) / on (namespace, job, lease) group_left () sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count[3m])) > 0.05
+        for: 4m
         labels:
           severity: critical
         annotations:
@@ -274,8 +274,8 @@ groups:
         # Any client can send a bad key, id or body, so this is not critical. A high share suggests a deploy with other types.
         expr: |
           sum by (namespace, job, lease) (
-            rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[2m])
-          ) / sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.5
+            rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[3m])
+          ) / sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count[3m])) > 0.5
         for: 5m
         labels:
           severity: warning
@@ -287,8 +287,8 @@ groups:
       - alert: LeaseholdOverloaded
         # Not a ratio, because one busy key may be a small part of all calls. A caller's own limits refuse calls too.
         expr: |
-          sum by (namespace, job, lease) (rate(leasehold_calls_refused_total{error_type="overloaded"}[2m])) > 0
-          or sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count{error_type="overloaded"}[2m])) > 0
+          sum by (namespace, job, lease) (rate(leasehold_calls_refused_total{error_type="overloaded"}[3m])) > 0
+          or sum by (namespace, job, lease) (rate(leasehold_call_duration_seconds_count{error_type="overloaded"}[3m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -299,14 +299,14 @@ groups:
 
       - alert: LeaseholdEntityCommitsFail
         expr: |
-          sum by (namespace, job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="error"}[2m])) > 0
-          unless sum by (namespace, job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="ok"}[2m])) > 0
+          sum by (namespace, job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="error"}[3m])) > 0
+          unless sum by (namespace, job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="ok"}[3m])) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} cannot commit its entities"
-          description: "For two minutes, every commit of {{ $labels.instance }} has failed, so its calls wait."
+          description: "For three minutes, every commit of {{ $labels.instance }} has failed, so its calls wait."
           runbook_url: docs/runbook.md#leaseholdentitycommitsfail
 
       # A replica counts each field or variant once, so this fires until that replica is replaced.
@@ -324,14 +324,14 @@ groups:
           sum by (namespace, job) (
             (
               leasehold_entity_disk_full_total
-              unless leasehold_entity_disk_full_total offset 2m
+              unless leasehold_entity_disk_full_total offset 3m
               unless (
                 leasehold_entity_disk_full_total
-                == last_over_time(leasehold_entity_disk_full_total[1h] offset 2m)
+                == last_over_time(leasehold_entity_disk_full_total[1h] offset 3m)
                 unless on (namespace, job, instance) instance:leasehold_processes:count > 1
               )
             )
-            or increase(leasehold_entity_disk_full_total[2m])
+            or increase(leasehold_entity_disk_full_total[3m])
           ) > 0
         labels:
           severity: critical
@@ -392,21 +392,23 @@ groups:
           description: "{{ $value }} running tasks have used more than half of their timeout."
           runbook_url: docs/runbook.md#leaseholdentitytaskshang
 
-      # Only a replica that serves a group reports its backlog.
+      # Only a replica that serves a group reports its backlog. That of another job may belong to another database.
       - alert: LeaseholdEntityKindUnserved
-        expr: max by (namespace, lease) (leasehold_entity_unserved_age_seconds) > 60 unless on (namespace, lease) leasehold_entity_backlog
+        expr: |
+          max by (namespace, job, lease) (leasehold_entity_unserved_age_seconds) > 60
+          unless on (namespace, job, lease) leasehold_entity_backlog
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Nobody serves {{ $labels.lease }}"
-          description: "Work for {{ $labels.lease }} has waited for {{ $value | humanizeDuration }}, and no replica reports that it serves this group."
+          description: "Work for {{ $labels.lease }} has waited for {{ $value | humanizeDuration }}, and no replica of {{ $labels.job }} reports that it serves this group."
           runbook_url: docs/runbook.md#leaseholdentitykindunserved
 
       - alert: LeaseholdEntityTurnsFail
         expr: |
-          sum by (namespace, job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count{outcome="failed"}[2m]))
-          / sum by (namespace, job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count[2m])) > 0.1
+          sum by (namespace, job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count{outcome="failed"}[3m]))
+          / sum by (namespace, job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count[3m])) > 0.1
         for: 5m
         labels:
           severity: warning
