@@ -9,6 +9,7 @@ pub(crate) mod measurement;
 pub(crate) mod origins;
 pub(crate) mod probe;
 pub(crate) mod standing;
+pub(crate) mod subscriber;
 pub(crate) mod telemetry;
 
 pub use self::{

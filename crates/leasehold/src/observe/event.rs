@@ -2,7 +2,7 @@
 
 use crate::{
     log_or_count,
-    observe::{incidents::Incidents, telemetry},
+    observe::{incidents::Incidents, subscriber, telemetry},
 };
 use leasehold_core::{
     EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
@@ -321,7 +321,7 @@ impl Events {
     ) {
         if is_quiet {
             let (replica, fence) = (&self.replica, fence.map(Fence::get));
-            telemetry::catch_subscriber_panic(
+            subscriber::catch_subscriber_panic(
                 || debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()),
             );
         }
@@ -333,7 +333,7 @@ impl Events {
         let event =
             Event { at: wall_clock(), lease: lease.clone(), replica: self.replica.clone(), fence, what };
         if is_logged {
-            telemetry::catch_subscriber_panic(|| event.log(&self.incidents));
+            subscriber::catch_subscriber_panic(|| event.log(&self.incidents));
         }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.

@@ -1,6 +1,6 @@
 //! Keeps the log of a node to one warning for each incident, however many shards, keys or messages it concerns.
 
-use super::telemetry::catch_subscriber_panic;
+use super::subscriber::catch_subscriber_panic;
 use leasehold_core::{
     LeaseName, Predecessor, ReplicaId,
     sync::{AbortOnDrop, lock},

@@ -2,7 +2,7 @@
 //!
 //! No span lives as long as a term, because a killed holder could not end it. Each span covers one request, or one loss.
 
-use super::incidents::Incidents;
+use super::{incidents::Incidents, subscriber::catch_subscriber_panic};
 use crate::log_or_count;
 use leasehold_core::{
     Claim, Fence, LeaseName, Message, Release, Renew, ReplicaId, ResourceName, Retry, Scope, Stale,
@@ -10,15 +10,7 @@ use leasehold_core::{
     handoff::{HandoffId, Step},
     schedule::{Definition, Slot, SlotId, SlotOutcome, Timetable},
 };
-use std::{
-    fmt,
-    future::poll_fn,
-    ops::Deref,
-    panic::{AssertUnwindSafe, catch_unwind},
-    pin::Pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, future::poll_fn, ops::Deref, pin::Pin, sync::Arc, time::Duration};
 use tracing::{Id, Instrument, Span};
 
 /// Users filter logs by it, so it does not follow the path of this module.
@@ -31,11 +23,6 @@ macro_rules! warn { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::warn!
 macro_rules! warn_or_count { ($($said:tt)*) => { catch_subscriber_panic(|| log_or_count!(warn, target: TARGET, $($said)*)).unwrap_or_default() } }
 macro_rules! debug_span { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::debug_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
 macro_rules! info_span { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::info_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
-
-/// Runs `report`. `None` if a subscriber panicked.
-pub(crate) fn catch_subscriber_panic<T>(report: impl FnOnce() -> T) -> Option<T> {
-    catch_unwind(AssertUnwindSafe(report)).ok()
-}
 
 /// Converts between `tracing` spans and the W3C `traceparent` strings in messages and records.
 ///

@@ -1,6 +1,6 @@
 //! Logs one line when the shards of this replica change, in place of several for each shard.
 
-use crate::observe::telemetry::catch_subscriber_panic;
+use crate::observe::subscriber::catch_subscriber_panic;
 use leasehold_core::{
     LeaseName, ReplicaId,
     sync::{AbortOnDrop, lock},

@@ -3,11 +3,14 @@
 //! Each member campaigns for that lease, ahead of all other candidates, and its shards run only while a member holds it. So the store
 //! excludes the other program, whatever its release, and that program needs no change.
 
-use super::{layout::Names, message::GroupMsg};
+use super::{
+    layout::Names,
+    message::{GroupMsg, Holder},
+};
 use crate::{
     client::handle::StoreHandle, election::Pacer, lease_options::LeaseOptions, node::Node, presence::Share,
 };
-use leasehold_core::{LeaseState, ReplicaId, Scope, StoreError, sync::AbortOnDrop};
+use leasehold_core::{LeaseState, Scope, StoreError, sync::AbortOnDrop};
 use ractor::ActorRef;
 use std::time::Duration;
 use tokio::{
@@ -17,15 +20,6 @@ use tokio::{
 
 /// The shortest time between two reads of the lease. Its changes come in bursts.
 const PAUSE: Duration = Duration::from_millis(50);
-
-/// Who has the lease.
-pub(super) enum Holder {
-    /// A member has it until this time at least.
-    Member(Instant),
-    /// A replica that is no member.
-    Stranger(ReplicaId),
-    Nobody,
-}
 
 pub(super) struct Guard {
     names: Names,

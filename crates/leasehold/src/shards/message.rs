@@ -1,9 +1,9 @@
 //! The messages to the actor of a group.
 
-use super::guard::Holder;
 use crate::{election::Position, stopped::Stopped};
-use leasehold_core::{Candidacy, LeaseName, LeaseRecord};
+use leasehold_core::{Candidacy, LeaseName, LeaseRecord, ReplicaId};
 use std::{collections::BTreeSet, time::Duration};
+use tokio::time::Instant;
 
 pub(super) enum GroupMsg {
     Roster(Vec<Candidacy>),
@@ -33,4 +33,13 @@ pub(super) enum News {
     /// A move has ended; with the reason if it failed.
     Moved(Result<(), String>),
     Stopped(Stopped),
+}
+
+/// Who has the lease of the group's name.
+pub(super) enum Holder {
+    /// A member has it until this time at least.
+    Member(Instant),
+    /// A replica that is no member.
+    Stranger(ReplicaId),
+    Nobody,
 }

@@ -203,3 +203,19 @@ pub(super) fn time(ms: Option<i64>) -> Markup {
 pub(super) fn duration(ms: u64) -> String {
     Vec::from_iter(table::length(ms).split(' ').take(2)).join(" ")
 }
+
+/// The form that limits the page at `path` to some keys. It keeps the other `parameters`.
+pub(super) fn key_filter(path: &str, parameters: &[(&str, &str)], prefix: &str) -> Markup {
+    html! {
+        div.filter {
+            form role="search" action=(path) {
+                @for (name, value) in parameters { input type="hidden" name=(name) value=(value); }
+                label { "Keys that begin with " input name="prefix" value=(prefix); }
+                button { "Filter" }
+            }
+            @if !prefix.is_empty() {
+                p { "The lists and commands below leave other keys out. " a href=(href(path, parameters)) { "Show all" } }
+            }
+        }
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! The verbs call the failures of one cause a group. On these pages, a group is one of shards.
 
-use super::{Query, kinds};
+use super::Query;
 use crate::verbs::ui::{
     Console,
     command::{self, Commands},
@@ -133,7 +133,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     };
     let commands = Commands::of_database(&console.sources);
     let selection = options(Some(id), prefix);
-    page.add(kinds::key_filter("/cause", &[("kind", kind), ("id", id)], prefix));
+    page.add(html::key_filter("/cause", &[("kind", kind), ("id", id)], prefix));
     let Some(cause) = failures.groups.first() else {
         page.add(html! {
             p { "No work of " (html::link("/kind", kind)) " was found that fails with this cause." }

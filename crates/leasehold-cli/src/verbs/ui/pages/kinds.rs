@@ -117,7 +117,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     );
     let commands = Commands::of_database(sources);
     page.add(summary(&kinds, ""));
-    page.add(key_filter("/kind", &[("name", name), ("order", order_name)], prefix));
+    page.add(html::key_filter("/kind", &[("name", name), ("order", order_name)], prefix));
     page.add_section("Failures by cause", &failures, |failures| {
         causes::of_kind(name, prefix, failures, &commands)
     });
@@ -125,22 +125,6 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     page.add(html::section("Dead letters", &dead_letters(name, prefix, &dead, &commands)));
     page.add(html::section("Keys", &key_list(name, prefix, &keys)));
     Ok(page)
-}
-
-/// The form that limits the page at `path` to some keys. It keeps the other `parameters`.
-pub(super) fn key_filter(path: &str, parameters: &[(&str, &str)], prefix: &str) -> Markup {
-    html! {
-        div.filter {
-            form role="search" action=(path) {
-                @for (name, value) in parameters { input type="hidden" name=(name) value=(value); }
-                label { "Keys that begin with " input name="prefix" value=(prefix); }
-                button { "Filter" }
-            }
-            @if !prefix.is_empty() {
-                p { "The lists and commands below leave other keys out. " a href=(html::href(path, parameters)) { "Show all" } }
-            }
-        }
-    }
 }
 
 fn dead_letters(kind: &str, prefix: &str, dead: &[Message], commands: &Commands) -> Markup {
