@@ -32,11 +32,12 @@ jobs:
       - name: Check the release, and package the crates
         run: cargo xtask release
       - run: cargo build --locked --release --package leasehold-cli
+      - run: cargo xtask notices > target/release/THIRD-PARTY-NOTICES
       - name: Collect the files
         run: |
           mkdir target/dist
           cp target/consumer/package/*.crate target/dist
-          tar -czf "target/dist/leasehold-$GITHUB_REF_NAME-$(uname -m)-linux.tar.gz" LICENSE-* -C target/release leasehold
+          tar -czf "target/dist/leasehold-$GITHUB_REF_NAME-$(uname -m)-linux.tar.gz" LICENSE-* -C target/release leasehold THIRD-PARTY-NOTICES
           cd target/dist
           sha256sum -- *.crate *.tar.gz > SHA256SUMS
       - uses: actions/upload-artifact@v6

@@ -13,9 +13,10 @@ use crate::{step, tools};
 const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
 
 /// Cheap and frequent failures come first.
-const STEPS: [Step; 10] = [
+const STEPS: [Step; 11] = [
     ("merges", merges),
     ("fmt", fmt),
+    ("circles", crate::circles::check),
     ("unified", crate::features::check),
     ("clippy", clippy),
     ("rustdoc", rustdoc),

@@ -2,9 +2,11 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `check` | the gate of every change: unfinished merges, format, shared features, lints, docs, released names, dependencies, book, links, snapshots |
+//! | `check` | the gate of every change: unfinished merges, format, imports, shared features, lints, docs, released names, dependencies, book, links, snapshots |
 //! | `release` | the gate of a release: features, macOS, compatibility, packages, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
+//! | `circles` | a step of `check`: circles of imports between modules |
+//! | `notices` | the licences of the dependencies, for the archive and the image |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
 //! | `macos` | a step of `release`: the code for macOS, checked by the compiler |
 //! | `compat` | the comparison with earlier releases |
@@ -24,11 +26,13 @@ mod bench;
 mod book;
 mod chaos;
 mod check;
+mod circles;
 mod compat;
 mod features;
 mod fix;
 mod gate;
 mod macos;
+mod notices;
 mod package;
 mod release;
 mod results;
@@ -56,7 +60,7 @@ Usage: cargo xtask <VERB>
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
-                  merges fmt unified clippy rustdoc api deny book links snapshots
+                  merges fmt circles unified clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
                   features macos semver package extended postgres faults
   fix             format, and apply the lint fixes a machine can make
@@ -67,6 +71,7 @@ Usage: cargo xtask <VERB>
   bench [PART…]   measure, print the tables, and keep them in docs/performance.md; takes about 40 minutes for all parts
   bench --compare [PART…]
                   measure the last release and this one in turn, and print them side by side; by default calls and messages
+  notices         print the licences of the crates in the program, for its archive and its image
   help            this text
 
 If LEASEHOLD_RESULTS names a file, each test and step is added to it with its time, and what has passed there is left out.
@@ -80,6 +85,7 @@ fn main() -> ExitCode {
     };
     let done = match (verb, rest) {
         ("check", steps) => check::run(steps),
+        ("notices", []) => notices::print().map(|()| true),
         ("fix", []) => fix::run(),
         ("release", steps) => release::run(steps),
         ("test", [flag, selection @ ..]) if flag == "--extended" => test::run(Tier::Extended, selection),

@@ -98,15 +98,26 @@ fn git_url() -> Result<String> {
 /// The README's manifest that depends on `library`, with that from `source`, and the program that follows it.
 fn readme_blocks(library: &str, source: &str) -> Result<(String, String)> {
     let readme = fs::read_to_string(crate::root().join("README.md"))?;
-    let path = format!("path = \"../leasehold/crates/{library}\"");
     // The first line of a block is its language.
     let mut blocks = readme.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
-    let manifest = blocks.find(|(language, text)| *language == "toml" && text.contains(&path));
-    let (_, manifest) = manifest.with_context(|| format!("no manifest of the README has {path}"))?;
+    let manifest = blocks.find_map(|(language, text)| match language {
+        "toml" => with_source(text, library, source),
+        _ => None,
+    });
+    let manifest = manifest.with_context(|| format!("no manifest of the README depends on {library}"))?;
     let program = blocks.next().filter(|(language, _)| language.starts_with("rust"));
     let (_, program) =
-        program.with_context(|| format!("no program follows the README's manifest with {path}"))?;
-    Ok((manifest.replace(&path, source), program.to_owned()))
+        program.with_context(|| format!("no program follows the README's manifest with {library}"))?;
+    Ok((manifest, program.to_owned()))
+}
+
+/// Puts `source` in place of the path or the version of `library`, which must come first in its line.
+fn with_source(manifest: &str, library: &str, source: &str) -> Option<String> {
+    let line = manifest.lines().find(|line| line.starts_with(&format!("{library} = ")))?;
+    let (before, rest) = line.split_once('"')?;
+    let (_, after) = rest.split_once('"')?;
+    let closing = if before.contains('{') { "" } else { " }" };
+    Some(manifest.replace(line, &format!("{library} = {{ {source}{closing}{after}")))
 }
 
 /// Makes a project of the README's program for `library`, with that from `source`.
@@ -204,6 +215,18 @@ mod tests {
             let (manifest, program) = readme_blocks(library, "version = \"1\"").unwrap();
             assert!(!manifest.contains("path ="), "{manifest}");
             assert!(program.contains(first_use) && program.contains("fn main"), "{program}");
+        }
+    }
+
+    #[test]
+    fn a_dependency_of_the_readme_may_have_a_path_or_a_version() {
+        for (line, wanted) in [
+            (r#"a = "0.1""#, Some("a = { SOURCE }")),
+            (r#"a = { path = "../a" }"#, Some("a = { SOURCE }")),
+            (r#"a = { version = "0.1", features = ["b"] }"#, Some(r#"a = { SOURCE, features = ["b"] }"#)),
+            (r#"a-b = "0.1""#, None),
+        ] {
+            assert_eq!(with_source(line, "a", "SOURCE").as_deref(), wanted);
         }
     }
 }
