@@ -13,9 +13,9 @@ use crate::step;
 const COMPARED_PARTS: [&str; 5] =
     ["entities-throughput", "messages-transfers", "messages-delivery", "snapshot", "services"];
 /// The arguments of cargo that build the benchmarks.
-pub(crate) const BUILD: [&str; 6] = ["build", "--profile", "measured", "--locked", "-p", "leasehold-bench"];
+const BUILD: [&str; 6] = ["build", "--profile", "measured", "--locked", "-p", "leasehold-bench"];
 /// The program that they build, below the folder of cargo's products.
-pub(crate) const PROGRAM: &str = "measured/leasehold-bench";
+const PROGRAM: &str = "measured/leasehold-bench";
 
 /// A row that the benchmarks have printed.
 #[derive(Debug, PartialEq)]
@@ -44,7 +44,7 @@ pub(crate) fn run(parts: &[String]) -> Result<bool> {
 /// As for [`run`], and when the git history lacks the release.
 pub(crate) fn compare(parts: &[String]) -> Result<bool> {
     crate::servers::ready()?;
-    let released = crate::compat::released_benchmarks()?;
+    let released = crate::compat::released_benchmarks(&BUILD)?.join(PROGRAM);
     step::run(step::cargo().args(BUILD))?;
     let current = crate::target().join(PROGRAM);
     let mut parts: Vec<&str> = parts.iter().map(String::as_str).collect();

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use release::{LAST, OLDEST_IN_A_FLEET, WITHOUT_HISTORIES, WITHOUT_MESSAGES};
+use release::{LAST, OLDEST_IN_A_FLEET, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES};
 
 /// The step `api` of `check`, once the documentation is built.
 pub(crate) fn api() -> Result<()> {
@@ -31,6 +31,7 @@ pub(crate) fn semver() -> Result<&'static str> {
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     for (variable, release) in [
         ("LEASEHOLD_RELEASED", LAST),
+        ("LEASEHOLD_RELEASED_DD4909C", WITH_PACKS),
         ("LEASEHOLD_RELEASED_7C64444", WITHOUT_HISTORIES),
         ("LEASEHOLD_RELEASED_DCC7307", WITHOUT_MESSAGES),
         ("LEASEHOLD_RELEASED_393A635", OLDEST_IN_A_FLEET),
@@ -42,17 +43,15 @@ pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Builds the benchmarks of the last release, and returns their program.
-pub(crate) fn released_benchmarks() -> Result<PathBuf> {
+/// Builds the benchmarks of the last release with these arguments of cargo, and returns the folder of the products.
+pub(crate) fn released_benchmarks(build: &[&str]) -> Result<PathBuf> {
     ensure!(LAST.is_in_history(), "the git history is missing; use a full clone, or `git fetch --unshallow`");
     let source = LAST.source()?;
     let products = source.join("target");
     // Both releases must have the same profile.
     let config = crate::root().join(".cargo/config.toml");
-    crate::step::run(
-        release::cargo(&source, &products).args(crate::bench::BUILD).arg("--config").arg(config),
-    )?;
-    Ok(products.join(crate::bench::PROGRAM))
+    crate::step::run(release::cargo(&source, &products).args(build).arg("--config").arg(config))?;
+    Ok(products)
 }
 
 fn with_history(step: fn() -> Result<()>) -> Result<&'static str> {

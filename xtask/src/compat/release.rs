@@ -29,11 +29,21 @@ const HISTORIES: (&str, &str) = (
     "crates/leasehold-entity/tests/it/released/history_program.rs",
     "crates/leasehold-entity/examples/histories.rs",
 );
+const CHANGES: (&str, &str) = (
+    "crates/leasehold-entity/tests/it/released/change_program.rs",
+    "crates/leasehold-entity/examples/changes.rs",
+);
 
 pub(super) const LAST: Release = Release {
+    commit: "427325e3136540d36f13d85669c61b774f6b3d36",
+    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
+    added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
+};
+/// Only its replicas pack receipts on PostgreSQL, and mark the ids of their calls.
+pub(super) const WITH_PACKS: Release = Release {
     commit: "dd4909c065fd8b61ac6ea894aa53e1dd89a3d685",
-    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories",
-    added: &[ENTITIES, MESSAGES, HISTORIES],
+    targets: "--example=entities --example=histories",
+    added: &[ENTITIES, HISTORIES],
 };
 /// Only its replicas send messages by the earlier functions of PostgreSQL, which an upgrade must keep.
 pub(super) const WITHOUT_HISTORIES: Release = Release {

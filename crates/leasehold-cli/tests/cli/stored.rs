@@ -17,6 +17,8 @@ const WITH_HISTORY: &str = "dcc7307";
 const WITH_JOB_VERSIONS: &str = "7c64444";
 /// It adds the causes of quarantines, and long turns.
 const WITH_CAUSES: &str = "dd4909c";
+/// It adds the announcement of a drain.
+const WITH_DRAINS: &str = "427325e";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -97,10 +99,10 @@ fn assert_whole(url: &str, release: &str, store: &str) {
             |at| output(&mut on(url, &["slot", "nightly", "--at", at, "--ttl=60s", "--", "echo", "ran"])).1;
         assert_eq!([slot("2020-03-01T02:00Z"), slot("2020-03-02T02:00Z")], ["", "ran\n"]);
     }
-    if [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES].contains(&release) {
+    if [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS].contains(&release) {
         assert_group_and_semaphore_are_whole(url, &then);
     }
-    if [WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES].contains(&release) {
+    if [WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS].contains(&release) {
         // The ledger is written again, and keeps what it had.
         done(url, &["slot", "failing", "--at=2020-03-02T02:00Z", "--attempts=2", "--ttl=60s", "--", "true"]);
         let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);

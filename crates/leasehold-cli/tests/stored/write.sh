@@ -8,6 +8,7 @@ trap 'rm -r "$dir"' EXIT
 
 has_groups() { [[ $("$program" elect --help) == *--shards* ]]; }
 has_history() { [[ $("$program" slot --help) == *--keep-stderr* ]]; }
+has_drains() { [[ $("$program" elect --help) == *--drain* ]]; }
 has_console() { "$program" ui --help &>/dev/null; }
 
 # Waits until the status of a name has this text.
@@ -86,6 +87,15 @@ if has_console; then
   await feeds '"cause":"shards fail'
   sqlite3 "$dir/quarantine.db" "SELECT collection, name, item, value FROM entry
     WHERE name = 'feeds/members' OR name LIKE 'quarantine~%' ORDER BY 1, 2, 4" >quarantine.txt
+  kill $(jobs -p) && wait
+fi
+
+# The announcement of a drain, which tells `handoff` how long to wait.
+if has_drains; then
+  export LEASEHOLD_STORE=sqlite:$dir/drain.db
+  "$program" elect slow --drain 1h --grace 2s --replica draining -- sleep 1000 &
+  await slow '"replica":"draining"'
+  until sqlite3 "$dir/drain.db" "SELECT name, value FROM entry WHERE name LIKE 'drain~%'" | grep . >drain.txt; do sleep 0.1; done
   kill $(jobs -p) && wait
 fi
 

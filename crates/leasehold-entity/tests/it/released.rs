@@ -5,20 +5,24 @@
 //! | `program` | a replica that takes orders. It is built with the libraries of either version |
 //! | `mail_program` | the same with messages, timers and tasks, which came with 0.1.5 |
 //! | `history_program` | the same with histories, which came with 0.1.6 |
-//! | `stored`, `stored_mail`, `stored_history` | the recorded databases |
+//! | `change_program` | the same with bulk sends and a group that replaces another, as of 0.1.7 |
+//! | `stored`, `stored_mail`, `stored_history`, `stored_change` | the recorded databases |
 //! | `revisions` | which tables are refused, also after a restore; installations over those of an earlier and of a later release |
 //! | `ownership`, `replication` | what an upgrade keeps: owners, rights, and a logical replication |
-//! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of 0.1.6 |
+//! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of later releases |
 //! | `fleet` | a rolling upgrade and its rollback; one from 0.1.4 with transfers by message |
 //! | `fleet_mail` | one in which both versions have messages, timers and tasks |
 //! | `fleet_history` | one in which both versions keep histories, and pass the ids of calls on |
+//! | `fleet_change` | one in which a group of either version replaces a group of the other |
 //!
 //! `tests/stored/write.sh` makes the recordings.
 
 mod calls;
+mod change_program;
 #[path = "../../../leasehold-service/tests/it/formats/conversation.rs"]
 mod conversation;
 mod fleet;
+mod fleet_change;
 mod fleet_history;
 mod fleet_mail;
 mod history_program;
@@ -29,6 +33,7 @@ mod progress;
 mod replication;
 mod revisions;
 mod stored;
+mod stored_change;
 mod stored_history;
 mod stored_mail;
 mod streams;
@@ -49,14 +54,17 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The folders of the recordings: 0.1.4, 0.1.5, and 0.1.6.
+/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, and 0.1.7.
 const WITHOUT_MESSAGES: &str = "dcc7307";
 const WITH_MESSAGES: &str = "7c64444";
 const WITH_HISTORIES: &str = "dd4909c";
+const WITH_BULK_SENDS: &str = "427325e";
 /// The variables in which `cargo xtask release` names a program of a release.
 const LAST: &str = "LEASEHOLD_RELEASED";
+const LAST_WITH_PACKS: &str = "LEASEHOLD_RELEASED_DD4909C";
 const LAST_WITHOUT_HISTORIES: &str = "LEASEHOLD_RELEASED_7C64444";
 const LAST_WITHOUT_MESSAGES: &str = "LEASEHOLD_RELEASED_DCC7307";
+const CHANGE_ROLE: &str = "released::role_of_change_program";
 const HISTORY_ROLE: &str = "released::role_of_history_program";
 const MAIL_ROLE: &str = "released::role_of_mail_program";
 const ROLE: &str = "released::role_of_program";
@@ -98,7 +106,15 @@ fn role_of_history_program() {
     }
 }
 
-/// The test's side of a [`program`], a [`mail_program`] or a [`history_program`].
+#[test]
+#[ignore = "a process that other tests start"]
+fn role_of_change_program() {
+    if is_role(CHANGE_ROLE) {
+        change_program::main().unwrap();
+    }
+}
+
+/// The test's side of one of these programs.
 struct Replica(Process);
 
 impl Replica {

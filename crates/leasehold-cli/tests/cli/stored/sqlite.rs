@@ -27,7 +27,7 @@ fn an_hour_from_now() -> (String, i64) {
 
 #[test]
 fn layout_2_opens_whole() {
-    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES] {
+    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
     }
@@ -42,6 +42,16 @@ fn insert_live(db: &Connection, lines: &str) {
             "REPLACE INTO entry (collection, name, item, value, boot, until) VALUES (?, ?, ?, ?, ?, ?)";
         db.execute(insert, (parts[0], parts[1], parts[2], parts[3], &boot, until)).unwrap();
     }
+}
+
+#[test]
+fn a_drain_is_announced_as_a_release_did() {
+    let (_dir, db, url) = stored(WITH_DRAINS);
+    let words = ["elect", "slow", "--drain=1h", "--grace=2s", "--replica=draining", "--", "sleep", "100"];
+    let _draining = Running::start(on(&url, &words));
+    let recorded = fixture(WITH_DRAINS, "drain.txt");
+    let mut same = db.prepare("SELECT 1 FROM entry WHERE name || '|' || value = ?1").unwrap();
+    blocking_eventually("its entry is the recorded one", || same.exists([recorded.trim()]).unwrap());
 }
 
 #[test]

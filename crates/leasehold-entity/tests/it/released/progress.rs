@@ -1,4 +1,5 @@
-//! What came with release 0.1.6: the mark among the events of a key, which says that a task has started.
+//! What came with release 0.1.6: the mark among the events of a key, which says that a task has started. The recording of 0.1.7
+//! has the same conversation, with a subscription whose request stays open.
 //!
 //! `tests/stored/write.sh` builds this file with the libraries of a release, and runs [`main`].
 
@@ -97,16 +98,21 @@ pub(super) async fn main() {
     conversation::record::<Jobs>(&PathBuf::from(std::env::args().nth(1).unwrap())).await;
 }
 
-fn folder() -> &'static Path {
-    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/dd4909c").as_ref()
+fn folders() -> [PathBuf; 2] {
+    ["dd4909c", "427325e"]
+        .map(|release| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored").join(release))
 }
 
 #[tokio::test]
 async fn a_watch_of_the_release_gets_the_mark_that_it_knows() {
-    conversation::play_caller::<Jobs>(folder()).await;
+    for folder in folders() {
+        conversation::play_caller::<Jobs>(&folder).await;
+    }
 }
 
 #[tokio::test]
 async fn the_mark_of_an_owner_of_the_release_is_understood() {
-    conversation::play_leader::<Jobs>(folder()).await;
+    for folder in folders() {
+        conversation::play_leader::<Jobs>(&folder).await;
+    }
 }

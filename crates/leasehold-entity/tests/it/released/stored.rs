@@ -1,7 +1,8 @@
 //! The databases of the releases open whole, each with the leases that it kept too.
 
 use super::{
-    Replica, WITH_HISTORIES, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    Replica, WITH_BULK_SENDS, WITH_HISTORIES, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    stored_change::assert_bulk_sends_go_on,
     stored_history::assert_journals_go_on,
     stored_mail::{assert_another_store_is_refused, assert_mail_goes_on, pass_for_the_original},
     url_of,
@@ -79,10 +80,10 @@ async fn a_sqlite_file_with_messages_opens_whole_as_it_is_and_after_an_installat
 async fn a_sqlite_file_with_histories_opens_whole() {
     let (cluster, url) = sqlite_of(WITH_HISTORIES);
     pass_for_the_original(&cluster);
-    Box::pin(assert_journals_go_on(&cluster, &url)).await;
+    Box::pin(assert_journals_go_on(&cluster, &url, WITH_HISTORIES)).await;
 }
 
-/// Calls `check` after each way to install, and for the last release also for the schemas as it has left them. It gets the address of a
+/// Calls `check` after each way to install, and for a release since 0.1.6 also for the schemas as it has left them. It gets the address of a
 /// role that owns nothing, and has only the grants of the release.
 async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &str)) {
     let cluster = Cluster::postgres().await;
@@ -95,7 +96,7 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
     };
     let app = url_of(server, "app");
 
-    if release == WITH_HISTORIES {
+    if [WITH_HISTORIES, WITH_BULK_SENDS].contains(&release) {
         restore();
         // A program that calls this at each start goes on working without the right to change the schema.
         Storage::install(&app).await.unwrap();
@@ -132,9 +133,29 @@ async fn postgres_schemas_with_messages_open_whole_after_an_installation() {
 async fn postgres_schemas_with_histories_open_whole_as_they_are_and_after_an_installation() {
     with_each_installation(WITH_HISTORIES, async |cluster, url| {
         pass_for_the_original(cluster);
-        Box::pin(assert_journals_go_on(cluster, url)).await;
+        Box::pin(assert_journals_go_on(cluster, url, WITH_HISTORIES)).await;
         assert_mail_goes_on(cluster, url, WITH_HISTORIES).await;
         assert_whole(cluster, url).await;
     })
     .await;
+}
+
+async fn assert_revision_2_is_whole(cluster: &Cluster, url: &str) {
+    pass_for_the_original(cluster);
+    Box::pin(assert_journals_go_on(cluster, url, WITH_BULK_SENDS)).await;
+    assert_bulk_sends_go_on(cluster, url).await;
+    assert_mail_goes_on(cluster, url, WITH_BULK_SENDS).await;
+    assert_whole(cluster, url).await;
+}
+
+#[tokio::test]
+async fn a_sqlite_file_of_revision_2_opens_whole() {
+    let (cluster, url) = sqlite_of(WITH_BULK_SENDS);
+    assert_revision_2_is_whole(&cluster, &url).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn postgres_schemas_of_revision_2_open_whole_as_they_are_and_after_an_installation() {
+    with_each_installation(WITH_BULK_SENDS, assert_revision_2_is_whole).await;
 }

@@ -3,7 +3,7 @@
 //! `fill_journals` in `write.sh` has the orders that made the rows.
 
 use super::{
-    Replica,
+    Replica, WITH_HISTORIES,
     history_program::{Journal, Msg, SHARDS, entries},
 };
 use crate::cluster::{Cluster, Database};
@@ -22,7 +22,7 @@ const ALL: Selection<'_> = Selection { kind: "journal", key: None, id: None };
 const WAITING: &str = "SELECT count(*) FROM @message WHERE kind = 'journal' AND due_at IS NOT NULL";
 const OWNERS: &str = "SELECT era FROM @owner WHERE kind = 'journal' ORDER BY lease";
 
-pub(super) async fn assert_journals_go_on(cluster: &Cluster, url: &str) {
+pub(super) async fn assert_journals_go_on(cluster: &Cluster, url: &str, release: &str) {
     let is_postgres = matches!(cluster.database, Database::Postgres(_));
     let admin = Admin::open(url, false).await.unwrap();
     // Old marks are forgotten, and an old list of runs is not believed.
@@ -37,7 +37,9 @@ pub(super) async fn assert_journals_go_on(cluster: &Cluster, url: &str) {
     assert_numbers_go_on(cluster, &mut replica).await;
     assert_suspects_are_set_aside(cluster, &admin, &mut replica).await;
     if let Some(before) = eras {
-        assert_a_pack_answers_only_repetitions(cluster, url, &mut replica).await;
+        if release == WITH_HISTORIES {
+            assert_a_pack_answers_only_repetitions(cluster, url, &mut replica).await;
+        }
         let after = eras_of(cluster);
         assert!(before.iter().all(|era| *era > 0), "{before:?}");
         assert!(after.len() == 2 && after.iter().zip(&before).all(|(now, then)| now >= then), "{after:?}");

@@ -3,7 +3,7 @@
 //! The tests of `leasehold-entity` include this file, too. The scripts `write.sh` build it with the libraries of a release.
 
 use super::wire::{
-    Exchange, Peer, Seen, Server,
+    Exchange, Peer, Seen, Server, events,
     stream::{self, CALLS, Item},
 };
 use leasehold::{
@@ -112,7 +112,12 @@ pub(super) async fn play_caller<C: Conversation>(folder: &Path) -> C {
     let served = C::serve(&leader, &network).await;
     let (exchanges, opening, items) = recording(folder, process_in(&entries::<C>(&store).await));
     let (peer, mut subscriptions) = (Peer::connect(network.local_addr().unwrap()).await, Vec::new());
+    let mut open_subscriptions = Vec::new();
     for exchange in exchanges {
+        if exchange.is_open_subscription() {
+            open_subscriptions.push(events::play_caller(&peer, exchange).await);
+            continue;
+        }
         let answer = peer.send(&exchange.method, &exchange.request).await;
         if exchange.method.ends_with("/Subscribe") {
             // Its answer ends with the term.
@@ -124,6 +129,9 @@ pub(super) async fn play_caller<C: Conversation>(folder: &Path) -> C {
     let (shut_down, asked) = oneshot::channel();
     let call = async move {
         stream::play_caller(&peer, &opening, &items, || shut_down.send(()).unwrap()).await;
+        for subscription in open_subscriptions {
+            subscription.await.unwrap();
+        }
         for (exchange, answer) in subscriptions {
             exchange.assert_answered_by(answer).await;
         }

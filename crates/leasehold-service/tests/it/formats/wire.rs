@@ -1,6 +1,8 @@
 //! gRPC as plain HTTP/2. It uses none of the crate's own code, so a change there cannot change both sides at once.
 //! The tests of `leasehold-entity` include this file, too.
 
+#[path = "wire/events.rs"]
+pub(super) mod events;
 #[path = "wire/stream.rs"]
 pub(super) mod stream;
 
@@ -45,6 +47,10 @@ pub(super) struct Message {
 }
 
 impl Exchange {
+    pub(super) fn is_open_subscription(&self) -> bool {
+        self.request.headers.contains_key(events::FROM)
+    }
+
     pub(super) fn fence(&self) -> u64 {
         self.request.headers["leasehold-recipient-bin"]["fence"].as_u64().unwrap()
     }
@@ -190,7 +196,7 @@ impl Seen {
     }
 }
 
-/// A request for a stream of calls.
+/// A request whose body stays open.
 type Opened = (Request<RecvStream>, SendResponse<Bytes>);
 type Streams = mpsc::UnboundedReceiver<Opened>;
 
@@ -231,6 +237,9 @@ impl Server {
         self.serve(move |request, mut respond| {
             let (recorded, seen) = (recorded.clone(), seen.clone());
             tokio::spawn(async move {
+                if request.headers().contains_key(events::FROM) {
+                    return events::play_leader((request, respond), &recorded).await;
+                }
                 let (method, request) = read_request(request).await;
                 let known =
                     recorded.iter().find(|known| known.method == method && request.includes(&known.request));
@@ -254,6 +263,9 @@ impl Server {
         self.serve(move |request, mut respond| {
             let (leader, seen) = (leader.clone(), seen.clone());
             exchanges.0.lock().unwrap().push(tokio::spawn(async move {
+                if request.headers().contains_key(events::FROM) {
+                    return events::record((request, respond), leader).await;
+                }
                 let (method, request) = read_request(request).await;
                 let (parts, stream) = leader.send(&method, &request).await.into_parts();
                 // The caller may have left, but the whole answer is recorded.

@@ -10,6 +10,7 @@ use h2::{RecvStream, SendStream};
 use leasehold_testkit::steps::within;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 pub(crate) const CALLS: &str = "/leasehold.v1.Service/Calls";
 /// A body may have one run of this. A recording has only its length.
@@ -64,6 +65,16 @@ impl Item {
         TAGS[usize::from(self.tag) - 1]
     }
 
+    /// The receipt of this mark.
+    pub(super) fn receipt(self, arrival: Duration) -> Self {
+        Self { tag: RECEIPT, body: arrival.as_micros().to_string(), ..self }
+    }
+
+    /// The last batch of a term has its sequence number, and no event.
+    pub(super) fn is_last_batch(&self) -> bool {
+        self.name() == "reply" && self.body.len() == size_of::<u64>()
+    }
+
     const fn is_from_caller(&self) -> bool {
         self.by_caller || self.tag <= 4
     }
@@ -93,7 +104,7 @@ impl Item {
     }
 
     /// A gRPC message with this item alone.
-    fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let (mut body, mut item, mut message) = (Vec::new(), Vec::new(), vec![0]);
         if let Some(size) = self.size {
             item.put_u8(SIZE);
@@ -186,7 +197,7 @@ impl Pacing {
 }
 
 /// The items of one direction. They end when the stream ends or breaks.
-fn items(body: RecvStream) -> stream::BoxStream<'static, Item> {
+pub(super) fn items(body: RecvStream) -> stream::BoxStream<'static, Item> {
     let next = |(mut body, mut bytes, mut message): (RecvStream, BytesMut, Bytes)| async move {
         while message.is_empty() {
             let length = bytes.get(1..5).map(|mut length| length.get_u32() as usize);
@@ -204,7 +215,7 @@ fn items(body: RecvStream) -> stream::BoxStream<'static, Item> {
     stream::unfold((body, BytesMut::new(), Bytes::new()), next).boxed()
 }
 
-fn only_headers(headers: http::HeaderMap) -> Message {
+pub(super) fn only_headers(headers: http::HeaderMap) -> Message {
     Message { headers: decode(headers), ..Message::default() }
 }
 
