@@ -151,8 +151,9 @@ fill() {
     REPLICA=web-2 "$built/examples/entities"
   if has_messages; then fill_inboxes "$2" "$3"; fi
   sql "UPDATE @receipt SET expires_at = $3; UPDATE @alarm SET due_at = CASE key WHEN 'due' THEN $2 ELSE $3 END"
-  if has_histories; then fill_journals "$2" "$3"; fi
   if has_bulk_sends; then fill_tallies "$2"; fi
+  # These come last, because any later replica would sweep their tombstone.
+  if has_histories; then fill_journals "$2" "$3"; fi
 }
 
 fill "sqlite:$dir/app.db" 1577836800000 32503680000000
