@@ -2,7 +2,7 @@
 
 use crate::{
     log_or_count,
-    observe::{incidents::Incidents, telemetry},
+    observe::{incidents::Incidents, subscriber, telemetry},
 };
 use leasehold_core::{
     Claim, EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
@@ -329,7 +329,7 @@ impl Events {
         if is_quiet {
             let Event { lease, replica, what, .. } = event;
             let fence = event.fence.map(Fence::get);
-            telemetry::catch_subscriber_panic(
+            subscriber::catch_subscriber_panic(
                 || debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()),
             );
         }
@@ -354,7 +354,7 @@ impl Events {
 
     fn publish(&self, event: &Event, is_logged: bool) {
         if is_logged {
-            telemetry::catch_subscriber_panic(|| event.log(&self.incidents));
+            subscriber::catch_subscriber_panic(|| event.log(&self.incidents));
         }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.
