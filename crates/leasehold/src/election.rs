@@ -404,7 +404,9 @@ impl Electing {
         let owner = me.clone();
         let on_started =
             Callback::new(move |()| drop(owner.cast(ElectionMsg::Term(TermNews::Started(fence)))));
-        let leadership = Leadership::new(self.args.health.clone(), warmed, assumed_in, on_started);
+        let health = self.args.health.clone();
+        let on_need = Callback::new(move |check| health.need(check));
+        let leadership = Leadership::new(on_need, warmed, assumed_in, on_started);
         let work = WorkState::new(ctx.clock.clone(), ctx.app.clone(), Some(leadership));
         let term = Term::new(win.claim, Arc::new(work));
         let owner = me.clone();
@@ -417,7 +419,7 @@ impl Electing {
             remaining: win.remaining,
             owner: Callback::new(move |news| drop(owner.cast(ElectionMsg::Term(news)))),
         };
-        let holder = LeaseHolder { factory: self.args.factory.clone() };
+        let holder = LeaseHolder { factory: self.args.factory.clone(), health: self.args.health.clone() };
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
         self.start_preference_checks(me);

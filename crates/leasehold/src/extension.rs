@@ -6,12 +6,13 @@ mod plain;
 mod stop_request;
 
 pub use crate::{
-    health::{Health, Unfit, Witnesses},
+    health::{Health, Witnesses},
     observe::{
         incidents::Incidents,
         telemetry::{OwnedSpan, local_parent},
     },
     term::{Gate, Intercepted, panic_text},
+    unfit::Unfit,
 };
 pub use entities::{Handler, HandlerActor, Input};
 pub use plain::{Notices, Plain};
@@ -49,7 +50,7 @@ pub fn interrupted(term: &Term) {
 /// It has no effect on a lease that is held once.
 pub fn needs(term: &Term, check: watch::Receiver<Option<Unfit>>) {
     if let Some(leadership) = term.work.leadership() {
-        leadership.health.need(check);
+        leadership.on_need.call(check);
     }
 }
 

@@ -14,6 +14,7 @@ pub use witness::Witnesses;
 use crate::{
     handoff::{Asker, Progress},
     support::reply::Callback,
+    unfit::{Check, Unfit},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
@@ -40,17 +41,6 @@ const MAX_HANDOFFS: usize = 32;
 /// How long a replica that joins others waits to be reached by one. Those of release 0.1.4 may never try.
 pub(crate) const NEW_FOR: Duration = Duration::from_secs(20);
 
-/// Why a replica cannot do its work.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unfit {
-    /// The cause and its remedy, for people.
-    pub why: Arc<str>,
-    /// Ignored: every unfit replica declines handoffs.
-    pub is_certain: bool,
-}
-
-/// Says whether a replica is unfit, for as long as its sender exists.
-pub(crate) type Check = watch::Receiver<Option<Unfit>>;
 type Reach = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync;
 
 /// The fitness of this replica for one election, or for the elections of one group.

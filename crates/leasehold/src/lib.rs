@@ -85,6 +85,7 @@ pub mod shutdown;
 mod stopped;
 mod support;
 mod term;
+mod unfit;
 mod worker;
 
 #[doc(hidden)]

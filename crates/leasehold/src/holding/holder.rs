@@ -16,6 +16,7 @@ pub(crate) use term::HeldTerm;
 
 use crate::{
     handoff::Asker,
+    health::Health,
     holding::renewer::RenewerNews,
     support::{alarm::Alarm, reply::Callback, supervision::ended_child},
     worker::WorkerFactory,
@@ -64,6 +65,7 @@ impl ractor::Message for HolderMsg {}
 
 pub(crate) struct LeaseHolder {
     pub(crate) factory: Arc<dyn WorkerFactory>,
+    pub(crate) health: Health,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -79,6 +81,7 @@ impl Actor for LeaseHolder {
     ) -> Result<HeldTerm, ActorProcessingErr> {
         let me = Callback::new(move |msg| drop(me.cast(msg)));
         let mut term = HeldTerm::new(me.clone(), Alarm::calling(move || me.call(HolderMsg::Wake)), args);
+        term.health = Some(self.health.clone());
         term.watch();
         Ok(term)
     }

@@ -1,7 +1,7 @@
 //! What only the work of an election has: a handoff before it, an actor as its worker, and a service in front of that.
 
 use super::interception::Interceptor;
-use crate::{health::Health, support::reply::Callback};
+use crate::{support::reply::Callback, unfit::Check};
 use leasehold_core::{TraceContext, WorkEnd, sync::lock};
 use std::{
     any::Any,
@@ -16,7 +16,8 @@ use tracing::Span;
 pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
 
 pub(crate) struct Leadership {
-    pub(crate) health: Health,
+    /// Tells the election of something that its workers cannot do without.
+    pub(crate) on_need: Callback<Check>,
     /// The trace of the takeover. It is empty unless the term has begun by a handoff.
     pub(super) assumed_in: TraceContext,
     /// Tells the election that the worker can do its work from now on.
@@ -30,13 +31,13 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) const fn new(
-        health: Health,
+        on_need: Callback<Check>,
         warmed: Option<WarmUpOutput>,
         assumed_in: TraceContext,
         on_started: Callback<()>,
     ) -> Self {
         Self {
-            health,
+            on_need,
             assumed_in,
             on_started,
             interceptor: OnceLock::new(),

@@ -60,7 +60,7 @@ impl HeldTerm {
         self.observers.askers.push(asker);
         if self.end.phase() == Phase::Working && self.end.handoff().is_none() {
             let (leaves, latency) = (ask.otherwise == Otherwise::Leave, self.term.claim.latency());
-            let health = self.term.work.leadership().map(|leadership| &leadership.health);
+            let health = self.health.as_ref();
             let is_stuck = health.and_then(Health::unmet_need).is_some();
             self.probes = health.and_then(|health| Probes::new(health, ask.within));
             self.end = self.settings.term_end(self.claim(), latency, leaves, is_stuck);

@@ -4,7 +4,7 @@ use super::{HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Ob
 use crate::{
     client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
     context::Context,
-    health::Probes,
+    health::{Health, Probes},
     holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, RenewerNews, WorkerCell},
     observe::{
         event::{Happening, WorkerOutcome},
@@ -41,6 +41,8 @@ pub(crate) struct HeldTerm {
     is_watched: bool,
     /// Whether the handoff in progress asks no candidate.
     pub(super) skips_search: bool,
+    /// Set for the term of an election.
+    pub(super) health: Option<Health>,
     /// Set by each handoff of a service, whose successor must be reachable.
     pub(super) probes: Option<Arc<Probes>>,
     /// Set while a candidate is asked to take over. It finds out whether that one has left.
@@ -106,6 +108,7 @@ impl HeldTerm {
             alarm,
             is_watched: false,
             skips_search: false,
+            health: None,
             probes: None,
             candidate_check: None,
             ticket: None,
