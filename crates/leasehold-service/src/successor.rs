@@ -3,9 +3,10 @@
 //! While the former group has replicas, their refusal names the *successor*. After that, the roster `GROUP/successor` does. Both are
 //! only advice: the database decides which group can commit. Releases exchange both formats, so they never change.
 
-use crate::{NetworkError, Reason};
+use crate::{Network, NetworkError, Reason};
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry, StoreHandle,
+    extension::Ring,
     presence::Share,
     shards::Layout,
     store::{AttemptId, Candidacy, StoreError},
@@ -77,6 +78,17 @@ pub async fn fitness(store: &StoreHandle, group: &Layout) -> Result<Fitness, Sto
         Share::Draining => Fitness::Draining,
     });
     Ok(members.max().unwrap_or(Fitness::Absent))
+}
+
+/// The replicas of a group.
+pub async fn members(store: &StoreHandle, group: &Layout) -> Result<Vec<ReplicaId>, StoreError> {
+    let entries = store.candidates(&roster(group.name(), "members")).await?;
+    Ok(entries.into_iter().filter(|entry| Share::of(entry).is_some()).map(|entry| entry.replica).collect())
+}
+
+/// A ring in which this replica checks whether it reaches those of other groups.
+pub fn ring(network: &Network, node: &Node) -> Result<Ring, NetworkError> {
+    Ok(network.server(node)?.0.witnesses.ring())
 }
 
 /// Whether a group has replicas, whatever their [`fitness`].

@@ -6,7 +6,7 @@ mod plain;
 mod stop_request;
 
 pub use crate::{
-    health::{Health, Witnesses},
+    health::{Health, Ring, Witnesses},
     observe::{
         incidents::Incidents,
         telemetry::{OwnedSpan, local_parent},

@@ -8,8 +8,7 @@ mod probes;
 mod witness;
 
 pub(crate) use probes::Probes;
-pub(crate) use witness::Ring;
-pub use witness::Witnesses;
+pub use witness::{Ring, Witnesses};
 
 use crate::{
     handoff::{Asker, Progress},

@@ -247,7 +247,10 @@ fn operate(site: &Site) {
 fn the_kind_is_renamed_and_back(site: &Site) {
     let keys = site.text("entity list cart");
     site.fails("entity rename crat basket", 64, "no entities of the kind `crat`");
-    assert_eq!(site.json(&format!("entity rename cart basket --store {}", site.store))[0]["states"], keys.lines().count());
+    assert_eq!(
+        site.json(&format!("entity rename cart basket --store {}", site.store))[0]["states"],
+        keys.lines().count()
+    );
     assert_eq!(site.json("entity kinds"), [json!({ "kind": "basket", "group": "carts", "shards": 2 })]);
     assert_eq!(site.text("entity list basket"), keys);
     assert!(site.noted("entity rename basket cart", "not checked").ends_with("from `basket` to `cart`\n"));

@@ -209,6 +209,7 @@ impl<E: Entity> Host<E> {
         let services = Services {
             node: shards.node(),
             hints: extension::Hints::of(network),
+            rivals: extension::successor::ring(network, shards.node())?,
             is_new: applicant.is_new_kind,
             readiness: extension::Readiness::of(network),
             backend: storage.backend.clone(),

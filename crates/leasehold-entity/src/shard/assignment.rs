@@ -155,6 +155,20 @@ impl Kind {
         (theirs < ours).then_some(theirs)
     }
 
+    /// Lets the groups of a kind check whether they reach each other. The only replica of a group has no other witnesses.
+    async fn witness_rivals(&self, present: Option<&Layout>) {
+        let rivals: Vec<_> = match present {
+            Some(present) if *present != self.layout => vec![present.clone()],
+            _ => self.settings.replacing.iter().filter_map(|name| Layout::new(name, 1).ok()).collect(),
+        };
+        let mut replicas = Vec::new();
+        for group in &rivals {
+            let Ok(members) = successor::members(self.node.store_handle(), group).await else { return };
+            replicas.extend(members);
+        }
+        self.rivals.set(&self.replica, &replicas);
+    }
+
     /// The next check finds out whether this has worked.
     async fn take_back_from(&self, other: &Layout) -> bool {
         tracing::warn!(
@@ -224,6 +238,7 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
             }
         }
         formers.point_to(present, &kind).await;
+        kind.witness_rivals(present).await;
         neighbours.look_if_due(&kind).await;
     }
 }

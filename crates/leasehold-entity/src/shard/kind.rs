@@ -12,7 +12,11 @@ use crate::{
     database::messages::{Backlog, Message},
     lock,
 };
-use leasehold::{LeaseName, Node, ReplicaId, RosterEntry, extension::Instruments, shards::Layout};
+use leasehold::{
+    LeaseName, Node, ReplicaId, RosterEntry,
+    extension::{Instruments, Ring},
+    shards::Layout,
+};
 use leasehold_service::{
     Reason,
     extension::{Hints, Listening, Readiness, Unready},
@@ -57,6 +61,7 @@ impl Settings {
 pub(crate) struct Services<'a> {
     pub(crate) node: &'a Node,
     pub(crate) hints: Hints,
+    pub(crate) rivals: Ring,
     pub(crate) readiness: Readiness,
     pub(crate) is_new: bool,
     pub(crate) backend: Arc<Backend>,
@@ -77,6 +82,8 @@ pub(crate) struct Kind {
     pub(crate) places: Arc<TaskPlaces>,
     pub(super) replica: ReplicaId,
     pub(super) node: Node,
+    /// The replicas of the other groups that could serve this kind.
+    pub(super) rivals: Ring,
     hints: Hints,
     _listening: Listening,
     pub(super) probation: Probation,
@@ -103,7 +110,7 @@ impl Kind {
         layout: Layout,
         announced: [RosterEntry; 2],
     ) -> Arc<Self> {
-        let Services { node, hints, readiness, is_new, backend, probation, lease_store } = services;
+        let Services { node, hints, rivals, readiness, is_new, backend, probation, lease_store } = services;
         let due = Arc::<DueKeys>::default();
         let hinted = due.clone();
         let wake = move |keys, has_more| {
@@ -132,6 +139,7 @@ impl Kind {
             layout,
             due,
             hints,
+            rivals,
             probation,
             lease_store,
         })

@@ -45,10 +45,12 @@ struct Shared {
 }
 
 /// This replica's place in one ring, until it is dropped.
-pub(crate) struct Ring(Witnesses, u64);
+#[derive(Debug)]
+pub struct Ring(Witnesses, u64);
 
 impl Ring {
-    pub(crate) fn set<'a>(&self, me: &ReplicaId, members: impl IntoIterator<Item = &'a ReplicaId>) {
+    /// Replaces the members.
+    pub fn set<'a>(&self, me: &ReplicaId, members: impl IntoIterator<Item = &'a ReplicaId>) {
         let others: BTreeSet<_> =
             members.into_iter().filter(|id| *id != me).map(|id| (id < me, id)).collect();
         let next: Vec<_> = others.into_iter().take(FARTHEST).map(|(_, id)| id.clone()).collect();
@@ -89,7 +91,9 @@ impl Witnesses {
         }
     }
 
-    pub(crate) fn ring(&self) -> Ring {
+    /// A further ring, without members yet.
+    #[must_use]
+    pub fn ring(&self) -> Ring {
         Ring(self.clone(), seed::fresh())
     }
 
