@@ -115,6 +115,15 @@ pub enum FencedError {
         /// The lease that protects the resource.
         expected: LeaseName,
     },
+    /// The resource needs a token that only one holder has, but the writer [shares](Writer::is_shared) its term. Nothing was written.
+    #[error(
+        "the resource needs a token that only one holder has, but lease {lease} is held shared; nothing was written: hold it \
+         exclusively"
+    )]
+    Shared {
+        /// The lease.
+        lease: LeaseName,
+    },
 }
 
 impl FencedError {

@@ -36,6 +36,7 @@
 //!   successor uses the same key.
 //!
 //! # What is not guaranteed
+//! * A journal has one holder at a time. It refuses the term of a sharer, but cannot tell that a bare [`Fence`] is a sharer's.
 //! * Services forget keys, often after a day. A holder that takes over later than that would repeat the effect, so check the service first.
 //! * Requests of a former holder and of its successor may reach the service in any order. Finish a request before you send one that depends
 //!   on it.
@@ -85,9 +86,9 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// Opens the journal for the term of `writer`, and closes it for all earlier terms.
     ///
     /// # Errors
-    /// [`FencedError`]: `Unreadable` if the storage contains something else.
+    /// [`FencedError`]: `Unreadable` if the storage contains something else, and `Shared` for the term of a shared hold.
     pub async fn open(storage: S, mark: Mark, writer: &impl Writer) -> Result<Self, FencedError> {
-        mark.present(writer)?;
+        present_exclusive(&mark, writer)?;
         let content = storage.take_over(writer).await?;
         format::check(content.as_deref().unwrap_or_default())
             .map_err(|later| FencedError::unreadable(&mark, later))?;
@@ -113,7 +114,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// [`FencedError`]. After `Unknown`, the request may be in the journal: the next change removes it, but a holder that opens the journal
     /// earlier finds it.
     pub async fn note(&mut self, writer: &impl Writer, request: T) -> Result<Key, FencedError> {
-        let (fence, _) = self.mark.present(writer)?;
+        let fence = present_exclusive(&self.mark, writer)?;
         let entry = Entry { fence, sequence: self.pages.next, request, unknown: Map::new() };
         let key = entry.key(&self.mark);
         self.pages.next += 1;
@@ -131,7 +132,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// # Errors
     /// [`FencedError`]. The request may then be sent again, which has no further effect.
     pub async fn finish(&mut self, writer: &impl Writer, key: &Key) -> Result<(), FencedError> {
-        self.mark.present(writer)?;
+        present_exclusive(&self.mark, writer)?;
         self.pages.unfinished.retain(|entry| entry.key(&self.mark) != *key);
         self.storage.replace(writer, self.content()?).await
     }
@@ -139,6 +140,15 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     fn content(&self) -> Result<Vec<u8>, FencedError> {
         serde_json::to_vec(&self.pages).map_err(FencedError::failed)
     }
+}
+
+/// Sharers have one fence, so they would give different requests the same key, and overwrite each other's entries.
+fn present_exclusive(mark: &Mark, writer: &impl Writer) -> Result<Fence, FencedError> {
+    let (fence, _) = mark.present(writer)?;
+    if writer.is_shared() {
+        return Err(FencedError::Shared { lease: mark.lease.clone() });
+    }
+    Ok(fence)
 }
 
 impl<T> Entry<T> {

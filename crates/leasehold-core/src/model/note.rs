@@ -20,15 +20,25 @@ pub struct Note {
 
 /// The note is too large. It was not stored. The lease is not affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "a note of {size} bytes is too long; this store allows at most {most}: keep the state in the resource, and write \
-     only its location in the note"
-)]
 pub struct NoteTooLarge {
     /// Its size in bytes.
     pub size: usize,
     /// The largest size that the store of the lease takes.
     pub most: usize,
+}
+
+impl std::fmt::Display for NoteTooLarge {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { size, most } = self;
+        if *most == 0 {
+            return f.write_str("this term cannot leave a note: only the exclusive holder of a lease can");
+        }
+        write!(
+            f,
+            "a note of {size} bytes is too long; this store allows at most {most}: keep the state in the resource, and write \
+             only its location in the note"
+        )
+    }
 }
 
 impl Note {

@@ -80,7 +80,7 @@ impl Storage {
     /// # Errors
     /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fence token has claimed the
     /// checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`] if the checkpoint belongs to a lease of
-    /// this name in another store, or if the term is a place of a semaphore, which unrelated work gets in turn.
+    /// this name in another store, if the term is [shared](Term::is_shared), or if it is a place of a semaphore, which unrelated work gets in turn.
     /// [`StorageError::Database`] if a stop has ended the wait.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         self.claim_checkpoint(term, term.name().as_str().into()).await
@@ -101,6 +101,12 @@ impl Storage {
 
     async fn claim_checkpoint(&self, term: &Term, key: Arc<str>) -> Result<Checkpoint, StorageError> {
         self.require_writable()?;
+        if term.is_shared() {
+            return Err(StorageError::Config(format!(
+                "a checkpoint has one holder, but lease {} is held shared: use the term of an exclusive lease",
+                term.name()
+            )));
+        }
         extension::needs(term, self.backend.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let claimed = async {

@@ -23,6 +23,7 @@ on_both!(
     a_former_term_cannot_save_even_before_its_successor_has,
     a_second_claim_of_one_term_voids_the_first,
     a_value_that_cannot_be_stored_or_read_changes_nothing,
+    a_sharer_has_a_checkpoint_only_under_an_exclusive_name,
     a_place_of_a_semaphore_has_no_checkpoint_unless_an_earlier_release_made_one,
     checkpoints_are_named_read_reset_and_deleted_from_outside,
 );
@@ -126,6 +127,19 @@ async fn a_value_that_cannot_be_stored_or_read_changes_nothing(cluster: Cluster)
     );
     assert!(matches!(checkpoint.load::<String>(2), Err(StorageError::Unreadable(_))));
     assert_eq!((checkpoint.version(), checkpoint.load(2).unwrap()), (Some(2), Some(1.5)));
+}
+
+async fn a_sharer_has_a_checkpoint_only_under_an_exclusive_name(cluster: Cluster) {
+    let node = cluster.node("a").await;
+    let storage = cluster.storage().await;
+    let hold = node.lease("repo").shared().and("backup").ttl(TTL).hold_scoped(async |term| {
+        for claimed in [storage.checkpoint(&term).await, storage.named_checkpoint(&term, "files").await] {
+            assert!(matches!(claimed, Err(StorageError::Config(why)) if why.contains("repo is held shared")));
+        }
+        storage.checkpoint(&term.of("backup").unwrap()).await?.save(1, &7).await
+    });
+    Box::pin(hold).await.unwrap().output.unwrap();
+    assert_eq!(cluster.sql("SELECT key, state FROM @state"), "backup|7");
 }
 
 async fn a_place_of_a_semaphore_has_no_checkpoint_unless_an_earlier_release_made_one(cluster: Cluster) {

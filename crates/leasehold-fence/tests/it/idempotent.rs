@@ -154,3 +154,23 @@ async fn a_journal_in_a_file_or_an_object_passes_to_the_next_holder() {
     let object = leasehold_fence::object::Fenced::open(store, "journal", mark()).await.unwrap();
     leasehold_testkit::run_cases!(assert_taken_over(file), assert_taken_over(object));
 }
+
+#[tokio::test]
+async fn a_sharer_can_neither_open_nor_change_a_journal() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut journal = open(dir.path(), 1).await.unwrap();
+    let key = journal.note(&fence(1), "first".into()).await.unwrap();
+    let node = leasehold::Node::connect("memory:").await.unwrap();
+    let shared = node.lease(mark().lease).shared().hold_scoped(async |term| {
+        let file = file::Fenced::new(dir.path().join("journal"), mark())?;
+        Ok::<_, FencedError>([
+            Journal::<_, String>::open(file, mark(), &term).await.err(),
+            journal.note(&term.check()?, "second".into()).await.err(),
+            journal.finish(term.grant(), &key).await.err(),
+        ])
+    });
+    for refusal in Box::pin(shared).await.unwrap().output.unwrap() {
+        assert!(matches!(refusal, Some(FencedError::Shared { .. })), "{refusal:?}");
+    }
+    assert_eq!(open(dir.path(), 2).await.unwrap().unfinished(), [(key, "first".to_owned())]);
+}
