@@ -30,6 +30,20 @@ tests:
         eval_time: 12m
         exp_samples: []
 
+  - name: a writer that waits wakes nobody for as long as sharers hold its lease
+    interval: 15s
+    input_series:
+      - { series: 'leasehold_shared_holds{job="backup",instance="a",lease="l"}', values: "2x20 stale" }
+      - { series: 'leasehold_leader{job="backup",instance="b",lease="l",replica="b"}', values: "0x40" }
+      - { series: 'leasehold_trust_remaining_seconds{job="backup",instance="b",lease="l",replica="b"}', values: "0x40" }
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="LeaseholdNoLeader"}', value: 1 }]
+
   # The worst case for whoever counts leaders: a collector repeats the last values of a frozen one for 5 minutes.
   - name: a frozen leader whose last values are repeated does not count as a second one
     interval: 15s

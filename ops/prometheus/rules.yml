@@ -45,14 +45,17 @@ groups:
         # The second part: the lease has vanished within the last hour, and no target of its job is up. A pod that is evicted or
         # pending is no target at all. The third part is the same for pushed metrics, which have no `up`. Those also come from
         # commands that end on purpose, so only a lease that was there for half an hour counts.
+        # A lease that sharers hold has no leader, but is in use.
         expr: |
-          lease:leasehold_leaders:live == 0
-          or
-          (last_over_time(lease:leasehold_leaders:live[1h]) * 0 unless lease:leasehold_leaders:live)
-          and on (namespace, job) last_over_time(up[1h]) unless on (namespace, job) up == 1
-          or
-          (max_over_time(count_over_time(lease:leasehold_leaders:live[30m:1m])[1h:1m]) >= 30) * 0
-          unless lease:leasehold_leaders:live unless on (namespace, job) (up or leasehold_acquire_attempts_total)
+          (
+            lease:leasehold_leaders:live == 0
+            or
+            (last_over_time(lease:leasehold_leaders:live[1h]) * 0 unless lease:leasehold_leaders:live)
+            and on (namespace, job) last_over_time(up[1h]) unless on (namespace, job) up == 1
+            or
+            (max_over_time(count_over_time(lease:leasehold_leaders:live[30m:1m])[1h:1m]) >= 30) * 0
+            unless lease:leasehold_leaders:live unless on (namespace, job) (up or leasehold_acquire_attempts_total)
+          ) unless on (namespace, job, lease) leasehold_shared_holds
         for: 2m
         labels:
           severity: critical

@@ -11,6 +11,7 @@ use crate::{
     groups::{Counts, Groups},
     positions::Positions,
     schedules::{ScheduleGauges, Schedules},
+    shared_holds::SharedHolds,
 };
 use leasehold::store::Clock;
 use listeners::Listeners;
@@ -71,6 +72,7 @@ pub(crate) struct Catalogue {
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
+    pub(crate) shared_holds: SharedHolds,
     pub(crate) listeners: Listeners,
     pub(crate) reload_failed: ReloadFailed,
 }
@@ -188,6 +190,7 @@ impl Catalogue {
             backlogs: Backlogs::observe(meter, clock.clone(), backlogs::MESSAGES),
             tasks: Backlogs::observe(meter, clock.clone(), backlogs::TASKS),
             unserved: Backlogs::observe(meter, clock, backlogs::UNSERVED),
+            shared_holds: observe_shared_holds(meter),
             schedules: observe_schedules(meter),
             groups,
             listeners,
@@ -244,6 +247,17 @@ fn observe(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
             });
         })
         .build();
+}
+
+fn observe_shared_holds(meter: &Meter) -> SharedHolds {
+    let holds = SharedHolds::default();
+    let observed = holds.clone();
+    meter
+        .u64_observable_gauge("leasehold.shared.holds")
+        .with_description("The shared holds of this process that have the lease.")
+        .with_callback(move |gauge| observed.observe(gauge))
+        .build();
+    holds
 }
 
 fn observe_schedules(meter: &Meter) -> Schedules {

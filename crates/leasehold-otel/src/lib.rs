@@ -29,7 +29,8 @@
 //!
 //! # Map
 //! * [`Setup`]: what is exported, and where to. [`Telemetry`]: the guard that keeps telemetry running, and flushes it.
-//! * `catalogue`: all metrics. `meter`: updates them from events and measurements; `positions`: which replicas lead, computed
+//! * `catalogue`: all metrics. `meter`: updates them from events and measurements; `shared_holds`: counts sharers;
+//!   `positions`: which replicas lead, computed
 //!   at collection. `labels`: limits the number of names.
 //! * `install`: a subscriber with both layers and a log (feature `install`, on by default).
 //! * `propagator`: traces across processes. `layer`: spans for the exporter, refusals for a counter.
@@ -53,6 +54,7 @@ mod positions;
 mod propagator;
 mod schedules;
 mod setup;
+mod shared_holds;
 mod telemetry;
 
 pub use error::{InstallError, SetupError, Undelivered};

@@ -59,7 +59,11 @@ impl Meter {
             Happening::Acquired { predecessor, waited, trusted } => {
                 self.record_position(event, *trusted);
                 to.acquire_wait.record(waited.as_secs_f64(), std::slice::from_ref(&lease));
-                to.transitions.add(1, &[lease, KeyValue::new("cause", predecessor.end_reason().as_str())]);
+                // Each sharer is told the same predecessor, so one crash would count many times.
+                if !event.is_shared {
+                    to.transitions
+                        .add(1, &[lease, KeyValue::new("cause", predecessor.end_reason().as_str())]);
+                }
             }
             Happening::Renewed { remaining } => self.record_position(event, *remaining),
             Happening::Lost { cause } => {
@@ -95,6 +99,11 @@ impl Meter {
                 let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
                 to.acquire_attempts.add(1, &labels);
             }
+            // Sharers may have different ttls, and the alerts compare a lease with a single one.
+            Measurement::Renewal { lease, outcome, took, .. } if to.shared_holds.contains(lease) => {
+                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
+                to.renewal_duration.record(took.as_secs_f64(), &labels);
+            }
             Measurement::Renewal { lease, outcome, took, gap, ttl } => {
                 let group = to.groups.of(lease);
                 let lease = group.as_ref().unwrap_or(lease);
@@ -114,6 +123,9 @@ impl Meter {
                 self.positions.obstruct((lease, replica), *by);
             }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
+            &Measurement::SharedHolds { lease, change, .. } => {
+                to.shared_holds.add(lease, self.leases.own(lease.as_str()), change);
+            }
             &Measurement::Schedule {
                 schedule,
                 replica,
@@ -261,13 +273,18 @@ impl Meter {
 
     /// Records that a term is over. Its candidate may have left by then.
     fn on_term_ended(&self, event: &Event) {
-        if let Some(fence) = event.fence {
+        if let Some(fence) = event.fence
+            && !event.is_shared
+        {
             self.positions.set((&event.lease, &event.replica), fence.get(), Duration::ZERO);
         }
     }
 
-    /// Records which replica leads.
+    /// Records which replica leads. A sharer is neither a leader nor a candidate.
     fn record_position(&self, event: &Event, trusted: Duration) {
+        if event.is_shared {
+            return;
+        }
         let who = (&event.lease, &event.replica);
         let is_shard = self.catalogue.groups.of(&event.lease).is_some();
         let label = if is_shard { None } else { self.leases.own(event.lease.as_str()) };

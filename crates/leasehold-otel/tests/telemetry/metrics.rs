@@ -77,6 +77,7 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let schedule = node.schedule("tick", leasehold::schedule::AtLeastOnce::default()).every(TTL);
     let _schedule = schedule.run(|_| async { Ok::<_, leasehold::BoxError>(()) }).await.unwrap();
     let _shards = node.shards("feeds", 1).weight(0).lead(|_, _| async {}).await.unwrap();
+    let _sharer = tokio::spawn(node.lease("repo").shared().hold(|_| pending::<()>()));
     let service = leasehold::extension::Instruments::of(&node);
     service.call_ended(&lease, None, "ok", None, TTL);
     service.record(&leasehold::observe::Measurement::Gap { lease: &lease, cause: "lagged" });
@@ -147,6 +148,29 @@ async fn lag_is_told_by_runtime_and_calls_are_counted_in_line_and_by_the_reason_
     for labels in [[feed, overloaded], [feed, ("outcome", "ok")]] {
         assert_eq!(value(&text, "leasehold_call_duration_seconds_count", &labels), Some(1.0), "{text}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sharers_are_counted_and_leave_the_gauges_of_a_writer_alone() {
+    let rig = Rig::with_page();
+    let node = rig.node("a").await;
+    let hold = |lease: leasehold::Lease| tokio::spawn(lease.ttl(TTL).hold(|_| pending::<()>()));
+    let gauges = async || {
+        let text = rig.metrics_after(2 * TTL).await;
+        ["shared_holds", "leader", "fence", "ttl_seconds", "transitions_total"]
+            .map(|name| value(&text, &format!("leasehold_{name}"), &[("lease", "repo")]))
+    };
+    let first = hold(node.lease("repo").shared());
+    let second = hold(node.lease("backup").and_shared("repo"));
+    assert_eq!(gauges().await, [Some(2.0), None, None, None, None]);
+    assert_eq!(scrape(rig.page(), "/leader/repo").0, 503);
+
+    let _writer = hold(node.lease("repo"));
+    assert_eq!(gauges().await, [Some(2.0), Some(0.0), None, None, None]);
+    first.abort();
+    assert_eq!(gauges().await, [Some(1.0), Some(0.0), None, None, None]);
+    second.abort();
+    assert_eq!(gauges().await, [None, Some(1.0), Some(2.0), Some(1.0), Some(1.0)]);
 }
 
 fn has_metric(page: &str, metric: &str) -> bool {

@@ -9,7 +9,10 @@ use super::{
 use crate::{
     acquisition::{AcquireOptions, Win},
     holding::holder::{HolderArgs, Settings, TermReport},
-    observe::{measurement::Measurement, standing::StandingFeed},
+    observe::{
+        measurement::{Measurement, SharedHoldCount},
+        standing::StandingFeed,
+    },
     queue::{Access, LeaseChoice, Ticket},
     term::{SemaphorePlace, Term, WorkState},
 };
@@ -46,7 +49,9 @@ impl HoldTask {
             self.options.is_quiet,
         );
         let outcome = self.wait_and_hold(site).await;
-        self.record_leaving(&self.wanted.name);
+        if !self.access.is_shared() {
+            self.record_leaving(&self.wanted.name);
+        }
         outcome
     }
 
@@ -55,6 +60,7 @@ impl HoldTask {
         let waiting = Waiting::new(&mut self.inbox, &self.wanted, &self.options, self.access, self.priority);
         let won = Box::pin(waiting.acquire(&mut self.ticket)).await?;
         let name = self.wanted.places[won.place].clone();
+        let _count = self.access.is_shared().then(|| SharedHoldCount::new(&self.inbox.ctx.meters, &name));
 
         let mut holding = Box::new(Holding::new(&self.inbox, self.holder_args(won), self.ticket.take()));
         let report = holding.run(&mut self.inbox, site).await;

@@ -48,7 +48,7 @@ pub enum Measurement<'a> {
         took: Duration,
     },
     /// A replica no longer wants a lease, and does not hold it: its work is done, or its election has ended. Remove
-    /// the gauges for both.
+    /// the gauges for both. A shared hold reports [`SharedHolds`](Self::SharedHolds) instead.
     Left {
         /// The lease.
         lease: &'a LeaseName,
@@ -315,6 +315,14 @@ pub enum Measurement<'a> {
         /// `state`, `task`, or `message`, which includes timers and results.
         stored: &'static str,
     },
+    /// A shared hold has got its lease, or has ended. The changes add up to the sharers of this node.
+    #[non_exhaustive]
+    SharedHolds {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// 1 or -1.
+        change: i64,
+    },
 }
 
 // Released with these traits. The cause of a store's error lacks them, but can only be read.
@@ -339,6 +347,25 @@ impl Meters {
                 crate::observe::telemetry::meter_panicked(&measurement);
             }
         }
+    }
+}
+
+/// Counts one shared hold until it is dropped, so also if its task is killed.
+pub(crate) struct SharedHoldCount {
+    meters: Meters,
+    lease: LeaseName,
+}
+
+impl SharedHoldCount {
+    pub(crate) fn new(meters: &Meters, lease: &LeaseName) -> Self {
+        meters.record(&Measurement::SharedHolds { lease, change: 1 });
+        Self { meters: meters.clone(), lease: lease.clone() }
+    }
+}
+
+impl Drop for SharedHoldCount {
+    fn drop(&mut self) {
+        self.meters.record(&Measurement::SharedHolds { lease: &self.lease, change: -1 });
     }
 }
 
