@@ -1,17 +1,22 @@
 //! Leases and gates that the commands which started this program hold.
 //!
 //! A script under a lease may call another one that asks for the same lease. The inner wrapper would wait for its ancestor, and
-//! the ancestor for it. The nearest lease is in `LEASEHOLD_NAME`, and each wrapper passes the others on in `LEASEHOLD_OUTER`.
+//! the ancestor for it. The nearest leases are in `LEASEHOLD_NAME` and `LEASEHOLD_FENCES`, and each wrapper
+//! passes the others on in `LEASEHOLD_OUTER`.
 
 use crate::{child::Order, config, exit::Exit, say, session::Session};
-use leasehold::{Fence, LeaseName, store::ResourceName};
+use leasehold::{
+    Fence, LeaseName,
+    store::{Claim, ResourceName, Verb},
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::env;
+use std::{collections::BTreeMap, env};
 
 const VARIABLE: &str = "LEASEHOLD_OUTER";
 /// Only this many are passed on, the nearest ones, because a script may restart itself for ever under new leases.
-const MAX_DEPTH: usize = 32;
+/// It leaves room beside the 64 names of one hold.
+const MAX_LEASES: usize = 96;
 
 /// What an ancestor held when it started its command. The environment may outlive that, as in a daemon.
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -20,6 +25,8 @@ struct AncestorLease {
     store: String,
     lease: String,
     fence: u64,
+    #[serde(default)]
+    replica: String,
     /// The resource, if this is its gate and not the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     gate: Option<String>,
@@ -36,10 +43,21 @@ fn ancestor_leases() -> Vec<AncestorLease> {
     let nearest = || {
         let store = store_id(&config::anchored(&variable("LEASEHOLD_STORE")?));
         let fence = variable("LEASEHOLD_FENCE")?.parse().ok()?;
-        Some(AncestorLease { store, lease: variable("LEASEHOLD_NAME")?, fence, gate: None })
+        let replica = variable("LEASEHOLD_REPLICA").unwrap_or_default();
+        let fences = variable("LEASEHOLD_FENCES").and_then(|text| serde_json::from_str(&text).ok());
+        let mut fences: BTreeMap<String, u64> = fences.unwrap_or_default();
+        fences.insert(variable("LEASEHOLD_NAME")?, fence);
+        let held = move |(lease, fence)| AncestorLease {
+            store: store.clone(),
+            lease,
+            fence,
+            replica: replica.clone(),
+            gate: None,
+        };
+        Some(fences.into_iter().map(held))
     };
     let outer = variable(VARIABLE).and_then(|text| serde_json::from_str::<Vec<AncestorLease>>(&text).ok());
-    nearest().into_iter().chain(outer.unwrap_or_default()).take(MAX_DEPTH).collect()
+    nearest().into_iter().flatten().chain(outer.unwrap_or_default()).take(MAX_LEASES).collect()
 }
 
 fn with_variable(order: Order, held: &[AncestorLease]) -> Order {
@@ -64,7 +82,11 @@ pub(crate) fn pass_on_gate(
 ) -> Order {
     let (store, gate) = (store_id(&session.url), Some(resource.as_str().to_owned()));
     let mut held = ancestor_leases();
-    held.insert(0, AncestorLease { store, lease: lease.as_str().to_owned(), fence: fence.get(), gate });
+    let replica = session.replica.as_str().to_owned();
+    held.insert(
+        0,
+        AncestorLease { store, lease: lease.as_str().to_owned(), fence: fence.get(), replica, gate },
+    );
     with_variable(order, &held)
 }
 
@@ -79,11 +101,19 @@ pub(crate) fn entered_gate(session: &Session, resource: &ResourceName, lease: &L
     of_lease(session, lease).iter().any(|held| held.gate.as_deref() == Some(resource.as_str()))
 }
 
-/// The fence under which an ancestor still holds a lease.
-async fn holder(session: &Session, name: &LeaseName) -> Option<Fence> {
-    let held = Some(of_lease(session, name)).filter(|held| !held.is_empty())?;
-    let fence = session.handle.inspect(name).await.ok()?.claim()?.fence;
-    held.iter().any(|held| held.gate.is_none() && held.fence == fence.get()).then_some(fence)
+/// The claim under which an ancestor still holds a lease.
+async fn holder(session: &Session, name: &LeaseName) -> Option<Claim> {
+    let mut held = Some(of_lease(session, name)).filter(|held| !held.is_empty())?;
+    let claim = session.handle.inspect(name).await.ok()?.claim()?.clone();
+    held.retain(|held| held.gate.is_none() && held.fence == claim.fence.get());
+    if claim.replica.is_shared() {
+        // The term may go on after the ancestor has left it.
+        let sharers = session.handle.ask(Verb::Inspect, || session.store.sharers(name)).await.ok()??;
+        held.retain(|held| {
+            sharers.has_more || sharers.seats.iter().any(|seat| seat.as_str() == held.replica)
+        });
+    }
+    (!held.is_empty()).then_some(claim)
 }
 
 /// Refuses to wait for any one of these leases if ancestors hold all of them.
@@ -94,14 +124,19 @@ pub(crate) async fn refuse_deadlock(
 ) -> Result<(), Exit> {
     let mut held = Vec::new();
     for name in names {
-        let Some(fence) = holder(session, &name).await else { return Ok(()) };
-        held.push((name, fence));
+        let Some(claim) = holder(session, &name).await else { return Ok(()) };
+        held.push(claim);
     }
-    let Some((name, fence)) = held.first() else { return Ok(()) };
+    let Some(Claim { name, fence, replica, .. }) = held.first() else { return Ok(()) };
     let others = if held.len() > 1 { ", as are all other places" } else { "" };
+    let why = if replica.is_shared() {
+        "and a shared hold cannot be nested or upgraded"
+    } else {
+        "so this one would wait forever"
+    };
     say::note(format_args!(
-        "lease {name} is held, under fence {fence}, by the command that started this one{others}, so this one would wait \
-         forever: run the inner command without leasehold, or under another name"
+        "lease {name} is held, under fence {fence}, by the command that started this one{others}, {why}: \
+         run the inner command without leasehold, or under another name"
     ));
     Err(Exit::NotAcquired(conflict_exit_code))
 }

@@ -13,6 +13,7 @@ mod schedule;
 mod scheduling;
 mod selection;
 mod sharding;
+mod sharing;
 mod ui;
 mod verbs;
 mod waiting;
@@ -26,6 +27,7 @@ pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};
 pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
 pub use selection::{Filter, Repair};
 pub use sharding::Sharding;
+pub use sharing::Sharing;
 pub use ui::{TraceUrl, Ui};
 pub use verbs::{
     Cron, Doctor, Elect, Fence, FenceCheck, Handoff, List, Pause, Prune, Release, Resume, Run, Slot, Verb,
@@ -191,6 +193,8 @@ fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(),
         "on_failure",
         "name",
         "names",
+        "and",
+        "and_shared",
         "retired",
         "starting_with",
         "what",

@@ -21,9 +21,10 @@ use crate::{
 };
 use drain::CommandDrain;
 use futures_util::future::OptionFuture;
-use leasehold::{Term, WorkEnd};
+use leasehold::{LeaseName, Term, WorkEnd};
 use rustix::process::Signal;
 use std::{
+    collections::BTreeMap,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -47,6 +48,8 @@ pub(crate) struct Duty {
     pub(crate) is_slot: bool,
     /// Its shard, and the number of shards.
     pub(crate) shard: Option<(u32, u32)>,
+    /// The further leases of its hold.
+    pub(crate) other_leases: Vec<LeaseName>,
     /// Applies to the command of a slot.
     pub(crate) output: Output,
     pub(crate) passing: Passing,
@@ -122,7 +125,7 @@ impl Duty {
         let drain = self.drain.as_ref().map(Drain::of_command);
         let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
         if let Some(signal) = signals.pending_end().or_else(|| is_stopping.then_some(Signal::TERM)) {
-            term.pass_on();
+            self.terms(term).for_each(|term| term.pass_on());
             return DutyEnd::Signalled(signal);
         }
         let turn = tokio::select! {
@@ -193,7 +196,9 @@ impl Duty {
             None => WorkEnd::Failed,
         };
         term.work_ended(end);
-        self.events.note_end(term.name(), end.as_str(), Some(ended.status));
+        for term in self.terms(term) {
+            self.events.note_end(term.name(), end.as_str(), Some(ended.status));
+        }
         if let Some(notes) = &notes {
             notes.hand_on(term).await;
         }
@@ -210,6 +215,12 @@ impl Duty {
                 on_request: was_requested(ended.status, passed, child.had_terminal()),
             },
         }
+    }
+
+    /// The term of each lease of the hold.
+    fn terms(&self, term: &Term) -> impl Iterator<Item = Term> {
+        let others = self.other_leases.iter().filter(|name| *name != term.name());
+        std::iter::once(term.clone()).chain(others.filter_map(|name| term.of(name)))
     }
 
     /// Completes when the command must be ended.
@@ -233,6 +244,9 @@ impl Duty {
     }
 
     async fn open_notes(&self, term: &Term, keeper: &Keeper) -> Option<Notes> {
+        if term.is_shared() {
+            return None;
+        }
         // We would read a file that the other user can replace by a link to any of ours.
         if self.command.other_user().is_some() {
             return None;
@@ -249,13 +263,17 @@ impl Duty {
     }
 
     fn on_not_started(&self, term: &Term) {
-        self.events.note_end(term.name(), "not-started", None);
-        term.pass_on();
+        for term in self.terms(term) {
+            self.events.note_end(term.name(), "not-started", None);
+            term.pass_on();
+        }
     }
 
     fn give_up(&self, term: &Term, by: &str, reason: String) -> StopReason {
         let event = Event::Quiescing { by: by.to_owned(), reason: reason.clone() };
-        self.events.put(term.name(), Some(term.fence()), &event);
+        for term in self.terms(term) {
+            self.events.put_of(&term, &event);
+        }
         StopReason::GaveUp(reason)
     }
 
@@ -264,12 +282,20 @@ impl Duty {
         // The address may have a password, which is not for other users.
         let order =
             if order.other_user().is_none() { order.with("LEASEHOLD_STORE", &*self.url) } else { order };
-        let order = order
+        let mut order = order
             .with("LEASEHOLD_NAME", term.name().as_str())
             .with("LEASEHOLD_FENCE", term.fence().to_string())
             .with("LEASEHOLD_REPLICA", term.replica().as_str())
             .with("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
             .with("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
+        if term.is_shared() {
+            order = order.with("LEASEHOLD_SHARED", "1");
+        }
+        if !self.other_leases.is_empty() {
+            let fences = self.terms(term).map(|term| (term.name().as_str().to_owned(), term.fence().get()));
+            order =
+                order.with("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
+        }
         let order = match self.shard {
             Some((shard, count)) => {
                 order.with("LEASEHOLD_SHARD", shard.to_string()).with("LEASEHOLD_SHARDS", count.to_string())

@@ -9,7 +9,7 @@ pub use event::{Event, Past};
 
 use crate::{background_writer::BackgroundWriter, child::ChildStatus, log::Level};
 use jiff::Timestamp;
-use leasehold::{Fence, LeaseName, ReplicaId, observe::Happening, store::sync::lock};
+use leasehold::{Fence, LeaseName, ReplicaId, Term, observe::Happening, store::sync::lock};
 use rustix::io::Errno;
 use serde::Serialize;
 use std::{
@@ -54,6 +54,33 @@ struct Line<'a> {
     replica: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     fence: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    shared: bool,
+}
+
+impl<'a> Line<'a> {
+    fn new(
+        at: Timestamp,
+        lease: &LeaseName,
+        replica: Option<&ReplicaId>,
+        fence: Option<Fence>,
+        event: &'a Event,
+    ) -> Self {
+        Self {
+            at: format!("{at:.3}"),
+            event,
+            heir: if let Event::Released { successor } = event { successor.as_deref() } else { None },
+            lease: lease.to_string(),
+            replica: replica.map(ToString::to_string),
+            fence: fence.map(Fence::get),
+            shared: replica.is_some_and(ReplicaId::is_shared),
+        }
+    }
+
+    fn text(&self) -> String {
+        // Serializing strings and numbers cannot fail.
+        serde_json::to_string(self).map_or_else(|_| String::new(), |json| crate::escape::line(&json) + "\n")
+    }
 }
 
 /// The outcome and the exit status of a command.
@@ -78,7 +105,12 @@ impl Events {
 
     /// Writes an event of this replica that happens now.
     pub fn put(&self, lease: &LeaseName, fence: Option<Fence>, event: &Event) {
-        self.write(Timestamp::now(), lease, fence, event);
+        self.write(Timestamp::now(), lease, fence, false, event);
+    }
+
+    /// Writes an event of a term that happens now.
+    pub(crate) fn put_of(&self, term: &Term, event: &Event) {
+        self.write(Timestamp::now(), term.name(), Some(term.fence()), term.is_shared(), event);
     }
 
     /// Writes an event of the library.
@@ -98,7 +130,7 @@ impl Events {
         }
         // A clock beyond the year 9999 is no reason to lose the event.
         let at = Timestamp::try_from(observed.at).unwrap_or(Timestamp::MAX);
-        self.write(at, &observed.lease, observed.fence, &event);
+        self.write(at, &observed.lease, observed.fence, observed.is_shared, &event);
     }
 
     /// Records how the command ended, for the next `worker-ended` event.
@@ -119,9 +151,10 @@ impl Events {
         })
     }
 
-    fn write(&self, at: Timestamp, lease: &LeaseName, fence: Option<Fence>, event: &Event) {
+    fn write(&self, at: Timestamp, lease: &LeaseName, fence: Option<Fence>, shared: bool, event: &Event) {
         if let Some(writer) = &self.writer {
-            writer.put(line(at, lease, Some(&self.replica), fence, event).into_bytes());
+            let line = Line { shared, ..Line::new(at, lease, Some(&self.replica), fence, event) };
+            writer.put(line.text().into_bytes());
         }
     }
 }
@@ -135,11 +168,7 @@ pub fn line(
     fence: Option<Fence>,
     event: &Event,
 ) -> String {
-    let (lease, replica) = (lease.to_string(), replica.map(ToString::to_string));
-    let heir = if let Event::Released { successor } = event { successor.as_deref() } else { None };
-    let line = Line { at: format!("{at:.3}"), event, heir, lease, replica, fence: fence.map(Fence::get) };
-    // Serializing strings and numbers cannot fail.
-    serde_json::to_string(&line).map_or_else(|_| String::new(), |json| crate::escape::line(&json) + "\n")
+    Line::new(at, lease, replica, fence, event).text()
 }
 
 #[cfg(test)]

@@ -211,6 +211,7 @@ impl Drop for Command {
             KeyValue::new("fence", i64::try_from(term.fence().get()).unwrap_or(i64::MAX)),
             KeyValue::new("process.executable.name", program),
         ];
+        attributes.extend(term.is_shared().then(|| KeyValue::new("shared", true)));
         let error_type = match self.end {
             Outcome::Exited(status) => {
                 attributes.push(KeyValue::new("process.exit.code", i64::from(status.code())));

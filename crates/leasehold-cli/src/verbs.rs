@@ -100,6 +100,7 @@ fn duty(
         at_most_for: None,
         is_slot: false,
         shard: None,
+        other_leases: Vec::new(),
         output: Output::default(),
         passing,
         reaper: reaper.clone(),

@@ -25,6 +25,7 @@ pub struct Order {
     program: OsString,
     arguments: Vec<OsString>,
     own: Vec<(&'static str, OsString)>,
+    unset: Vec<&'static str>,
     shared: Option<Variables>,
     /// What it reads instead of our standard input.
     input: Option<Arc<str>>,
@@ -48,6 +49,7 @@ impl Order {
             program,
             arguments,
             own: Vec::new(),
+            unset: Vec::new(),
             shared: None,
             input: None,
             inherits: false,
@@ -69,6 +71,12 @@ impl Order {
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
         self.own.push((name, value.into()));
+        self
+    }
+
+    /// Keeps the command from inheriting a variable.
+    pub(crate) fn without(mut self, name: &'static str) -> Self {
+        self.unset.push(name);
         self
     }
 
@@ -199,6 +207,9 @@ impl Order {
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
+        for name in &self.unset {
+            command.env_remove(name);
+        }
         if self.output_to_stderr {
             command.stdout(io::stderr());
         }

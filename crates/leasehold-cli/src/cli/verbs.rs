@@ -1,8 +1,8 @@
 //! The commands and their arguments.
 
 use super::{
-    Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Ui, Waiting,
-    When, duration,
+    Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Sharing, Ui,
+    Waiting, When, duration,
 };
 use crate::exit;
 use clap::{Args, Subcommand};
@@ -24,7 +24,7 @@ pub enum Verb {
     ///
     /// leasehold cannot end processes that leave the group: a daemon, `setsid`, `docker run -d`, `systemctl start`. They
     /// keep running without the lease, so run them in the foreground.
-    #[command(after_help = exit::OF_RUN, after_long_help = long(exit::OF_RUN))]
+    #[command(after_help = exit::OF_RUN, after_long_help = format!("{ENVIRONMENT}\n{ENVIRONMENT_OF_RUN}\n\n{}", exit::OF_RUN))]
     Run(Run),
     /// Run a command whenever this replica is the leader, until a signal ends it.
     ///
@@ -84,7 +84,7 @@ pub enum Verb {
     /// command left. To end a term by force, use `release`.
     #[command(after_help = exit::OF_HANDOFF)]
     Handoff(Handoff),
-    /// End the current claim by force. The next term is told about it.
+    /// End the current claim by force, or those of all sharers. The next term is told about it.
     #[command(after_help = exit::OF_CHANGES)]
     Release(Release),
     /// Remove leases that were not used for long, and print their names.
@@ -182,6 +182,9 @@ pub struct Run {
     /// --limit holds the lease NAME itself, and does not count.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=i64::from(leasehold::Semaphore::MAX_LIMIT)))]
     pub limit: Option<u32>,
+    /// Its mode, and further leases.
+    #[command(flatten)]
+    pub sharing: Sharing,
     /// How the lease is held.
     #[command(flatten)]
     pub holding: Holding,
@@ -361,7 +364,7 @@ pub struct Prune {
 pub enum Fence {
     /// Accept a fence token for a resource, or refuse it if a higher one was accepted before.
     ///
-    /// With a command, other writers are kept out while it runs.
+    /// With a command, other writers are kept out while it runs. The sharers of one term pass together.
     #[command(after_help = exit::OF_FENCE_CHECK)]
     Check(FenceCheck),
 }
@@ -433,6 +436,11 @@ Environment of the command:
   LEASEHOLD_OUTER        under nested leases: the outer ones, for leasehold itself
   TRACEPARENT            with --otlp: the trace in which the lease was acquired
   TRACESTATE             the vendors' data of that trace";
+
+/// The additional variables for the command of `run`.
+const ENVIRONMENT_OF_RUN: &str =
+    "  LEASEHOLD_SHARED       1 if the lease in LEASEHOLD_NAME is shared; otherwise not set
+  LEASEHOLD_FENCES       with --and or --and-shared: a JSON object with the token of each lease";
 
 /// The additional variables for the command of a slot.
 const ENVIRONMENT_OF_SLOTS: &str =

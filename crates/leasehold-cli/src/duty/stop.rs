@@ -130,10 +130,10 @@ impl<'a> KillReport<'a> {
 impl Drop for KillReport<'_> {
     fn drop(&mut self) {
         let Some(term) = self.0 else { return };
-        let why = match term.check() {
-            Err(lost) if !lost.cause.is_voluntary() => "the lease was lost",
-            _ => "its time to stop was over",
+        let (name, why) = match term.check() {
+            Err(lost) if !lost.cause.is_voluntary() => (lost.name, "the lease was lost"),
+            _ => (term.name().clone(), "its time to stop was over"),
         };
-        say::note(format_args!("lease {}: the command was killed, because {why}", term.name()));
+        say::note(format_args!("lease {name}: the command was killed, because {why}"));
     }
 }

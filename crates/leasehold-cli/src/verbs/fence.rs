@@ -12,7 +12,7 @@ use crate::{
     signals::Signals,
     supervise::{Passing, Supervised, supervise},
 };
-use leasehold::store::{Admit, BootClock, Clock, GateGuard, Verb};
+use leasehold::store::{Admit, BootClock, Clock, GateGuard, Retry, Verb};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
@@ -37,7 +37,7 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
                 .with("LEASEHOLD_FENCE", check.token.to_string())
                 .with("LEASEHOLD_REPLICA", session.replica.as_str())
                 .with("LEASEHOLD_STORE", &*session.url);
-            behind_gate(&check, &session, &order, &reaper, &mut signals).await
+            behind_gate(&check, &session, order, &reaper, &mut signals).await
         }
     };
     if exit == Exit::Usage
@@ -69,11 +69,41 @@ async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
     })
 }
 
+struct EnteredGate {
+    guard: GateGuard,
+    /// Whether the token is that of sharers, who hold the gate together.
+    is_shared: bool,
+}
+
+/// `None` if it only tries, and the gate is held.
+async fn enter_gate(
+    check: &FenceCheck,
+    session: &Session,
+    only_tries: bool,
+) -> Result<Option<EnteredGate>, Admit> {
+    let FenceCheck { resource, lease, token, .. } = check;
+    let store = &session.store;
+    // The store is asked, because a token may come from another host, without its variables.
+    let is_shared = match store.sharers(lease).await {
+        Ok(sharers) => sharers.is_some_and(|sharers| sharers.fence == *token),
+        Err(error) if error.retry() == Retry::Soon => return Err(Admit::Refused(error)),
+        // An exclusive gate is always safe, and may not need the record of the lease.
+        Err(_) => false,
+    };
+    let guard = match (is_shared, only_tries) {
+        (true, true) => store.try_share_gate(resource, lease, *token).await?,
+        (true, false) => Some(store.share_gate(resource, lease, *token).await?),
+        (false, true) => store.try_gate(resource, lease, *token).await?,
+        (false, false) => Some(store.hold_gate(resource, lease, *token).await?),
+    };
+    Ok(guard.map(|guard| EnteredGate { guard, is_shared }))
+}
+
 /// Runs the command while holding the gate.
 async fn behind_gate(
     check: &FenceCheck,
     session: &Session,
-    order: &Order,
+    order: Order,
     reaper: &Reaper,
     signals: &mut Signals,
 ) -> Exit {
@@ -86,12 +116,7 @@ async fn behind_gate(
     };
     let is_nested = ancestor::entered_gate(session, &check.resource, &check.lease);
     let gate = {
-        let gate = async {
-            match check.try_once || is_nested {
-                true => session.store.try_gate(&check.resource, &check.lease, check.token).await,
-                false => session.store.hold_gate(&check.resource, &check.lease, check.token).await.map(Some),
-            }
-        };
+        let gate = enter_gate(check, session, check.try_once || is_nested);
         tokio::pin!(gate, too_late);
         let mut report_wait = pin!(report_wait(check));
         let mut is_unreported = true;
@@ -105,8 +130,8 @@ async fn behind_gate(
             }
         }
     };
-    let guard = match gate {
-        Ok(Some(guard)) => guard,
+    let EnteredGate { guard, is_shared } = match gate {
+        Ok(Some(entered)) => entered,
         Ok(None) if is_nested => {
             say::note(format_args!(
                 "the gate of resource {} is held by the command that started this one, so this one would wait forever: run the \
@@ -121,7 +146,10 @@ async fn behind_gate(
         }
         Err(refusal) => return report_refusal(check, session, &refusal),
     };
-    let exit = run(order, reaper, signals, &guard, check).await;
+    // The inherited variable may describe another lease of the same hold.
+    let order =
+        if is_shared { order.with("LEASEHOLD_SHARED", "1") } else { order.without("LEASEHOLD_SHARED") };
+    let exit = run(&order, reaper, signals, &guard, check).await;
     // Open the gate before exiting, since others wait for it. If the store does not answer, it expires.
     let within = OPEN_TIMEOUT.max(guard.trusted_until().since(BootClock.now()) / 3);
     if timeout(within, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {

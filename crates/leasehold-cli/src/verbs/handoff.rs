@@ -106,6 +106,11 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
+    if claim.replica.is_shared() {
+        let why = "a shared term cannot be handed over; to end it, stop the members that share it, which `status` lists";
+        say::note(format_args!("lease {}: {why}", handoff.name));
+        return Ok(start.report(Verdict::Kept, None, Some(why.into())));
+    }
     let within = match handoff.within {
         Some(within) => within,
         None => {

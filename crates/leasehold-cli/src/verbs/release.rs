@@ -25,8 +25,14 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
         Force::Forced { fence, replica } => {
             let by = session.replica.to_string();
             session.events.put(&name, Some(fence), &Event::Forced { by, reason });
-            say::out(&format!("lease {name}: the term of replica {replica} under fence {fence} was ended\n"))
-                .ok();
+            let ended = if replica.is_shared() {
+                format!(
+                    "the shared term under fence {fence} was ended; each sharer notices at its next renewal"
+                )
+            } else {
+                format!("the term of replica {replica} under fence {fence} was ended")
+            };
+            say::out(&format!("lease {name}: {ended}\n")).ok();
             Exit::Done
         }
         Force::Vacant => report_vacant(&name, &session).await,

@@ -15,8 +15,8 @@ use crate::{
     systemd,
 };
 use leasehold::{
-    Finished, HoldError, LeaseName,
-    store::{LeaseState, LostCause, Release, campaign::Defeat, campaign::Obstacle},
+    ConfigError, Finished, HoldError, LeaseName,
+    store::{Claim, LostCause, Release, campaign::Defeat, campaign::Obstacle},
 };
 use rustix::process::Signal;
 use std::{
@@ -30,9 +30,19 @@ use std::{
     time::Duration,
 };
 
+/// The limit of the library. It is checked here too, because wrong usage must not wait for a store.
+const MAX_NAMES: usize = 64;
+
 pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let Run { limit, holding, waiting, lost, command } = run;
+    let Run { limit, sharing, holding, waiting, lost, command } = run;
     let timing = timing(&holding)?;
+    let mut names = sharing.others();
+    names.insert(holding.name.clone());
+    let names = Vec::from_iter(names);
+    if names.len() > MAX_NAMES {
+        say::note(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
+        return Err(Exit::Usage);
+    }
     // Both listen from the start, so that no signal is lost between waiting and running.
     let (reaper, mut signals) = reaper_and_signals()?;
     let mut passed_on = Signals::listen().map_err(|_| Exit::Internal)?;
@@ -40,16 +50,26 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let begun = tokio::time::Instant::now();
     let session = Session::wait_for(common, store_wait, &mut signals).await?;
     let opened_in = begun.elapsed();
-    // A name that is too long for its places is refused by the semaphore.
-    let place = |place| LeaseName::new(format!("{}/place/{place}", holding.name)).ok();
-    let wanted =
-        limit.map_or_else(|| vec![holding.name.clone()], |limit| (0..limit).filter_map(place).collect());
-    let first = wanted.first().unwrap_or(&holding.name).clone();
-    if !waiting.try_once {
-        ancestor::refuse_deadlock(&session, wanted, waiting.conflict_exit_code).await?;
-    }
+    let awaited = if let Some(limit) = limit {
+        // A name that is too long for its places is refused by the semaphore.
+        let place = |place| LeaseName::new(format!("{}/place/{place}", holding.name)).ok();
+        if !waiting.try_once {
+            ancestor::refuse_deadlock(&session, (0..limit).filter_map(place), waiting.conflict_exit_code)
+                .await?;
+        }
+        Vec::from_iter(place(0))
+    } else {
+        // A nested sharer that only tries would succeed or fail by chance, depending on whether a writer waits.
+        if !waiting.try_once || sharing.shared || names.len() > 1 {
+            for name in &names {
+                ancestor::refuse_deadlock(&session, [name.clone()], waiting.conflict_exit_code).await?;
+            }
+        }
+        names.clone()
+    };
     let node = session.node(observed).await?;
     let mut duty = duty(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
+    duty.other_leases.extend(sharing.others());
 
     let working = Arc::new(AtomicBool::new(false));
     let begun = working.clone();
@@ -79,11 +99,11 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
                     .hold(|place, term| work(Some(place), term))
                     .await
             }
-            None => configured!(node.lease(&holding.name)).hold(|term| work(None, term)).await,
+            None => configured!(sharing.apply(node.lease(&holding.name))).hold(|term| work(None, term)).await,
         }
     };
     let held =
-        until_asked_to_end(held, &mut signals, &working, report_wait(&session, &first, &working)).await;
+        until_asked_to_end(held, &mut signals, &working, report_wait(&session, &awaited, &working)).await;
     // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
     closing::close(&node, &holding.name, opened_in).await;
     reaper.settle().await;
@@ -102,7 +122,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
-        Ok(held) => exit_status(&holding.name, held, &waiting, Exit::Lost(lost.lost_exit_code)),
+        Ok(held) => exit_status(&names, held, &waiting, Exit::Lost(lost.lost_exit_code)),
         Err(signal) => Exit::Signalled(signal.as_raw()),
     };
     session.finish();
@@ -135,26 +155,39 @@ async fn until_asked_to_end<T>(
 }
 
 /// After two seconds, reports the wait to systemd and to a terminal.
-async fn report_wait(session: &Session, name: &LeaseName, working: &AtomicBool) {
+async fn report_wait(session: &Session, names: &[LeaseName], working: &AtomicBool) {
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let Ok(record) = session.store.inspect(name).await else { return };
+    let Some(Claim { name, replica, fence, .. }) = blocking_claim(session, names).await else { return };
     if working.load(Ordering::Relaxed) {
         return;
     }
-    if let LeaseState::Held { claim, .. } = record.state {
-        systemd::ready(format!("waiting for lease {name}"));
-        if !std::io::stderr().is_terminal() {
-            return;
-        }
-        say::note(format_args!(
-            "waiting for lease {name}, which replica {} holds under fence {}",
-            claim.replica, claim.fence
-        ));
+    systemd::ready(format!("waiting for lease {name}"));
+    if std::io::stderr().is_terminal() {
+        let held_by =
+            if replica.is_shared() { "sharers hold".into() } else { format!("replica {replica} holds") };
+        say::note(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
     }
 }
 
+/// The claim on the first of these leases that this replica has not acquired yet.
+async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim> {
+    let (last, earlier) = names.split_last()?;
+    for name in earlier {
+        let claim = session.store.inspect(name).await.ok()?.claim()?.clone();
+        let is_ours = if claim.replica.is_shared() {
+            session.store.sharers(name).await.ok()??.seats.contains(&session.replica)
+        } else {
+            claim.replica == session.replica
+        };
+        if !is_ours {
+            return Some(claim);
+        }
+    }
+    session.store.inspect(last).await.ok()?.claim().cloned()
+}
+
 fn exit_status(
-    name: &LeaseName,
+    names: &[LeaseName],
     held: Result<Finished<DutyEnd>, HoldError>,
     waiting: &Waiting,
     lost: Exit,
@@ -169,7 +202,9 @@ fn exit_status(
             LostCause::LastCall => "",
             _ => "; its last actions may have happened without the lease",
         };
-        say::note(format_args!("lease {name} was lost before the command ended: {cause}{uncovered}"));
+        let which = if names.len() == 1 { "lease" } else { "one of the leases" };
+        let names = Vec::from_iter(names.iter().map(ToString::to_string)).join(", ");
+        say::note(format_args!("{which} {names} was lost before the command ended: {cause}{uncovered}"));
         return lost;
     }
     if let Some(Release::Refused(error) | Release::Unknown(error)) = &finished.release {

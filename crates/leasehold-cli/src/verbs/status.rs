@@ -5,6 +5,7 @@ pub(super) mod groups;
 pub(super) mod named;
 mod report;
 pub(super) mod schedules;
+pub(super) mod seats;
 pub(super) mod semaphores;
 pub(super) mod table;
 
@@ -20,6 +21,7 @@ use leasehold::{
     store::{Candidacy, LeaseRecord, LeaseState},
 };
 use report::Report;
+use seats::Seats;
 use serde::Serialize;
 
 /// One lease as `--json` shows it. Times are in milliseconds.
@@ -43,6 +45,9 @@ pub(crate) struct Row {
     pub(crate) held_for_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) crash_witness: bool,
+    /// Set if sharers hold it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) shared: Option<Seats>,
     pub(crate) predecessor: PreviousTerm,
     /// The candidates, in the order of their turns.
     pub(crate) candidates: Vec<Waiting>,
@@ -64,6 +69,14 @@ pub(crate) struct PreviousTerm {
 pub(crate) struct Waiting {
     pub(crate) replica: String,
     priority: i32,
+    mode: Mode,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Mode {
+    Exclusive,
+    Shared,
 }
 
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
@@ -94,6 +107,7 @@ impl Row {
             since: None,
             held_for_ms: None,
             crash_witness: false,
+            shared: record.claim().and_then(Seats::of),
             predecessor: PreviousTerm::of(&record.predecessor),
             candidates: candidates.iter().map(Waiting::of).collect(),
         };
@@ -120,11 +134,29 @@ impl Row {
         }
         row
     }
+
+    /// The state for people. For programs, a shared lease is `held` like any other.
+    pub(crate) const fn shown_state(&self) -> &'static str {
+        if self.shared.is_some() { "shared" } else { self.state }
+    }
+
+    /// The holder, the successor, or at most `limit` sharers.
+    pub(crate) fn holders(&self, limit: usize) -> Option<String> {
+        self.shared.as_ref().and_then(|seats| seats.text(limit)).or_else(|| self.replica.clone())
+    }
 }
 
 impl Waiting {
     fn of(candidacy: &Candidacy) -> Self {
-        Self { replica: candidacy.replica.to_string(), priority: candidacy.priority }
+        let mode = if candidacy.id.is_shared() { Mode::Shared } else { Mode::Exclusive };
+        Self { replica: candidacy.replica.to_string(), priority: candidacy.priority, mode }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        match self.mode {
+            Mode::Exclusive => self.replica.clone(),
+            Mode::Shared => format!("{} (shared)", self.replica),
+        }
     }
 }
 

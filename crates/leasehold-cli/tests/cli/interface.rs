@@ -86,7 +86,7 @@ fn offered() -> BTreeSet<String> {
     lines.extend(exits.map(|exit| format!("exit {exit:?} {}", exit.code())));
     lines.extend([Exit::Failing, Exit::Unknown].map(|exit| format!("exit {exit:?} {}", exit.code())));
     lines.extend([format!("exit NotAcquired {}", Exit::NOT_ACQUIRED), format!("exit Lost {}", Exit::LOST)]);
-    let (lease, replica) = ("job".try_into().unwrap(), "one".try_into().unwrap());
+    let (lease, replica) = ("job".try_into().unwrap(), leasehold::ReplicaId::shared());
     for event in every_event() {
         let line =
             events::line(jiff::Timestamp::UNIX_EPOCH, &lease, Some(&replica), 1_u64.try_into().ok(), &event);

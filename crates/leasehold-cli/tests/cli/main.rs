@@ -40,6 +40,7 @@ mod schedules;
 mod secrets;
 mod settings;
 mod shards;
+mod sharing;
 mod signals;
 mod site;
 mod starting;

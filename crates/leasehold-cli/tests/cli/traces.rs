@@ -47,6 +47,21 @@ fn named<'a>(spans: &'a [Span], name: &str) -> &'a Span {
 const ALL: [&str; 4] = ["command", "lease.acquire", "lease.release", "leasehold run"];
 
 #[test]
+fn several_names_have_sibling_spans_that_tell_their_mode() {
+    let store = Store::new();
+    let collector = Collector::start().unwrap();
+    assert_eq!(output(&mut traced(store.run(&["--shared", "--and=other"], "true"), &collector)).0, 0);
+    let names =
+        ["command", "lease.acquire", "lease.acquire", "lease.release", "lease.release", "leasehold run"];
+    let spans = whole(&collector, &names);
+    for span in spans.iter().filter(|span| span.name == "lease.acquire") {
+        assert_eq!(span.parent, named(&spans, "leasehold run").id);
+        assert_eq!(span.attributes.contains_key("shared"), span.attributes["lease"] == JOB, "{span:?}");
+    }
+    assert_eq!(named(&spans, "command").attributes["shared"], "true");
+}
+
+#[test]
 fn a_run_is_one_trace_however_it_ends() {
     // The run itself fails only if it cannot start the command.
     for (command, status, span, fault) in [

@@ -372,6 +372,17 @@ pub trait FenceChecks: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         self.hold_gate(resource, lease, fence)
     }
+
+    /// Like [`share_gate`](Self::share_gate), but `None` if the gate has holders that the caller cannot join. The default joins none.
+    #[doc(hidden)]
+    fn try_share_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
+        self.try_gate(resource, lease, fence)
+    }
 }
 
 /// All that leasehold asks of a store.

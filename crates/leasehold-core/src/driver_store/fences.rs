@@ -2,7 +2,7 @@
 
 use super::{
     DriverStore, Shared,
-    gate::{self, GateRefusal, Mode},
+    gate::{self, GateRefusal, IfHeld, Mode},
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
@@ -90,6 +90,7 @@ impl<D: Driver> Shared<D> {
         self: &Arc<Self>,
         presented: &FenceRequest<'_>,
         mode: Mode,
+        if_held: IfHeld,
     ) -> Result<GateGuard, Admit> {
         let failed = |error| self.failure_outcome::<Admit>(error, Verb::CheckFence, presented.lease);
         // Checks before waiting: a fence that is stale now stays stale.
@@ -109,7 +110,8 @@ impl<D: Driver> Shared<D> {
             {
                 admit().await?;
             }
-            let closed = gate::close(self.clone(), key.clone(), fence, mode).await.map_err(failed)?;
+            let closed =
+                gate::close(self.clone(), key.clone(), fence, mode, if_held).await.map_err(failed)?;
             let guard = closed.map_err(|barred| match barred {
                 GateRefusal::Stale(stale) => Admit::Stale(stale.logged(presented.resource)),
                 GateRefusal::Held => Admit::Accepted,
@@ -122,9 +124,21 @@ impl<D: Driver> Shared<D> {
             }
             Ok(guard)
         };
-        match mode {
-            Mode::Exclusive | Mode::Try => close.await,
-            Mode::Shared => self.gates.join(key.clone(), fence, close).await,
+        if mode == Mode::Shared && if_held == IfHeld::Wait {
+            self.gates.join(key.clone(), fence, close).await
+        } else {
+            close.await
+        }
+    }
+
+    async fn try_gate(
+        self: &Arc<Self>,
+        presented: FenceRequest<'_>,
+        mode: Mode,
+    ) -> Result<Option<GateGuard>, Admit> {
+        match self.enter_gate(&presented, mode, IfHeld::GiveUp).await {
+            Err(Admit::Accepted) => Ok(None),
+            passed => passed.map(Some),
         }
     }
 
@@ -155,7 +169,9 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         Box::pin(async move {
-            self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Exclusive).await
+            self.shared
+                .enter_gate(&FenceRequest { resource, lease, fence }, Mode::Exclusive, IfHeld::Wait)
+                .await
         })
     }
 
@@ -165,12 +181,16 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
-        Box::pin(async move {
-            match self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Try).await {
-                Err(Admit::Accepted) => Ok(None),
-                passed => passed.map(Some),
-            }
-        })
+        Box::pin(self.shared.try_gate(FenceRequest { resource, lease, fence }, Mode::Exclusive))
+    }
+
+    fn try_share_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
+        Box::pin(self.shared.try_gate(FenceRequest { resource, lease, fence }, Mode::Shared))
     }
 
     fn share_gate<'a>(
@@ -180,7 +200,7 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         Box::pin(async move {
-            self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Shared).await
+            self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Shared, IfHeld::Wait).await
         })
     }
 }

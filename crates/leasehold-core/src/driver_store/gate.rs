@@ -40,10 +40,15 @@ const MAX_HOLDERS: usize = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Exclusive,
-    /// Exclusive, without waiting for another holder.
-    Try,
     /// With other holders of the same fence.
     Shared,
+}
+
+/// What a caller does if the gate has holders that it cannot join.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfHeld {
+    Wait,
+    GiveUp,
 }
 
 /// Why a caller does not wait for a gate.
@@ -61,9 +66,10 @@ pub(super) async fn close<D: Driver>(
     mark: Key,
     fence: Fence,
     mode: Mode,
+    if_held: IfHeld,
 ) -> CloseResult<GateGuard> {
     let key = Key { collection: Collection::Gate, ..mark };
-    let holder = Holder { shared, key, id: AttemptId::random().to_hex(), fence, mode };
+    let holder = Holder { shared, key, id: AttemptId::random().to_hex(), fence, mode, if_held };
     let (wanted, closed) = oneshot::channel();
     // In a task of its own, so that the gate opens again even if the caller stops waiting.
     tokio::spawn(holder.run(wanted));
@@ -102,6 +108,7 @@ struct Holder<D> {
     id: String,
     fence: Fence,
     mode: Mode,
+    if_held: IfHeld,
 }
 
 impl<D: Driver> Holder<D> {
@@ -189,7 +196,7 @@ impl<D: Driver> Holder<D> {
                 (Some(gate), _) if self.holds(gate) => gate.value.clone(),
                 (Some(gate), _) => format!("{} {}", gate.value, self.id).into(),
                 (None, Mode::Shared) => format!("{} {}", self.fence, self.id).into(),
-                (None, Mode::Exclusive | Mode::Try) => self.id.as_str().into(),
+                (None, Mode::Exclusive) => self.id.as_str().into(),
             };
             let condition = found.take().map_or(Condition::Absent, |gate| gate.condition());
             let put = Swap::put(self.key.clone(), condition, value.clone(), Some(GATE_TTL));
@@ -209,7 +216,7 @@ impl<D: Driver> Holder<D> {
                         Some(highest) => {
                             return Ok(Err(GateRefusal::Stale(Stale { presented: self.fence, highest })));
                         }
-                        None if self.mode == Mode::Try => return Ok(Err(GateRefusal::Held)),
+                        None if self.if_held == IfHeld::GiveUp => return Ok(Err(GateRefusal::Held)),
                         None => failures = 0,
                     },
                     // Its last holder has just left.

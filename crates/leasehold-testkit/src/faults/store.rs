@@ -391,6 +391,19 @@ impl FenceChecks for FaultyStore {
         })
     }
 
+    fn try_share_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
+        Box::pin(async move {
+            let request = || self.store.try_share_gate(resource, lease, fence);
+            let failed = |error, perhaps| Err(gate_failed(error, perhaps));
+            self.around(Verb::CheckFence, Some(lease), request, failed).await.0
+        })
+    }
+
     fn try_gate<'a>(
         &'a self,
         resource: &'a ResourceName,

@@ -3,7 +3,7 @@
 use super::{
     Report, Row,
     groups::Group,
-    schedules,
+    schedules, seats,
     semaphores::{self, place},
 };
 use crate::{
@@ -85,8 +85,9 @@ impl Listing<'_> {
         lines.sort_by(|a, b| a.name.cmp(&b.name));
         for page in lines.chunks(PAGE) {
             self.read_rosters(page.iter().map(|record| record.name.clone()).collect()).await?;
-            let rows: Vec<_> =
+            let mut rows: Vec<_> =
                 page.iter().map(|record| Row::of(record, self.rosters.of(&record.name))).collect();
+            seats::read(&mut rows, &self.session.store).await.map_err(|error| store_failed(&error))?;
             self.report.print(rows).await?;
         }
         Ok(())

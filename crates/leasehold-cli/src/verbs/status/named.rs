@@ -1,6 +1,6 @@
 //! `status NAME…`. It reads leases by their names, because on several stores a listing by prefix goes through all names.
 
-use super::{Report, Row, groups::Group, schedules, semaphores};
+use super::{Report, Row, groups::Group, schedules, seats, semaphores};
 use crate::{
     exit::Exit,
     say,
@@ -60,6 +60,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
         let row = report.skip_damaged(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
         report.schedules.extend(row);
     }
+    seats::read(&mut rows, store).await.map_err(|error| store_failed(&error))?;
     report.print(rows).await
 }
 

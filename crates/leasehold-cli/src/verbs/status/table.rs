@@ -1,6 +1,6 @@
 //! `status` for people: one line a lease, in columns.
 
-use super::Row;
+use super::{Row, Waiting};
 use crate::escape;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
@@ -67,12 +67,12 @@ fn cells(row: &Row) -> [String; HEADINGS.len()] {
         (Some(fence), ..) => format!("{} {fence}", row.predecessor.past.fate),
         (None, ..) => "none".to_owned(),
     };
-    let waiting: Vec<_> = row.candidates.iter().map(|candidate| &*candidate.replica).collect();
+    let waiting: Vec<_> = row.candidates.iter().map(Waiting::text).collect();
     [
         row.lease.clone(),
-        row.state.to_owned(),
+        row.shown_state().to_owned(),
         row.fence.map_or_else(none, |fence| fence.to_string()),
-        row.replica.clone().unwrap_or_else(none),
+        row.holders(usize::MAX).unwrap_or_else(none),
         row.remaining_ms.map_or_else(none, length),
         row.held_for_ms.map_or_else(none, length),
         before,

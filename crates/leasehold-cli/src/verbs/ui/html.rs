@@ -159,7 +159,7 @@ pub(super) fn trouble(count: u64) -> Markup {
 
 pub(super) fn tone(word: &str) -> &'static str {
     match word.split(' ').next().unwrap_or_default() {
-        "held" | "active" | "ok" | "done" | "running" => "good",
+        "held" | "shared" | "active" | "ok" | "done" | "running" => "good",
         "crashed" | "expired" | "forced" | "failed" | "overdue" | "missed" | "ahead" | "quarantined"
         | "absent" | "dead" => "bad",
         "reserved" | "draining" | "paused" | "retrying" | "interrupted" => "warn",

@@ -4,7 +4,7 @@ use super::{Console, group_search::Progress, html, sources::Problem};
 use crate::verbs::status::{
     Row,
     groups::{self, Group},
-    named,
+    named, seats,
 };
 use futures_util::StreamExt;
 use leasehold::{
@@ -129,7 +129,9 @@ impl Listing {
         records.truncate(MAX_LEASES);
         let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
         let rosters = if names.is_empty() { Default::default() } else { store.rosters(&names).await? };
-        let leases = records.iter().map(|record| Row::of(record, rosters.of(&record.name))).collect();
+        let mut leases: Vec<_> =
+            records.iter().map(|record| Row::of(record, rosters.of(&record.name))).collect();
+        seats::read(&mut leases, &store).await?;
         let damaged = read.iter().filter_map(|read| read.as_ref().err()).map(ToString::to_string).collect();
         Ok(Self { leases, count, is_complete, grids, other_groups, search, damaged })
     }

@@ -32,6 +32,21 @@ fn a_lease_shows_its_holder_and_its_last_term_and_the_command_ends_the_term() {
 }
 
 #[test]
+fn a_shared_lease_shows_its_seats_and_the_modes_of_its_waiters_and_offers_no_handoff() {
+    let store = Store::new();
+    let _sharers = ["a", "b", "c", "d"].map(|replica| store.holder(&["--shared", "--replica", replica]));
+    let _writer = Running::start(store.run(&["--replica=w"], "true"));
+    store.wait_for_candidates(1);
+    let _late = Running::start(store.run(&["--replica=e", "--shared"], "true"));
+    store.wait_for_candidates(2);
+    let console = Console::start(&["--store", &store.url()]);
+    console.get("/").has(200, &["job shared a, b, c, and more 1 ", "w, e (shared)"]);
+    let page = console.get("/lease?name=job");
+    page.has(200, &["State shared Sharers a, b, c, d Token 1", "w, e (shared)", "End the term by force"]);
+    assert!(!page.text.contains("handoff"), "{}", page.text);
+}
+
+#[test]
 fn a_handoff_is_offered_only_where_it_can_work() {
     let (store, script) = (Store::new(), "echo held; exec sleep 1000");
     let _place = Running::until(store.with_script(&["run", "exports"], &["--limit=2"], script), "held");

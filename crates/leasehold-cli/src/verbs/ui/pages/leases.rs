@@ -2,7 +2,7 @@
 
 use super::Query;
 use crate::verbs::{
-    status::{Row, semaphores},
+    status::{Row, seats, semaphores},
     ui::{
         Console,
         command::Commands,
@@ -18,6 +18,8 @@ use maud::{Markup, html};
 /// The most candidates that are named in a table, and on the page of their lease.
 const FEW_CANDIDATES: usize = 3;
 const MAX_CANDIDATES: usize = 100;
+/// The most sharers that are named in a table.
+const FEW_SHARERS: usize = 3;
 
 pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
     let headings = ["Lease", "State", "Holder", "Token", "Held for", "Remaining", "Last term", "Candidates"];
@@ -43,8 +45,8 @@ pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
 /// The state, holder, token, age, remaining time and last term.
 pub(super) fn cells(lease: &Row) -> TableRow {
     row![
-        badge(lease.state),
-        or_none(lease.replica.as_ref()),
+        badge(lease.shown_state()),
+        or_none(lease.holders(FEW_SHARERS)),
         or_none(lease.fence),
         short(&or_none(lease.held_for_ms.map(duration))),
         short(&or_none(lease.remaining_ms.map(duration))),
@@ -64,7 +66,7 @@ fn last_term(row: &Row) -> Markup {
 
 fn candidates(row: &Row, limit: usize) -> String {
     let mut names =
-        Vec::from_iter(row.candidates.iter().take(limit).map(|waiting| html::text(&waiting.replica)));
+        Vec::from_iter(row.candidates.iter().take(limit).map(|waiting| html::text(&waiting.text())));
     names
         .extend((row.candidates.len() > limit).then(|| format!("and {} more", row.candidates.len() - limit)));
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
@@ -79,7 +81,9 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
             return Err(Problem::NotFound("The store knows no term of this lease.".into()));
         }
         let runs_once = semaphores::place(&record).is_some() || is_of_schedule(name, &store).await;
-        Ok((Row::of(&record, &candidates), runs_once))
+        let mut row = Row::of(&record, &candidates);
+        seats::read(std::slice::from_mut(&mut row), &store).await?;
+        Ok((row, runs_once))
     });
     let commands = Commands::of_store(&console.sources);
     page.add_read(&read.await, |(row, runs_once)| {
@@ -98,7 +102,7 @@ async fn is_of_schedule(lease: &LeaseName, store: &SharedStore) -> bool {
 /// Work that `runs_once` refuses a handoff. The store does not tell a lease of `run` from that of an election.
 fn repairs(row: &Row, runs_once: bool, commands: &Commands) -> Markup {
     html! {
-        @if !runs_once {
+        @if !runs_once && row.shared.is_none() {
             (commands.show("Hand over, if it is an election", "handoff", &[&row.lease], ""))
             p.note { "Elections and shards hand over. Work that runs once, as under " code { "leasehold run" } ", refuses." }
         }
@@ -108,12 +112,16 @@ fn repairs(row: &Row, runs_once: bool, commands: &Commands) -> Markup {
 }
 
 fn details(row: &Row) -> Markup {
+    let role = match row.shown_state() {
+        "reserved" => "Successor",
+        "shared" => "Sharers",
+        _ => "Holder",
+    };
+    // They are not clipped, because the size of an entry limits them.
+    let holders = crate::escape::line(row.holders(usize::MAX).as_deref().unwrap_or("-"));
     html::facts(&[
-        ("State", badge(row.state)),
-        (
-            if row.state == "reserved" { "Successor" } else { "Holder" },
-            html! { (or_none(row.replica.as_ref())) },
-        ),
+        ("State", badge(row.shown_state())),
+        (role, html! { (holders) }),
         ("Token", html! { (or_none(row.fence)) }),
         ("Held for", html! { (or_none(row.held_for_ms.map(duration))) }),
         ("Remaining", html! { (or_none(row.remaining_ms.map(duration))) }),

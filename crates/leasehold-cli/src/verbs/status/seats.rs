@@ -1,0 +1,59 @@
+//! The sharers of a term. The record of a lease does not show them, so each shared lease is read once more.
+
+use super::Row;
+use futures_util::future::try_join_all;
+use leasehold::{
+    SharedStore,
+    store::{Claim, StoreError},
+};
+use serde::Serialize;
+
+const READS_AT_ONCE: usize = 32;
+
+/// Who has joined a shared term. They need not be alive.
+#[derive(Debug, Serialize)]
+pub(crate) struct Seats {
+    #[serde(skip)]
+    claim: Claim,
+    #[serde(rename = "seats")]
+    replicas: Vec<String>,
+    /// Whether others have joined for whom no seat was left.
+    more: bool,
+}
+
+impl Seats {
+    /// `None` for an exclusive claim. The seats are empty until they are [`read`].
+    pub(super) fn of(claim: &Claim) -> Option<Self> {
+        claim.replica.is_shared().then(|| Self { claim: claim.clone(), replicas: Vec::new(), more: false })
+    }
+
+    /// Names at most `limit` replicas. `None` if none is known.
+    pub(super) fn text(&self, limit: usize) -> Option<String> {
+        if self.replicas.is_empty() {
+            return None;
+        }
+        let named = self.replicas[..limit.min(self.replicas.len())].join(", ");
+        Some(if self.more || self.replicas.len() > limit { named + ", and more" } else { named })
+    }
+
+    async fn fill(&mut self, store: &SharedStore) -> Result<(), StoreError> {
+        // The term may have ended since its record was read.
+        if let Some(sharers) = store.sharers(&self.claim.name).await?
+            && sharers.fence == self.claim.fence
+        {
+            self.replicas = sharers.seats.iter().map(ToString::to_string).collect();
+            self.more = sharers.has_more;
+        }
+        Ok(())
+    }
+}
+
+/// Reads the seats of those leases that are shared.
+pub(crate) async fn read(rows: &mut [Row], store: &SharedStore) -> Result<(), StoreError> {
+    let mut shared = Vec::from_iter(rows.iter_mut().filter_map(|row| row.shared.as_mut()));
+    for batch in shared.chunks_mut(READS_AT_ONCE) {
+        let reads = Vec::from_iter(batch.iter_mut().map(|seats| seats.fill(store)));
+        try_join_all(reads).await?;
+    }
+    Ok(())
+}
