@@ -22,6 +22,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const LAST_GRACE: Duration = Duration::from_secs(1);
 /// How long a store may take to open a gate at the end. A slow one, whose gates last longer, gets more.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a sharer tries a gate that a former holder still has.
+const TRY_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
@@ -92,11 +94,21 @@ async fn enter_gate(
     };
     let guard = match (is_shared, only_tries) {
         (true, true) => store.try_share_gate(resource, lease, *token).await?,
-        (true, false) => Some(store.share_gate(resource, lease, *token).await?),
+        (true, false) => Some(wait_for_shared_gate(check, session).await?),
         (false, true) => store.try_gate(resource, lease, *token).await?,
         (false, false) => Some(store.hold_gate(resource, lease, *token).await?),
     };
     Ok(guard.map(|guard| EnteredGate { guard, is_shared }))
+}
+
+/// A guard of `share_gate` opens its gate in the background, which the end of this process would cut short.
+async fn wait_for_shared_gate(check: &FenceCheck, session: &Session) -> Result<GateGuard, Admit> {
+    loop {
+        if let Some(guard) = session.store.try_share_gate(&check.resource, &check.lease, check.token).await? {
+            return Ok(guard);
+        }
+        tokio::time::sleep(TRY_EVERY).await;
+    }
 }
 
 /// Runs the command while holding the gate.

@@ -194,7 +194,11 @@ fn sharers_pass_a_gate_together_but_never_beside_a_writer() {
     let former_writer = started(gate("1", &[]), "1");
     let sharer = started(store.run(&["--shared"], UNTIL_END_OF_INPUT), "2");
     exits(&mut gate("2", &["--try"]), 75, "held by another command");
+    exits(&mut gate("2", &["--wait=300ms"]), 75, "held by another command");
+    let waiting = Running::with_input(gate("2", &[]));
     finish(former_writer);
+    waiting.expect_line("2");
+    finish(waiting);
 
     let readers = [&[][..], &["--try"], &[]].map(|options| started(gate("2", options), "2"));
     finish(sharer);
