@@ -69,14 +69,8 @@ pub(crate) struct PreviousTerm {
 pub(crate) struct Waiting {
     pub(crate) replica: String,
     priority: i32,
-    mode: Mode,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Mode {
-    Exclusive,
-    Shared,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    shared: bool,
 }
 
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
@@ -148,15 +142,12 @@ impl Row {
 
 impl Waiting {
     fn of(candidacy: &Candidacy) -> Self {
-        let mode = if candidacy.id.is_shared() { Mode::Shared } else { Mode::Exclusive };
-        Self { replica: candidacy.replica.to_string(), priority: candidacy.priority, mode }
+        let shared = candidacy.id.is_shared();
+        Self { replica: candidacy.replica.to_string(), priority: candidacy.priority, shared }
     }
 
     pub(crate) fn text(&self) -> String {
-        match self.mode {
-            Mode::Exclusive => self.replica.clone(),
-            Mode::Shared => format!("{} (shared)", self.replica),
-        }
+        if self.shared { format!("{} (shared)", self.replica) } else { self.replica.clone() }
     }
 }
 

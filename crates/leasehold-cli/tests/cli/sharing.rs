@@ -47,7 +47,8 @@ fn sharers_run_together_and_wait_in_one_order_with_a_writer_as_status_shows() {
         let row = &json_lines(&store.ok(&format!("{line} --json")))[0];
         assert_eq!(row["state"], "held");
         assert_eq!(row["shared"], json!({ "seats": ["a", "b"], "more": false }));
-        assert_eq!([&row["candidates"][0]["mode"], &row["candidates"][1]["mode"]], ["exclusive", "shared"]);
+        assert_eq!(row["candidates"][0].get("shared"), None);
+        assert_eq!(row["candidates"][1]["shared"], true);
     }
 
     finish(first);
