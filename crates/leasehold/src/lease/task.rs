@@ -9,7 +9,10 @@ use super::{
 use crate::{
     acquisition::{AcquireOptions, Win},
     holding::holder::{HolderArgs, Settings, TermReport},
-    observe::{measurement::Measurement, standing::StandingFeed},
+    observe::{
+        measurement::{Measurement, SharedHoldCount},
+        standing::StandingFeed,
+    },
     queue::{Access, LeaseChoice, Ticket},
     term::{SemaphorePlace, Term, WorkState},
 };
@@ -52,7 +55,9 @@ impl HoldTask {
             // A caller that has stopped polling must not keep the other leases.
             work.liveness.expect_poll();
         }
-        self.record_leaving(&self.wanted.name);
+        if !self.access.is_shared() {
+            self.record_leaving(&self.wanted.name);
+        }
         outcome
     }
 
@@ -61,6 +66,7 @@ impl HoldTask {
         let waiting = Waiting::new(&mut self.inbox, &self.wanted, &self.options, self.access, self.priority);
         let won = Box::pin(waiting.acquire(&mut self.ticket)).await?;
         let name = self.wanted.places[won.place].clone();
+        let _count = self.access.is_shared().then(|| SharedHoldCount::new(&self.inbox.ctx.meters, &name));
 
         let mut holding = Box::new(Holding::new(&self.inbox, self.holder_args(won), self.ticket.take()));
         let report = holding.run(&mut self.inbox, site).await;
