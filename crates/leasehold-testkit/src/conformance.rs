@@ -33,6 +33,8 @@
 //!
 //! Two cases cannot run on every subject: rule 8 needs a way to damage a record, and the age of messages needs time that is not real.
 //! [`run_all`] then fails. The other runners write `not run: CASE: REASON` to the standard error, which `cargo test` shows.
+//! Shared holds are optional: every runner reports the cases `sharers_…` in that way if the store refuses to share. A store on a
+//! [`Driver`](leasehold_core::driver::Driver) always has them.
 //!
 //! What the suite cannot see: what the store's contents survive, and what happens when its server fails. Test that
 //! with the real server and the [`faults`](crate::faults).
@@ -56,6 +58,7 @@ mod passing;
 mod predecessor;
 mod promises;
 mod roster;
+mod sharing;
 mod shortcuts;
 mod subject;
 mod ttl;
@@ -95,7 +98,7 @@ impl Case {
     /// Whether it renews or outlives a ttl. In [`RealTime`], it then takes seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        const TIMED: [&str; 12] = [
+        const TIMED: [&str; 14] = [
             "rule_02_the_counter_outlives",
             "rule_03_renewing_keeps",
             "rule_03_a_late_",
@@ -106,6 +109,8 @@ impl Case {
             "rule_06_a_note_passed_over",
             "rule_06_the_trace_of_the_last_step",
             "rule_11_",
+            "sharers_give_the_term",
+            "sharers_lose_their_seats",
             "a_fraction_of_a_millisecond",
             "a_candidacy_ends_by_withdrawal",
         ];
@@ -148,9 +153,13 @@ __leasehold_cases!([registry]);
 /// If the store breaks the case's rule, or hangs.
 pub fn run<F: Future<Output = Subject>>(name: &str, build: impl FnOnce() -> F) {
     if let Err(why) = run_erased(name, Box::pin(async { build().await })) {
-        // Not `eprintln!`: the test harness hides that for a test that passes.
-        let _ = writeln!(std::io::stderr(), "not run: {name}: {why}");
+        report_not_run(name, why);
     }
+}
+
+fn report_not_run(name: &str, why: &str) {
+    // Not `eprintln!`: the test harness hides that for a test that passes.
+    let _ = writeln!(std::io::stderr(), "not run: {name}: {why}");
 }
 
 /// Runs the chosen cases in one test, one after another. `build` gets the number of the case, to give it a prefix of its own.
@@ -208,6 +217,10 @@ fn run_erased(name: &str, subject: LocalBoxFuture<'_, Subject>) -> Result<(), &'
     runtime.expect("a runtime").block_on(async {
         let subject = subject.await.with_long_ttl();
         case.obstacle(&subject).map_or(Ok(()), Err)?;
+        if name.starts_with("sharers_") && !sharing::is_supported(&subject).await {
+            report_not_run(name, "the store does not support shared holds");
+            return Ok(());
+        }
         let timed = tokio::time::timeout(DEADLINE, (case.run)(subject)).await;
         timed.unwrap_or_else(|_| panic!("{name} did not end within {DEADLINE:?}"));
         Ok(())

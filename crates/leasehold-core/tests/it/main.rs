@@ -9,6 +9,7 @@ mod handoff;
 mod properties;
 mod public_types;
 mod scripts;
+mod sharing;
 mod timetable;
 mod tokens;
 mod typed_notes;

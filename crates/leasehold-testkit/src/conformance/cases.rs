@@ -42,6 +42,17 @@ macro_rules! __leasehold_cases {
             shortcuts::the_next_request_brings_its_own_ttl
             shortcuts::the_next_request_brings_its_own_crash_witness
             shortcuts::a_late_release_with_the_next_request_leaves_the_holder_alone
+            sharing::sharers_have_one_token_between_those_of_two_writers
+            sharing::sharers_that_come_and_go_at_once_are_all_counted
+            sharing::sharers_give_the_term_its_longest_ttl_with_every_write
+            sharing::sharers_may_repeat_a_join_and_a_release
+            sharing::sharers_need_their_seat_and_their_token
+            sharing::sharers_lose_their_seats_by_expiry_and_by_force
+            sharing::sharers_without_a_seat_keep_writers_out
+            sharing::sharers_hand_on_the_note_and_the_failure_of_a_writer
+            sharing::sharers_do_not_join_an_outranked_term
+            sharing::sharers_that_overtake_get_only_a_vacant_lease
+            sharing::sharers_wake_a_watcher_when_the_last_has_left
             watching::rule_07_the_present_states_come_first
             watching::rule_07_every_change_is_told_vacancy_too
             watching::rule_07_a_watch_sees_its_names_only

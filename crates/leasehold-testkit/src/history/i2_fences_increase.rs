@@ -1,9 +1,12 @@
-//! **I2**: fences of a lease strictly increase over all grants.
+//! **I2**: fences of a lease strictly increase over all terms.
 
 use super::{Event, Step, Violation, What, terms::by_lease};
+use leasehold_core::ReplicaId;
 
 /// Checks grants in the store's order, and among the replicas those whose order is certain: a request that was sent
 /// after another's answer had come.
+///
+/// Sharers report their grants as the replica `(shared)`, which is the holder that the store shows. Only they may have equal fences.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -42,10 +45,15 @@ fn among_replicas(events: &[&Event]) -> Vec<Violation> {
         }
         if let Some(high) = highest
             && request.fence <= high.fence
+            && !are_sharers_of_one_term(high, request)
         {
             let problem = format!("{} was granted after {}", request.fence, high.fence);
             violations.push(Violation::new("I2", problem, [high, request]));
         }
     }
     violations
+}
+
+fn are_sharers_of_one_term(one: &Event, other: &Event) -> bool {
+    one.fence == other.fence && one.replica == other.replica && one.replica == ReplicaId::shared().as_str()
 }

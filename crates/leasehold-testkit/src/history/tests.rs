@@ -60,6 +60,22 @@ fn a_sound_history_passes() {
 }
 
 #[test]
+fn only_the_sharers_of_one_term_may_be_granted_the_same_fence() {
+    let granted =
+        |at, by, fence| event(at, by, fence, What::Granted { sent: (at - 5) * MS, inherited: None });
+    for (first, second, fence, violations) in [
+        ("(shared)", "(shared)", 7, 0),
+        ("(shared)", "(shared)", 6, 1),
+        ("(shared)", "a", 7, 1),
+        ("a", "(shared)", 7, 1),
+        ("a", "a", 7, 1),
+    ] {
+        let history = [granted(10, first, 7), granted(20, second, fence)];
+        assert_eq!(super::i2_fences_increase::check(&history).len(), violations, "{history:?}");
+    }
+}
+
+#[test]
 fn a_claim_that_was_revoked_excuses_its_holder_until_it_hears_of_it() {
     let revoked = |h: &mut Vec<Event>, at| h.push(event(at, "d", 7, What::Revoked));
     let both = |h: &mut Vec<Event>| {
