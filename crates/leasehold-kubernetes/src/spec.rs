@@ -32,12 +32,19 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
         !holder.is_empty() && before.is_some_and(|before| before.holder_identity.as_deref() != Some(holder));
     let transitions = before.and_then(|before| before.lease_transitions).unwrap_or(0);
     let renewed_before = before.filter(|_| !is_another).and_then(|before| before.renew_time.as_ref());
+    let mut earliest = next(renewed_before, content.ttl);
+    // Sharers write far more often than one holder, and would drive the time ever further ahead. A step back is a change too.
+    let lead =
+        earliest.zip(content.written).map(|(next, now)| Duration::from_millis(next.saturating_sub(now)));
+    if lease.holder().is_some_and(|holder| holder.replica.is_shared()) && lead > content.ttl {
+        earliest = None;
+    }
     LeaseSpec {
         holder_identity: Some(holder.to_owned()),
         lease_duration_seconds: Some(i32::try_from(duration).unwrap_or(i32::MAX)),
         acquire_time: since.or(content.written).and_then(micro_time),
         // The estimate of the server's time becomes more accurate, and may have been ahead before.
-        renew_time: content.written.max(since).max(next(renewed_before, content.ttl)).and_then(micro_time),
+        renew_time: content.written.max(since).max(earliest).and_then(micro_time),
         lease_transitions: Some(transitions.saturating_add(is_another.into())),
         ..LeaseSpec::default()
     }
@@ -81,5 +88,23 @@ mod tests {
             seen.push(before.renew_time.as_ref().unwrap().0.as_second());
         }
         assert_eq!(seen, [1_003, 1_004, 1_005, 1_006, 1_007, 1_020]);
+    }
+
+    #[test]
+    fn busy_sharers_change_the_time_with_each_write_and_keep_it_near_the_clock() {
+        let mut before = LeaseSpec {
+            holder_identity: Some("(shared)".into()),
+            lease_duration_seconds: Some(10),
+            ..LeaseSpec::default()
+        };
+        let content = foreign::read(&LeaseName::new("repo").unwrap(), &before, None, None).unwrap();
+        let second =
+            |spec: &LeaseSpec| spec.renew_time.as_ref().map(|time| time.0.as_second().unsigned_abs());
+        for now in (1_000_000..1_010_000).step_by(30) {
+            let spec = of(&Content { written: Some(now), ..content.clone() }, Some(&before));
+            assert_ne!(second(&spec), second(&before));
+            assert!(second(&spec) <= Some(now / 1_000 + 10), "{spec:?} at {now}");
+            before = spec;
+        }
     }
 }
