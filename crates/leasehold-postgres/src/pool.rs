@@ -138,6 +138,15 @@ impl Pool {
         &self.slots[0]
     }
 
+    /// Makes later requests use new connections. Those in progress go on.
+    pub(crate) fn doubt_all(&self) {
+        for slot in &self.slots {
+            if let Some(Ok(connection)) = lock(&slot.state).connecting.as_ref().and_then(Shared::peek) {
+                connection.doubt();
+            }
+        }
+    }
+
     /// Whether so many changes may use the first connection. A process that only campaigns needs no second one, because it has no
     /// renewals to delay. Hundreds of hosts may do so in the same second. Once a second one is open, sharing saves nothing, and a
     /// locked row would delay reads.

@@ -18,10 +18,10 @@ use leasehold_core::{
     BootClock, Clock, Moment, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, DriverError, Entry, Liveness, Swap, Swapped, Version, Write,
-        renewal_patience,
+        or_doubt, renewal_patience,
     },
 };
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
@@ -39,8 +39,16 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_millis(200);
 type Answers = Vec<Result<Swapped, DriverError>>;
 
 impl PostgresDriver {
-    /// Writes one value, in a batch if there are other callers.
+    /// Writes one value.
     pub(crate) async fn put(&self, swap: &Swap, value: &Arc<str>) -> Result<Swapped, DriverError> {
+        // A sharer renews by such a write, which may need any connection, and another for its conflict.
+        let may_renew = swap.key.collection == Collection::Lease && !swap.confirmed && swap.ttl.is_some();
+        let patience = may_renew.then(|| self.pool.server.limits.renewal_patience());
+        or_doubt(patience, pin!(self.send_put(swap, value)), || self.pool.doubt_all()).await
+    }
+
+    /// Sends a write, in a batch if there are other callers.
+    async fn send_put(&self, swap: &Swap, value: &Arc<str>) -> Result<Swapped, DriverError> {
         let put = Put {
             key: swap.key.clone(),
             value: value.clone(),

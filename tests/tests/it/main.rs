@@ -17,6 +17,7 @@ mod clocks;
 mod crash;
 mod errors;
 mod files;
+mod firewalls;
 mod forced;
 mod handoffs;
 mod healing;

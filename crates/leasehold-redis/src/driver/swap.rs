@@ -22,7 +22,11 @@ impl RedisDriver {
         let session = if swap.ephemeral { self.session.open().await? } else { NONE };
         let version = new_version();
         let wait = self.client.config().wait.filter(|_| swap.confirmed);
-        let request = self.string_request(swap, &version, session, wait.is_some());
+        let mut request = self.string_request(swap, &version, session, wait.is_some());
+        if swap.key.collection == Collection::Lease && !swap.confirmed {
+            // A sharer renews by such a write. The ttl is the longest of its term, and its own may be shorter.
+            request.patience = swap.ttl.map(|_| self.client.config().limits.renewal_patience());
+        }
         let asked = BootClock.now();
         let (Answer { value, is_repeated }, too_few) = self.ask(request, wait).await?;
         if matches!(&value, Value::BulkString(word) if word == b"unseen") {
