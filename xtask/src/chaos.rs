@@ -3,12 +3,15 @@
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::features::UNIFY;
-use crate::{servers, step};
+use crate::{compat, servers, step};
 
 const STORES: [&str; 8] =
     ["sqlite", "redis", "postgres", "etcd", "zookeeper", "consul", "kubernetes", "bucket"];
 
-/// Plays the test `chaos` on one store, and shows what it tells.
+/// On these, a second test has sharers beside a writer of the last release.
+const WITH_SHARERS: [&str; 4] = ["redis", "postgres", "etcd", "consul"];
+
+/// Plays the tests of `chaos` on one store, one after the other, and shows what they tell.
 ///
 /// # Errors
 /// When the options are wrong, a server is missing, or an invariant broke.
@@ -34,10 +37,13 @@ pub(crate) fn run(options: &[String]) -> Result<bool> {
     // Cargo's own runner: it puts no limit on a test's time.
     let mut test = step::cargo();
     test.args(["test", "--locked", "--package", "leasehold-tests", UNIFY, "--test", "it", "--"]);
-    test.args([&format!("chaos::extended::{store}::"), "--nocapture"])
+    test.args([&format!("chaos::extended::{store}::"), "--nocapture", "--test-threads=1"])
         .env("LEASEHOLD_CHAOS", format!("{minutes}m"));
     if let Some(seed) = seed {
         test.env("LEASEHOLD_SEED", seed.to_string());
+    }
+    if WITH_SHARERS.contains(&store.as_str()) {
+        compat::provide_last_release(&mut test)?;
     }
     step::run(&mut test)?;
     Ok(true)

@@ -55,6 +55,14 @@ pub(crate) fn released_benchmarks() -> Result<PathBuf> {
     Ok(products.join(crate::bench::PROGRAM))
 }
 
+/// Like [`provide_releases`], for tests that need only the last one.
+pub(crate) fn provide_last_release(tests: &mut Command) -> Result<()> {
+    if std::env::var_os("LEASEHOLD_RELEASED").is_none() && LAST.is_in_history() {
+        tests.env("LEASEHOLD_RELEASED", LAST.program()?);
+    }
+    Ok(())
+}
+
 fn with_history(step: fn() -> Result<()>) -> Result<&'static str> {
     if !LAST.is_in_history() {
         return Ok("skipped: the git history is missing; use a full clone, or `git fetch --unshallow`");
