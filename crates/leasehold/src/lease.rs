@@ -64,6 +64,7 @@ pub struct Lease {
     others: Vec<(LeaseName, Access)>,
     options: LeaseOptions,
     wait: Wait,
+    obeys_shutdown: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -101,6 +102,7 @@ impl Lease {
             others: Vec::new(),
             options: LeaseOptions::default(),
             wait: Wait::Forever,
+            obeys_shutdown: true,
         }
     }
 
@@ -127,6 +129,12 @@ impl Lease {
     /// Like [`shared`](Self::shared), but it joins a live shared term whoever waits.
     pub(crate) const fn shared_at_once(mut self) -> Self {
         self.access = Access::SharedAtOnce;
+        self
+    }
+
+    /// The node's shutdown waits for this hold, but leaves it to the caller to end it.
+    pub(crate) const fn ignoring_shutdown(mut self) -> Self {
+        self.obeys_shutdown = false;
         self
     }
 
@@ -325,7 +333,7 @@ impl Lease {
             begun,
             is_quiet,
         };
-        let Some(inbox) = Inbox::open(ctx) else {
+        let Some(inbox) = Inbox::open(ctx, self.obeys_shutdown) else {
             return Err(HoldError::Stopped { name: wanted.name }.with_begun(false));
         };
         let mut ticket = None;

@@ -79,6 +79,13 @@ impl Term {
         Self { claim, work, siblings: Some(Arc::new(Siblings { claims, grant })) }
     }
 
+    /// The same term, trusted only while `other` is too.
+    pub(crate) fn limited_by(&self, other: &Self) -> Self {
+        let grant = self.grant().limited_by([self.grant().clone(), other.grant().clone()].into());
+        let siblings = Siblings { claims: self.claims().to_vec(), grant };
+        Self { siblings: Some(Arc::new(siblings)), ..self.clone() }
+    }
+
     /// All claims of its work.
     pub(crate) fn claims(&self) -> &[Arc<ClaimState>] {
         self.siblings.as_ref().map_or_else(|| std::slice::from_ref(&self.claim), |siblings| &siblings.claims)
@@ -92,6 +99,9 @@ impl Term {
         let name = LeaseName::new(name.as_ref()).ok()?;
         let mut claims = self.claims().to_vec();
         let at = claims.iter().position(|claim| *claim.grant.name() == name)?;
+        if at == 0 {
+            return Some(self.clone());
+        }
         claims.swap(0, at);
         Some(Self::of_claims(claims, self.work.clone()))
     }

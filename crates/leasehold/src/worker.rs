@@ -3,6 +3,7 @@
 //! A worker is the renewer's child in the supervision tree. If the renewer ends for any reason, ractor ends the worker
 //! inside its lifecycle guard, with no mailbox in between (I5).
 
+mod dependent;
 mod factory;
 mod once;
 mod result;
@@ -10,6 +11,7 @@ mod started;
 mod task;
 mod watched;
 
+pub(crate) use dependent::DependentFactory;
 pub(crate) use factory::{ActorFactory, SpawnedWorker, WorkerFactory};
 pub(crate) use once::{ResultSlot, SharedError, once};
 pub(crate) use result::sealed::Sealed;

@@ -31,6 +31,8 @@ pub struct Sharding {
     pub keep_note_on_failure: bool,
 
     /// Never run shards beside an `elect` or `run` of the same name without --shards, as in the deploy that adds them, or its rollback.
+    ///
+    /// Each member shares the lease of that name, and runs shards only while it does. Set it on all members. To roll back, stop them all.
     #[arg(long, requires = "shards")]
     pub replacing_lease: bool,
 }

@@ -1,6 +1,6 @@
 //! A rolling upgrade and its rollback: the program of a release and this one work on the same store.
 
-use crate::launch::{JOB, Running, leasehold, output, program, with_env_of};
+use crate::launch::{JOB, Running, json_lines, leasehold, output, program, with_env_of};
 use leasehold_testkit::steps::blocking_eventually;
 use serde_json::Value;
 use std::{
@@ -145,6 +145,52 @@ fn share_a_group(first: &Host<'_>, second: &Host<'_>) {
     on_second.stop();
 }
 
+/// Members of the two programs replace each other, while the election that their shards replace waits for the rollback.
+fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let start = |host: &Host<'_>, line| {
+        let note = |what| format!("echo {what} $LEASEHOLD_REPLICA >>'{}'", log.path().display());
+        let script = format!(
+            "trap \"{}; exit\" TERM; {}; echo runs; while :; do sleep 0.05; done",
+            note("end"),
+            note("begin")
+        );
+        let mut command = host.command(line);
+        // A member waits for a successor of the other release for a part of its grace, in vain.
+        command.args(["--ttl=180s", "--grace=3s", "--replica", host.name, "--", "sh", "-c", &script]);
+        Running::start(command)
+    };
+    let waits = |host: &Host<'_>| {
+        blocking_eventually("it waits for the lease", || {
+            let out = new.exits(0, "status former --json");
+            json_lines(&out).iter().any(|status| {
+                status["candidates"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .any(|entry| entry["replica"] == host.name)
+            })
+        });
+    };
+    let member = "elect former --shards=1 --replacing-lease";
+    let mut running = start(old, member);
+    running.expect_line("runs");
+    let single = Host { name: "single", program: old.program.clone(), url: old.url };
+    let mut on_single = start(&single, "elect former");
+    waits(&single);
+    for next in [new, old] {
+        let joined = start(next, member);
+        waits(next);
+        std::mem::replace(&mut running, joined).stop();
+        running.expect_line("runs");
+    }
+    running.stop();
+    on_single.expect_line("runs");
+    on_single.stop();
+    let expected = ["old", "new", "old", "single"].map(|name| format!("begin {name}\nend {name}\n"));
+    assert_eq!(fs::read_to_string(log.path()).unwrap(), expected.concat());
+}
+
 /// Each holds one of two places. A waiter of `second` then gets the place of `first`.
 fn share_a_semaphore(first: &Host<'_>, second: &Host<'_>) {
     let name = format!("exports-of-{}", first.name);
@@ -196,6 +242,7 @@ fn upgrade_and_roll_back(variable: &str, has_groups_and_semaphores: bool, url: &
     share_a_schedule(&old, &new);
     share_failures(&old, &new);
     if has_groups_and_semaphores {
+        replace_a_lease(&old, &new);
         for (first, second) in [(&old, &new), (&new, &old)] {
             share_a_group(first, second);
             share_a_semaphore(first, second);

@@ -67,11 +67,13 @@ fn shards_that_replace_a_lease_begin_after_its_command_and_end_before_the_next()
     let mut old = Running::until(single("old"), "runs");
     let mut new =
         Running::start(store.elect(&["--shards=1", "--replacing-lease", "--grace=10s"], &script("shard")));
-    eventually("it has joined", || table(&store).iter().any(|line| line.contains(" active ")));
+    eventually("it has joined", || table(&store).iter().any(|line| line.contains(" draining ")));
     old.stop();
     new.expect_line("runs");
     let back = Running::start(single("back"));
     eventually("it waits", || output(&mut store.leasehold(["status", "job", "--json"])).1.contains("back"));
+    let (status, out, err) = output(&mut store.command("handoff job --within=1s"));
+    assert_ne!(status, 0, "{out}{err}");
     new.stop();
     back.expect_line("runs");
     let log = std::fs::read_to_string(store.path("log")).unwrap();

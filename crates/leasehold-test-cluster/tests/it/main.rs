@@ -14,6 +14,7 @@ mod databases;
 mod deploys;
 mod elections;
 mod findings;
+mod former_lease;
 mod hangs;
 mod histories;
 mod mailboxes;

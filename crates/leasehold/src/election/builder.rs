@@ -12,7 +12,7 @@ use crate::{
     observe::standing::Standings,
     stopped::WorstEnd,
     term::Term,
-    worker::{ActorFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
+    worker::{ActorFactory, DependentFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
 };
 use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
 use ractor::{Actor, ActorCell};
@@ -30,6 +30,7 @@ pub struct ElectionBuilder {
     preference: Option<Preference>,
     health: Option<Health>,
     group: Option<(ActorCell, Pacer)>,
+    parent: Option<Term>,
 }
 
 /// An election was not started. Nothing was sent to the store.
@@ -57,7 +58,7 @@ impl ElectionBuilder {
 
     fn new(node: Node, name: Result<LeaseName, NameError>) -> Self {
         let options = LeaseOptions::default();
-        Self { node, name, options, warm_up: None, preference: None, health: None, group: None }
+        Self { node, name, options, warm_up: None, preference: None, health: None, group: None, parent: None }
     }
 
     /// For `leasehold-service`: whether this replica and its successors can be called.
@@ -76,6 +77,11 @@ impl ElectionBuilder {
         warm_up: Option<WarmUp>,
     ) -> Self {
         Self { options, warm_up, group: Some((group, pacer)), ..self }
+    }
+
+    /// Makes each term [depend](DependentFactory) on `parent`, if there is one.
+    pub(crate) fn depending_on(self, parent: Option<Term>) -> Self {
+        Self { parent, ..self }
     }
 
     /// Prepares this replica to take over, for example by filling caches or opening connections. It runs when a leader
@@ -163,6 +169,10 @@ impl ElectionBuilder {
         // The elections of a group share theirs.
         let health = self.health.map(|health| if self.group.is_some() { health } else { health.fork() });
         let health = health.unwrap_or_default();
+        let factory: Arc<dyn WorkerFactory> = match self.parent {
+            Some(parent) => Arc::new(DependentFactory { inner: factory, parent }),
+            None => factory,
+        };
         let args = ElectionArgs {
             ctx,
             options,

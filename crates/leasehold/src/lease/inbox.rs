@@ -59,12 +59,18 @@ pub(super) struct Inbox {
     mailbox: Mailbox<Msg>,
     /// A shutdown waits until this is dropped.
     shutdown: watch::Receiver<Option<Duration>>,
+    obeys_shutdown: bool,
 }
 
 impl Inbox {
     /// `None` once the node's shutdown has begun.
-    pub(super) fn open(ctx: &Context) -> Option<Self> {
-        let inbox = Self { ctx: ctx.clone(), mailbox: Mailbox::new(), shutdown: ctx.stop_holds.subscribe() };
+    pub(super) fn open(ctx: &Context, obeys_shutdown: bool) -> Option<Self> {
+        let inbox = Self {
+            ctx: ctx.clone(),
+            mailbox: Mailbox::new(),
+            shutdown: ctx.stop_holds.subscribe(),
+            obeys_shutdown,
+        };
         let is_open = inbox.shutdown.borrow().is_none() && inbox.is_node_alive();
         is_open.then_some(inbox)
     }
@@ -91,7 +97,7 @@ impl Inbox {
             Some(msg) => msg,
             None => tokio::select! {
                 biased;
-                Ok(()) = self.shutdown.changed() => {
+                Ok(()) = self.shutdown.changed(), if self.obeys_shutdown => {
                     let within = self.shutdown.borrow().unwrap_or_default();
                     Msg::Stop { within, by: "its node".into(), reason: "the node is shutting down" }
                 }

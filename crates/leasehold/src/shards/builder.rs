@@ -3,7 +3,7 @@
 use super::{
     Layout, Shards, ShardsError,
     candidate::Starting,
-    group::{GroupActor, GroupArgs, NEXT_MEMBER_WITHIN, Report, Settings},
+    group::{GroupActor, GroupArgs, NEXT_MEMBER_WITHIN, Report, START_DELAY, Settings},
     layout::Names,
     marker::Marker,
     membership::Membership,
@@ -11,6 +11,7 @@ use super::{
     quarantine::Quarantine,
     reconciler::Reconciler,
     requests::with_retries,
+    seat::SeatSettings,
     sources::{Presence, leases_of},
     starts::Start,
     view::{SMALL, View},
@@ -30,9 +31,7 @@ use tokio::{sync::watch, time::Instant};
 
 /// The range of the ttl of a member's entry. Within it, it is that of the leases.
 const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
-/// How long the replicas of a small, idle group wait for each other before they claim shards.
-const START_DELAY: Duration = Duration::from_millis(300);
-/// How long they wait at most in a large group, while more of them arrive.
+/// How long the replicas of a large, idle group wait for each other at most, while more of them arrive.
 const LONGEST_START_DELAY: Duration = Duration::from_secs(10);
 
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
@@ -167,13 +166,12 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         self
     }
 
-    /// Whether the shards do the work of an election or a lease that has the name of the group. They then run only while a member holds
-    /// that lease, so a rolling deploy and its rollback do not run both forms at once. The other program needs no change. Default: off,
-    /// and a replica only warns if it finds that lease held when it joins.
+    /// Whether the shards do the work of an election or a lease that has the name of the group. Each member then
+    /// [shares](crate::Lease::shared) that lease, and runs shards only while it does, so a rolling deploy and its rollback never run both
+    /// forms at once. The other program needs no change. Default: off, and a replica only warns if it finds that lease held when it joins.
     ///
-    /// Set it on all members, until no rollback is possible. If the member with the lease crashes, all shards pause for about a third
-    /// of the ttl. The forms can overlap for a moment if that member leaves and its handoff of the lease fails, or after a crash on a
-    /// store without a clock.
+    /// Set it on all members, until no rollback is possible. To roll back, stop them all. The other program starts after the last, or a
+    /// ttl later if a member has crashed. A member that waits for the lease has the weight 0.
     pub const fn replacing_lease(mut self, replaces: bool) -> Self {
         self.untyped.replaces_lease = replaces;
         self
@@ -274,7 +272,9 @@ impl UntypedBuilder {
                 (names, leases, Some(partitions))
             }
         };
-        options.settings(node.context())?;
+        let limits = options.settings(node.context())?;
+        let seat =
+            replaces_lease.then(|| SeatSettings::new(&options, limits.join_within + limits.release_within));
         let marker = Marker::new(&node, &names, options.ttl);
         with_retries(|| marker.establish()).await?;
 
@@ -298,7 +298,8 @@ impl UntypedBuilder {
             tracing::warn!(group = %names.group, crashes = start.crashes(), "this replica keeps crashing; it takes no shards for a while");
         }
         let new_until = Instant::now() + if is_idle { Duration::ZERO } else { NEW_FOR };
-        let share = Share::new(weight, is_quarantined || !is_idle && health.is_unproven());
+        let first_weight = if replaces_lease { 0 } else { weight };
+        let share = Share::new(first_weight, is_quarantined || !is_idle && health.is_unproven());
         let (presence, roster) =
             with_retries(|| Presence::enter(&node, &names, share, ttl, starting)).await?;
 
@@ -310,12 +311,12 @@ impl UntypedBuilder {
         let elect = {
             let (node, names, health) = (node.clone(), names.clone(), health.clone());
             let pacer = Pacer::new(node.context().store_client.clone());
-            Box::new(move |lease: &LeaseName, group| {
+            Box::new(move |lease: &LeaseName, group, seat| {
                 let key = names.key(lease);
                 let warm_up = warm_up.as_ref().map(|warm_up| warm_up(key));
                 lead(
                     key,
-                    node.election(lease).health(health.clone()).under(
+                    node.election(lease).health(health.clone()).depending_on(seat).under(
                         group,
                         pacer.clone(),
                         options.clone(),
@@ -341,7 +342,7 @@ impl UntypedBuilder {
             move_within,
             begin_at,
             begin_by,
-            guard_ttl: replaces_lease.then_some(ttl),
+            seat,
             watched,
             report,
         };

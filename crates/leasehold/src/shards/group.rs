@@ -4,12 +4,12 @@
 use super::{
     candidate::{Candidate, Starting},
     change_log::ChangeLog,
-    guard::{self, Guard},
     layout::Names,
     marker::Marker,
-    message::{GroupMsg, News},
+    message::{GroupMsg, News, SeatNews},
     quarantine::Quarantine,
     reconciler::Reconciler,
+    seat::{self, Seat, SeatSettings, SeatState},
     sources::{self, Presence},
     starts::Start,
     view::{Role, View},
@@ -24,6 +24,7 @@ use crate::{
     presence::{QuarantineCause, Share},
     stopped::Stopped,
     support::{alarm::Alarm, supervision::ended_child},
+    term::Term,
 };
 use leasehold_core::{
     AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
@@ -45,6 +46,8 @@ use tokio::{
 const DEBOUNCE: Duration = Duration::from_millis(5);
 /// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
+/// How long the replicas of a small, idle group wait for each other before they claim shards.
+pub(super) const START_DELAY: Duration = Duration::from_millis(300);
 /// How long a large group that has not begun waits for a further member after each.
 pub(super) const NEXT_MEMBER_WITHIN: Duration = Duration::from_secs(1);
 /// How many shards a replica moves at once for balance.
@@ -65,8 +68,8 @@ pub(super) struct Report {
     pub(super) stopped: Option<Stopped>,
 }
 
-/// Starts the election for a lease, under a supervisor.
-type Elect = dyn Fn(&LeaseName, ActorCell) -> Starting + Send + Sync;
+/// Starts the election for a lease, under a supervisor, and under the term of this replica's seat if it needs one.
+type Elect = dyn Fn(&LeaseName, ActorCell, Option<Term>) -> Starting + Send + Sync;
 
 pub(super) struct Settings {
     pub(super) node: Node,
@@ -81,10 +84,16 @@ pub(super) struct Settings {
     pub(super) begin_at: Instant,
     /// Further members delay the beginning, but not beyond this.
     pub(super) begin_by: Instant,
-    /// Set if the group replaces the lease of its name: the ttl of a member's entry.
-    pub(super) guard_ttl: Option<Duration>,
+    /// Set if the group replaces the lease of its name.
+    pub(super) seat: Option<SeatSettings>,
     pub(super) watched: NameSet,
     pub(super) report: watch::Sender<Report>,
+}
+
+impl Settings {
+    fn request_seat(&self, group: &ActorRef<GroupMsg>) -> Option<Seat> {
+        Some(Seat::request(&self.node, &self.names.group, self.seat.as_ref()?, group.clone()))
+    }
 }
 
 pub(super) struct GroupArgs {
@@ -125,8 +134,8 @@ pub(super) struct Group {
     alarm: Alarm<Instant>,
     /// Set for a service.
     ring: Option<Ring>,
-    /// Set if the group replaces the lease of its name, until this replica has handed that over.
-    guard: Option<Guard>,
+    /// Set if the group replaces the lease of its name, until this replica has left that.
+    seat: Option<Seat>,
     change_log: ChangeLog,
     /// While it lives, the shards share their warnings, and log their routine events at level debug.
     _repetitions: Arc<Repetitions>,
@@ -184,10 +193,9 @@ impl Actor for GroupActor {
             sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()));
         }
         let Settings { node, names, .. } = &settings;
-        let guard = settings.guard_ttl.map(|ttl| Guard::start(node, names, ttl, me.clone()));
-        if guard.is_none() {
-            sources.spawn(guard::warn_of_stranger(node.store_handle().clone(), names.clone()));
-        }
+        let seat = settings.request_seat(&me);
+        let store = node.store_handle().clone();
+        sources.spawn(seat::warn_of_holder(store, names.clone(), node.replica().clone(), seat.is_some()));
         let group = me.clone();
         sources.spawn(settings.health.clone().follow(move || drop(group.cast(GroupMsg::Steer))));
         me.cast(GroupMsg::Steer)?;
@@ -210,7 +218,7 @@ impl Actor for GroupActor {
             layout_doubt,
             share: Some(share),
             leaving: None,
-            guard,
+            seat,
             alarm: Alarm::calling(move || drop(me.cast(GroupMsg::Steer))),
             _sources: sources,
         }))
@@ -296,12 +304,7 @@ impl Group {
                 self.settings.weight = weight;
                 self.due.clear();
             }
-            GroupMsg::Holder(holder) => {
-                if let Some(guard) = &mut self.guard {
-                    guard.on_holder(holder);
-                }
-            }
-            GroupMsg::GuardStopped => self.guard = None,
+            GroupMsg::Seat(news) => self.on_seat(*news, now),
             GroupMsg::Replaced(why) => {
                 self.fail(why);
                 return self.on(GroupMsg::Stop(Duration::ZERO), now);
@@ -316,6 +319,35 @@ impl Group {
         }
         self.standbys_at.get_or_insert(now + STANDBYS_AFTER);
         self.steer_at(now + self.debounce());
+    }
+
+    fn on_seat(&mut self, news: SeatNews, now: Instant) {
+        let Some(seat) = &mut self.seat else { return };
+        match news {
+            SeatNews::Taken(term) => {
+                seat.state = SeatState::Taken(term);
+                // Members that have waited together get their seats together, and the first would claim all shards.
+                self.settings.begin_at = self.settings.begin_at.max(now + START_DELAY);
+                self.view.restart_vacancies(now);
+            }
+            SeatNews::Ending(within) => {
+                seat.state = SeatState::Ending;
+                for candidate in self.candidates.values_mut() {
+                    candidate.hurry(within);
+                    candidate.stop(None, within);
+                }
+            }
+            SeatNews::Refused(error) => {
+                self.settings.report.send_modify(|report| report.failure = Some(error))
+            }
+            SeatNews::Left(stopped) => match &mut self.leaving {
+                Some(leaving) => {
+                    leaving.worst = leaving.worst.max(stopped);
+                    self.seat = None;
+                }
+                None => self.seat = self.settings.request_seat(&self.me),
+            },
+        }
     }
 
     fn on_record(&self, record: &LeaseRecord, is_news: bool) {
@@ -417,12 +449,12 @@ impl Group {
             return self.steer_at(self.settings.begin_at);
         }
         self.view.plan(with_standbys);
-        let may_lead = self.obey_guard(now);
         if self.leaving.is_some() {
             self.follow_shards(now);
             return self.leave(now);
         }
-        if may_lead {
+        self.leave_ending_seat();
+        if self.may_lead() {
             self.campaign(with_standbys, now);
         }
         self.follow_shards(now);
@@ -434,19 +466,17 @@ impl Group {
         }
     }
 
-    /// Stops all elections unless the guard lets them run. Returns whether it does.
-    fn obey_guard(&mut self, now: Instant) -> bool {
-        let Some(guard) = &self.guard else { return true };
-        if let Some(until) = guard.permits_until(now) {
-            self.steer_at(until);
-            return true;
+    fn may_lead(&self) -> bool {
+        self.seat.as_ref().is_none_or(|seat| seat.term().is_some())
+    }
+
+    fn leave_ending_seat(&mut self) {
+        if let Some(seat) = &mut self.seat
+            && matches!(seat.state, SeatState::Ending)
+            && self.candidates.is_empty()
+        {
+            seat.leave();
         }
-        let within = guard.time_to_finish(now);
-        for candidate in self.candidates.values_mut() {
-            candidate.hurry(within);
-            candidate.stop(None, within);
-        }
-        false
     }
 
     /// Watches the shards that concern this replica, and reads those of the others that may have changed.
@@ -467,7 +497,7 @@ impl Group {
                 tracing::warn!(%group, ?pause, "shards fail here that work on other replicas; this one takes no more for a while");
             }
         }
-        let weight = if self.leaving.is_some() { 0 } else { self.settings.weight };
+        let weight = if self.leaving.is_some() || !self.may_lead() { 0 } else { self.settings.weight };
         let Settings { health, new_until, .. } = &self.settings;
         // The members are not known before the first steering.
         let has_better =
@@ -530,7 +560,8 @@ impl Group {
             if (role == Role::Claim || role == Role::Standby && with_standbys)
                 && !self.candidates.contains_key(name)
             {
-                let starting = (self.settings.elect)(name, self.me.get_cell());
+                let seat = self.seat.as_ref().and_then(Seat::term).cloned();
+                let starting = (self.settings.elect)(name, self.me.get_cell(), seat);
                 self.candidates
                     .insert(name.clone(), Candidate::start(name.clone(), starting, self.me.clone(), now));
             }
@@ -598,8 +629,8 @@ impl Group {
     fn leave(&mut self, now: Instant) {
         let Some(leaving) = &mut self.leaving else { return };
         if self.candidates.is_empty() {
-            if let Some(guard) = &mut self.guard {
-                return guard.stop(leaving.until - now);
+            if let Some(seat) = &mut self.seat {
+                return seat.leave();
             }
             self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
             self.share = None;

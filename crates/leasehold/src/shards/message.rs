@@ -1,8 +1,7 @@
 //! The messages to the actor of a group.
 
-use super::guard::Holder;
-use crate::{election::Position, stopped::Stopped};
-use leasehold_core::{Candidacy, LeaseName, LeaseRecord};
+use crate::{election::Position, stopped::Stopped, term::Term};
+use leasehold_core::{Candidacy, LeaseName, LeaseRecord, StoreError};
 use std::{collections::BTreeSet, time::Duration};
 
 pub(super) enum GroupMsg {
@@ -17,15 +16,23 @@ pub(super) enum GroupMsg {
     Weight(u16),
     /// The store has another layout, for this reason.
     Replaced(String),
-    /// Who has the lease of the group's name.
-    Holder(Holder),
-    GuardStopped,
+    Seat(Box<SeatNews>),
     Steer,
     Stop(Duration),
 }
 
 #[cfg(feature = "cluster")]
 impl ractor::Message for GroupMsg {}
+
+/// What the hold of the lease of the group's name reports.
+pub(super) enum SeatNews {
+    Taken(Term),
+    /// The shards have this time to end.
+    Ending(Duration),
+    /// The store can never be used as it is.
+    Refused(StoreError),
+    Left(Stopped),
+}
 
 /// What a shard's candidate reports.
 pub(super) enum News {

@@ -23,7 +23,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 use supervisor::Supervisor;
-use tokio::{runtime::Handle, sync::oneshot, task::JoinSet};
+use tokio::{
+    runtime::Handle,
+    sync::{oneshot, watch},
+    task::JoinSet,
+};
 
 /// What a worker has started in its term. It ends with the term, and is joined before the lease is released
 /// (I6).
@@ -52,6 +56,10 @@ struct Running {
     /// Who is told of the end of each child.
     on_end: HashMap<ActorId, Reply<WorkerOutcome>>,
     supervisor: Option<ActorCell>,
+    /// Each work that depends on this term has a receiver.
+    dependents: Option<watch::Sender<()>>,
+    /// Set if this work depends on another term.
+    parent: Option<watch::Receiver<()>>,
     is_closed: bool,
 }
 
@@ -203,6 +211,21 @@ impl Children {
         for actor in running.actors.values() {
             let _ = actor.wait(None).await;
         }
+        if let Some(dependents) = &running.dependents {
+            dependents.closed().await;
+        }
+        drop(running.parent);
+    }
+
+    /// Makes the join wait until the result is dropped. Fails if the term is over.
+    pub(crate) fn add_dependent(&self) -> Result<watch::Receiver<()>, SpawnErr> {
+        let mut running = self.open().ok_or_else(|| SpawnErr::StartupFailed(Box::new(TermIsOver)))?;
+        Ok(running.dependents.get_or_insert_default().subscribe())
+    }
+
+    /// Takes the result of another term's [`add_dependent`](Self::add_dependent).
+    pub(crate) fn keep_until_joined(&self, parent: watch::Receiver<()>) {
+        lock(&self.registry.running).parent = Some(parent);
     }
 }
 

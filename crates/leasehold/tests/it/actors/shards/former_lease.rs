@@ -1,36 +1,60 @@
 //! The step from one lease to shards of the same name, and back.
 
-use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL};
-use leasehold::{Election, Node, Term, shards::Shards};
-use leasehold_testkit::Fault;
-use std::sync::{Arc, Mutex};
+use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL, name_of, until};
+use leasehold::{Election, Node, Stopped, Term, shards::Shards, store::Verb};
+use leasehold_core::{LeaseState, Predecessor, WorkEnd};
+use leasehold_testkit::{Fault, Faults};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::time::sleep;
 
 const SINGLE: usize = 0;
 const SHARD: usize = 1;
 
-/// How many workers of each form run, and whether both ever have.
-#[derive(Clone, Default)]
-struct Workers(Arc<Mutex<([usize; 2], bool)>>);
+#[derive(Default)]
+struct Record {
+    /// How many workers of each form run.
+    counts: [usize; 2],
+    has_overlapped: bool,
+    /// The replicas of workers that were dropped before they had finished.
+    interrupted: Vec<String>,
+    terms: Vec<Term>,
+}
 
-struct Running(Workers, usize);
+#[derive(Clone, Default)]
+struct Workers(Arc<Mutex<Record>>);
+
+struct Running {
+    workers: Workers,
+    form: usize,
+    unfinished_on: Option<String>,
+}
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.0.lock().unwrap().0[self.1] -= 1;
+        let mut record = self.workers.record();
+        record.counts[self.form] -= 1;
+        record.interrupted.extend(self.unfinished_on.take());
     }
 }
 
 impl Workers {
+    fn record(&self) -> MutexGuard<'_, Record> {
+        self.0.lock().unwrap()
+    }
+
+    fn begin(&self, form: usize, term: &Term) -> Running {
+        let record = &mut *self.record();
+        record.counts[form] += 1;
+        record.has_overlapped |= record.counts[1 - form] > 0;
+        record.terms.push(term.clone());
+        Running { workers: self.clone(), form, unfinished_on: Some(term.replica().to_string()) }
+    }
+
     async fn work(self, form: usize, term: Term) {
-        {
-            let (counts, has_overlapped) = &mut *self.0.lock().unwrap();
-            counts[form] += 1;
-            *has_overlapped |= counts[1 - form] > 0;
-        }
-        let _running = Running(self, form);
+        let mut running = self.begin(form, &term);
         term.quiescing().await;
         sleep(500 * MS).await;
+        running.unfinished_on.take();
     }
 
     async fn elect(&self, node: &Node) -> Election {
@@ -46,9 +70,9 @@ impl Workers {
 
     async fn at_rest(&self) -> [usize; 2] {
         sleep(6 * TTL).await;
-        let (counts, has_overlapped) = *self.0.lock().unwrap();
-        assert!(!has_overlapped, "both forms have run at once");
-        counts
+        let record = self.record();
+        assert!(!record.has_overlapped, "both forms have run at once");
+        record.counts
     }
 }
 
@@ -69,41 +93,217 @@ async fn a_rolling_deploy_and_its_rollback_never_run_both_forms() {
     let _second = workers.join(&second, true).await;
     assert_eq!(workers.at_rest().await, [0, 4]);
 
-    // The member with the lease leaves, and then the last one.
+    // The member that began the term leaves, and then the last one.
     let _ = first.shutdown(10 * SECOND).await;
     assert_eq!(workers.at_rest().await, [0, 4]);
     let _ = second.shutdown(10 * SECOND).await;
     assert_eq!(workers.at_rest().await, [1, 0]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn all_shards_have_ended_when_the_lease_of_a_lost_member_expires() {
-    let stage = Stage::new();
-    let workers = Workers::default();
-    let (holder, faults, _) = stage.apart("new-1").await;
-    let _first = workers.join(&holder, true).await;
-    assert_eq!(workers.at_rest().await, [0, 4]);
-    let (other, of_other, _) = stage.apart("new-2").await;
-    let _second = workers.join(&other, true).await;
-    let _old = workers.elect(&stage.node("old").await).await;
-    assert_eq!(workers.at_rest().await, [0, 4]);
+/// Two members that lead two shards each, and the old program, which waits. The first member began the shared term.
+struct Deployed {
+    stage: Stage,
+    workers: Workers,
+    members: Vec<Member>,
+    _old: Election,
+}
 
-    // The other member renews its shards, but can neither read the lease nor win it.
-    faults.everything(&Fault::Hang);
-    of_other.always(leasehold::store::Verb::Acquire, Fault::Hang);
-    of_other.always(leasehold::store::Verb::Inspect, Fault::Hang);
+struct Member {
+    node: Node,
+    faults: Faults,
+    shards: Shards,
+}
+
+impl Deployed {
+    async fn new() -> Self {
+        let stage = Stage::new();
+        let workers = Workers::default();
+        let mut members = Vec::new();
+        for id in ["new-1", "new-2"] {
+            let (node, faults, _) = stage.apart(id).await;
+            let shards = workers.join(&node, true).await;
+            members.push(Member { node, faults, shards });
+            sleep(SECOND).await;
+        }
+        let old = workers.elect(&stage.node("old").await).await;
+        assert_eq!(workers.at_rest().await, [0, 4]);
+        assert_eq!(members[1].shards.leading().len(), 2);
+        Self { stage, workers, members, _old: old }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_shards_have_ended_when_the_seats_of_lost_members_expire() {
+    let Deployed { workers, members, .. } = &Deployed::new().await;
+    members[0].faults.everything(&Fault::Hang);
+    // To keep its seat, the other member needs only its renewals.
+    members[1].faults.always(Verb::Acquire, Fault::Hang);
+    members[1].faults.always(Verb::Inspect, Fault::Hang);
+    assert_eq!(workers.at_rest().await, [0, 2]);
+    members[1].faults.everything(&Fault::Hang);
     assert_eq!(workers.at_rest().await, [1, 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_the_setting_both_run_and_the_group_warns_of_a_holder_that_is_no_member() {
+async fn a_member_that_leaves_does_not_give_away_the_lease_of_a_stalled_one() {
+    let Deployed { workers, members, .. } = &Deployed::new().await;
+    members[1].faults.everything(&Fault::Hang);
+    let _ = members[0].node.shutdown(3 * SECOND).await;
+    assert_eq!(workers.record().counts, [0, 2]);
+    assert_eq!(workers.at_rest().await, [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_a_member_ends_no_term_of_another_and_it_joins_again() {
+    let Deployed { workers, members, .. } = &Deployed::new().await;
+    let mut healthy = workers.record().terms.clone();
+    healthy.retain(|term| term.replica().as_str() == "new-2");
+    members[0].faults.everything(&Fault::Hang);
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    assert_eq!(workers.record().interrupted, ["new-1", "new-1"]);
+    assert_eq!(healthy.iter().filter(|term| term.check().is_ok()).count(), 2);
+
+    members[0].faults.heal();
+    sleep(6 * TTL).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    assert_eq!(members[0].shards.leading().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_end_with_their_seat_although_their_own_leases_are_renewed() {
+    let Deployed { stage, workers, .. } = &Deployed::new().await;
+    stage.force("feeds").await;
+    sleep(TTL / 2).await;
+    assert_eq!(workers.record().counts, [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_is_trusted_no_longer_than_its_seat_and_gets_its_grace() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let (node, faults, _) = stage.apart("new").await;
+    faults.always(Verb::Renew, Fault::Hang);
+    // The seat is taken at once, and the shard only when this hold has ended.
+    let blocker = stage.node("blocker").await;
+    let blocked = blocker.lease("feeds/shard/0").hold(|_| sleep(3 * SECOND));
+    let group = node.shards("feeds", 1).replacing_lease(true).grace(SECOND);
+    let recorded = workers.clone();
+    let (blocked, _shards) =
+        tokio::join!(blocked, group.lead(move |_, term| recorded.clone().work(SHARD, term)));
+    let _ = blocked.unwrap();
+    until("the shard runs", || workers.record().counts == [0, 1]).await;
+
+    let term = workers.record().terms[0].clone();
+    let seat = node.store().inspect(&name_of("feeds")).await.unwrap().state;
+    let LeaseState::Held { remaining, .. } = seat else { panic!("{seat:?}") };
+    assert!(term.remaining() < remaining, "{:?} of {remaining:?}", term.remaining());
+    assert_eq!(term.of("feeds/shard/0").unwrap().remaining(), term.remaining());
+    assert!(!term.is_shared());
+    let _old = workers.elect(&blocker).await;
+    sleep(remaining).await;
+    assert!(workers.record().interrupted.is_empty());
+    assert!(!workers.record().has_overlapped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_hands_shards_over_and_keeps_the_seat_through_a_drain_of_several_ttls() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let node = stage.node("new").await;
+    let recorded = workers.clone();
+    let drains = move |_, term: Term| {
+        let running = recorded.begin(SHARD, &term);
+        async move {
+            let _running = running;
+            term.quiescing().await;
+            sleep(3 * TTL).await;
+            term.check().map(drop)
+        }
+    };
+    let _shards = node.shards("feeds", 4).replacing_lease(true).lead(drains).await.unwrap();
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    let next = stage.node("next").await;
+    let successor = workers.join(&next, true).await;
+    sleep(SECOND).await;
+    let _old = workers.elect(&stage.node("old").await).await;
+    assert_eq!(node.shutdown(10 * TTL).await, Stopped::Clean);
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    for term in &workers.record().terms[4..] {
+        let before = term.predecessor();
+        assert!(
+            matches!(before, Predecessor::HandedOff(ended) if ended.work == WorkEnd::Finished),
+            "{before:?}"
+        );
+    }
+    assert_eq!(successor.stop(TTL).await, Stopped::Clean);
+    sleep(SECOND).await;
+    assert_eq!(workers.record().counts, [1, 0]);
+}
+
+/// It runs in real time, because a blocking call stops the paused clock.
+#[tokio::test]
+async fn a_seat_is_not_released_while_a_late_worker_runs() {
+    let node = Node::connect("memory:").await.unwrap();
+    let (begun, mut calls) = tokio::sync::mpsc::unbounded_channel();
+    let blocks = move |_, term: Term| {
+        let begun = begun.clone();
+        async move {
+            let call = move |_| {
+                let (end, ended) = std::sync::mpsc::channel::<()>();
+                begun.send(end).unwrap();
+                let _ = ended.recv();
+            };
+            term.spawn_blocking(call).await
+        }
+    };
+    let group = node.shards("feeds", 1).replacing_lease(true).ttl(60 * TTL).join_within(10 * MS);
+    let shards = group.lead(blocks).await.unwrap();
+    let _call = calls.recv().await.unwrap();
+    assert_ne!(shards.stop(10 * MS).await, Stopped::Clean);
+    assert!(node.store().inspect(&name_of("feeds")).await.unwrap().claim().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_ends_with_its_last_handle_whether_its_member_waits_or_has_a_seat() {
+    for waits in [true, false] {
+        let stage = Stage::new();
+        let workers = Workers::default();
+        let _old = if waits { Some(workers.elect(&stage.node("old").await).await) } else { None };
+        let node = stage.node("new").await;
+        let shards = workers.join(&node, true).await;
+        assert_eq!(workers.at_rest().await, if waits { [1, 0] } else { [0, 4] });
+        let stopped = node.stopped();
+        drop((node, shards));
+        tokio::time::timeout(TTL / 2, stopped).await.unwrap();
+        assert_eq!(stage.holder("feeds").await.is_some(), waits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_wait_for_an_old_program_with_the_same_replica_id() {
     let (lines, _guard) = Lines::capture();
     let stage = Stage::new();
     let workers = Workers::default();
-    let _old = workers.elect(&stage.node("old").await).await;
+    let old = workers.elect(&stage.node("web-1").await).await;
     sleep(SECOND).await;
-    let _new = workers.join(&stage.node("new").await, false).await;
-    sleep(TTL).await;
-    assert_eq!(*workers.0.lock().unwrap(), ([1, 4], true));
-    assert_eq!(lines.with("replacing_lease").len(), 1);
+    let _new = workers.join(&stage.node("web-1").await, true).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+    assert_eq!(lines.with("the shards wait").len(), 1);
+    let _ = old.stop(TTL).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_the_setting_both_run_and_the_group_warns_of_a_holder_that_is_no_member() {
+    for id in ["new", "old"] {
+        let (lines, _guard) = Lines::capture();
+        let stage = Stage::new();
+        let workers = Workers::default();
+        let _old = workers.elect(&stage.node("old").await).await;
+        sleep(SECOND).await;
+        let _new = workers.join(&stage.node(id).await, false).await;
+        sleep(TTL).await;
+        assert_eq!(workers.record().counts, [1, 4]);
+        assert_eq!(lines.with("replacing_lease").len(), 1);
+    }
 }

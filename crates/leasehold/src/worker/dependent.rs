@@ -1,0 +1,28 @@
+//! Workers that need a second term beside their own.
+
+use super::factory::{SpawnedWorker, WorkerFactory};
+use crate::term::Term;
+use ractor::{ActorCell, SpawnErr};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+/// Its workers start and trust their terms only while `parent` is trusted, whose lease is released only after they have ended (I6).
+/// The owner of `parent` stops them when it ends.
+pub(crate) struct DependentFactory {
+    pub(crate) inner: Arc<dyn WorkerFactory>,
+    pub(crate) parent: Term,
+}
+
+impl WorkerFactory for DependentFactory {
+    fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+        self.parent.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
+        let dependent = self.parent.work.children.add_dependent()?;
+        let worker = self.inner.spawn_worker(term.limited_by(&self.parent), renewer, app)?;
+        term.work.children.keep_until_joined(dependent);
+        Ok(worker)
+    }
+
+    fn has_start(&self) -> bool {
+        self.inner.has_start()
+    }
+}
