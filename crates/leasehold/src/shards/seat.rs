@@ -8,10 +8,23 @@ use super::{
     message::{GroupMsg, SeatNews},
 };
 use crate::{
-    client::handle::StoreHandle, error::HoldError, lease::Lease, lease_options::LeaseOptions, node::Node,
-    presence::Share, stopped::Stopped, term::Term,
+    client::{handle::StoreHandle, messenger::MessengerMsg},
+    context::Context,
+    error::HoldError,
+    lease::Lease,
+    lease_options::LeaseOptions,
+    node::Node,
+    presence::Share,
+    stopped::Stopped,
+    support::{reply::Callback, seed},
+    term::Term,
 };
-use leasehold_core::{LeaseName, Release, ReplicaId, campaign::Defeat, sync::AbortOnDrop};
+use leasehold_core::{
+    LeaseName, Message, Release, ReplicaId,
+    campaign::Defeat,
+    handoff::{HandoffMessage, MessageKind, wire},
+    sync::AbortOnDrop,
+};
 use ractor::ActorRef;
 use std::{
     convert::Infallible,
@@ -39,7 +52,9 @@ impl SeatSettings {
 }
 
 pub(super) enum SeatState {
-    Waiting,
+    Waiting {
+        _handoffs: AcceptHandoffs,
+    },
     Taken(Term),
     /// It is lost, or about to be.
     Ending,
@@ -70,7 +85,8 @@ impl Seat {
             longest_end: settings.longest_end,
         };
         let task = tokio::spawn(task.run(lease.shared_at_once().ignoring_shutdown()));
-        Self { state: SeatState::Waiting, wanted: Some(wanted), _task: task.into() }
+        let state = SeatState::Waiting { _handoffs: AcceptHandoffs::start(node.context(), name) };
+        Self { state, wanted: Some(wanted), _task: task.into() }
     }
 
     /// Set while shards may start.
@@ -81,6 +97,38 @@ impl Seat {
     /// Ends the wait or the hold. [`SeatNews::Left`] follows.
     pub(super) fn leave(&mut self) {
         self.wanted = None;
+    }
+}
+
+/// Until it is dropped, it tells a leader of the other program that this replica is ready. A hold does not answer, so that leader would
+/// wait for each member in vain, and then hand over to its own standby. The hold takes the lease once that is reserved for it.
+pub(super) struct AcceptHandoffs {
+    messenger: ActorRef<MessengerMsg>,
+    name: LeaseName,
+    id: u64,
+}
+
+impl AcceptHandoffs {
+    fn start(ctx: &Context, name: &LeaseName) -> Self {
+        let messenger = ctx.messenger.clone();
+        let me = ctx.replica.clone();
+        let reader = Callback::new(move |message: Message| {
+            if let Ok(proposal) = wire::decode(&message)
+                && matches!(proposal.kind, MessageKind::Propose { .. })
+            {
+                let ready = wire::encode(&HandoffMessage { kind: MessageKind::Ready, ..proposal }, &me);
+                let _ = messenger.cast(MessengerMsg::Send { to: message.from, message: ready });
+            }
+        });
+        let id = seed::fresh();
+        let _ = ctx.messenger.cast(MessengerMsg::Subscribe { name: name.clone(), id, reader });
+        Self { messenger: ctx.messenger.clone(), name: name.clone(), id }
+    }
+}
+
+impl Drop for AcceptHandoffs {
+    fn drop(&mut self) {
+        let _ = self.messenger.cast(MessengerMsg::Unsubscribe { name: self.name.clone(), id: self.id });
     }
 }
 

@@ -240,10 +240,10 @@ async fn a_shutdown_hands_shards_over_and_keeps_the_seat_through_a_drain_of_seve
     assert_eq!(workers.record().counts, [1, 0]);
 }
 
-/// It runs in real time, because a blocking call stops the paused clock.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_seat_is_not_released_while_a_late_worker_runs() {
-    let node = Node::connect("memory:").await.unwrap();
+    let stage = Stage::new();
+    let node = stage.node("new").await;
     let (begun, mut calls) = tokio::sync::mpsc::unbounded_channel();
     let blocks = move |_, term: Term| {
         let begun = begun.clone();
@@ -259,8 +259,14 @@ async fn a_seat_is_not_released_while_a_late_worker_runs() {
     let group = node.shards("feeds", 1).replacing_lease(true).ttl(60 * TTL).join_within(10 * MS);
     let shards = group.lead(blocks).await.unwrap();
     let _call = calls.recv().await.unwrap();
-    assert_ne!(shards.stop(10 * MS).await, Stopped::Clean);
-    assert!(node.store().inspect(&name_of("feeds")).await.unwrap().claim().is_some());
+    let stopping = tokio::spawn(shards.stop(10 * MS));
+    // The paused clock does not advance by itself during a blocking call.
+    for _ in 0..3000 {
+        tokio::time::advance(10 * MS).await;
+    }
+    assert!(stopping.is_finished());
+    assert_ne!(stopping.await.unwrap(), Stopped::Clean);
+    assert!(stage.holder("feeds").await.is_some());
 }
 
 #[tokio::test(start_paused = true)]
