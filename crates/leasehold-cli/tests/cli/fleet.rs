@@ -175,15 +175,18 @@ fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
     let member = "elect former --shards=1 --replacing-lease";
     let mut running = start(old, member);
     running.expect_line("runs");
-    let single = Host { name: "single", program: old.program.clone(), url: old.url };
-    let mut on_single = start(&single, "elect former");
-    waits(&single);
-    for next in [new, old] {
+    let mut replace_by = |next: &Host<'_>| {
         let joined = start(next, member);
         waits(next);
         std::mem::replace(&mut running, joined).stop();
         running.expect_line("runs");
-    }
+    };
+    replace_by(new);
+    // It starts only now, because it may get the lease from the last member of 0.1.7.
+    let single = Host { name: "single", program: old.program.clone(), url: old.url };
+    let mut on_single = start(&single, "elect former");
+    waits(&single);
+    replace_by(old);
     running.stop();
     on_single.expect_line("runs");
     on_single.stop();
