@@ -1,9 +1,8 @@
 //! The messages to the actor of a group.
 
-use crate::{election::Position, stopped::Stopped};
-use leasehold_core::{Candidacy, LeaseName, LeaseRecord, ReplicaId};
+use crate::{election::Position, stopped::Stopped, term::Term};
+use leasehold_core::{Candidacy, LeaseName, LeaseRecord, StoreError};
 use std::{collections::BTreeSet, time::Duration};
-use tokio::time::Instant;
 
 pub(super) enum GroupMsg {
     Roster(Vec<Candidacy>),
@@ -17,9 +16,7 @@ pub(super) enum GroupMsg {
     Weight(u16),
     /// The store has another layout, for this reason.
     Replaced(String),
-    /// Who has the lease of the group's name.
-    Holder(Holder),
-    GuardStopped,
+    Seat(Box<SeatNews>),
     Steer,
     Stop(Duration),
 }
@@ -27,19 +24,20 @@ pub(super) enum GroupMsg {
 #[cfg(feature = "cluster")]
 impl ractor::Message for GroupMsg {}
 
+/// What the hold of the lease of the group's name reports.
+pub(super) enum SeatNews {
+    Taken(Term),
+    /// The shards have this time to end.
+    Ending(Duration),
+    /// The store can never be used as it is.
+    Refused(StoreError),
+    Left(Stopped),
+}
+
 /// What a shard's candidate reports.
 pub(super) enum News {
     Position(Position),
     /// A move has ended; with the reason if it failed.
     Moved(Result<(), String>),
     Stopped(Stopped),
-}
-
-/// Who has the lease of the group's name.
-pub(super) enum Holder {
-    /// A member has it until this time at least.
-    Member(Instant),
-    /// A replica that is no member.
-    Stranger(ReplicaId),
-    Nobody,
 }
