@@ -145,7 +145,7 @@ fn share_a_group(first: &Host<'_>, second: &Host<'_>) {
     on_second.stop();
 }
 
-/// Members of the two programs replace each other, while the election that their shards replace waits for the rollback.
+/// Members of the two programs replace each other, and are then rolled back to the election that their shards replace.
 fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
     let log = tempfile::NamedTempFile::new().unwrap();
     let start = |host: &Host<'_>, line| {
@@ -175,22 +175,20 @@ fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
     let member = "elect former --shards=1 --replacing-lease";
     let mut running = start(old, member);
     running.expect_line("runs");
-    let mut replace_by = |next: &Host<'_>| {
+    for next in [new, old, new] {
         let joined = start(next, member);
         waits(next);
         std::mem::replace(&mut running, joined).stop();
         running.expect_line("runs");
-    };
-    replace_by(new);
-    // It starts only now, because it may get the lease from the last member of 0.1.7.
+    }
+    // It starts only now, because it may get the lease whenever that passes from one release to the other.
     let single = Host { name: "single", program: old.program.clone(), url: old.url };
     let mut on_single = start(&single, "elect former");
     waits(&single);
-    replace_by(old);
     running.stop();
     on_single.expect_line("runs");
     on_single.stop();
-    let expected = ["old", "new", "old", "single"].map(|name| format!("begin {name}\nend {name}\n"));
+    let expected = ["old", "new", "old", "new", "single"].map(|name| format!("begin {name}\nend {name}\n"));
     assert_eq!(fs::read_to_string(log.path()).unwrap(), expected.concat());
 }
 
