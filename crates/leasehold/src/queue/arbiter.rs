@@ -397,7 +397,8 @@ impl Arbiter {
     fn share_to_offer(&mut self, now: Moment, key: Key) -> Option<ShareMode> {
         let waiter = self.waiters[&key];
         let is_joinable = self.places[0].is_joinable();
-        if is_joinable && waiter.access == Access::SharedAtOnce {
+        let is_reserved = self.places[0].is_reserved_here && self.places[0].available_since().is_some();
+        if (is_joinable || is_reserved) && waiter.access == Access::SharedAtOnce {
             return Some(ShareMode::JoinOrBegin);
         }
         let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);

@@ -31,7 +31,7 @@ impl From<LeaseName> for LeaseChoice {
 pub(crate) enum Access {
     Exclusive,
     Shared,
-    /// Shared, and it joins a live shared term whoever waits.
+    /// Shared, and whoever waits, it joins a live shared term, and takes a lease that is reserved for its replica.
     SharedAtOnce,
 }
 

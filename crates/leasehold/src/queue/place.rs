@@ -54,6 +54,8 @@ pub(super) struct Place {
     state: State,
     version: Version,
     offer: Option<OpenOffer>,
+    /// Whether the last record has shown a reservation for this replica, and no waiter has asked since.
+    pub(super) is_reserved_here: bool,
     /// The latest term that is known to be shared.
     shared_term: Option<Fence>,
     /// A term that has refused a sharer of this queue, although it was free to join.
@@ -71,6 +73,7 @@ impl Place {
             state: State::Free { since: now },
             version: Version { term: None, stage: Stage::Held },
             offer: None,
+            is_reserved_here: false,
             shared_term: None,
             closed_term: None,
             own_term: None,
@@ -127,6 +130,7 @@ impl Place {
     }
 
     pub(super) const fn offer_to(&mut self, waiter: AttemptId) {
+        self.is_reserved_here = false;
         self.offer = Some(OpenOffer { waiter, version: self.version });
     }
 
@@ -203,6 +207,7 @@ impl Place {
             return false;
         }
         self.shared_term = record.claim().filter(|claim| claim.replica.is_shared()).map(|claim| claim.fence);
+        self.is_reserved_here = stage == Stage::Over && record.state != LeaseState::Vacant;
         match stage {
             Stage::Held | Stage::Reserved => self.set_taken(now, version, record.remaining()),
             Stage::Over => self.set_free(now, version),

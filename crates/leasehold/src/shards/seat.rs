@@ -20,7 +20,7 @@ use crate::{
     term::Term,
 };
 use leasehold_core::{
-    LeaseName, Message, Release, ReplicaId,
+    LeaseName, Message, Release, ReplicaId, StoreErrorKind,
     campaign::Defeat,
     handoff::{HandoffMessage, MessageKind, wire},
     sync::AbortOnDrop,
@@ -75,7 +75,7 @@ impl Seat {
         settings: &SeatSettings,
         group: ActorRef<GroupMsg>,
     ) -> Self {
-        let lease = Lease::with(node.clone(), name.clone(), settings.options.clone());
+        let lease = || Lease::with(node.clone(), name.clone(), settings.options.clone()).ignoring_shutdown();
         let (sender, wanted) = watch::channel(());
         let task = SeatTask {
             group,
@@ -84,7 +84,7 @@ impl Seat {
             retry_after: settings.options.ttl,
             longest_end: settings.longest_end,
         };
-        let task = tokio::spawn(task.run(lease.shared_at_once().ignoring_shutdown()));
+        let task = tokio::spawn(task.run(lease().shared_at_once(), lease()));
         let state = SeatState::Waiting { _handoffs: AcceptHandoffs::start(node.context(), name) };
         Self { state, wanted: Some(wanted), _task: task.into() }
     }
@@ -141,17 +141,25 @@ struct SeatTask {
 }
 
 impl SeatTask {
-    async fn run(self, lease: Lease) {
+    async fn run(self, shared: Lease, exclusive: Lease) {
         let stopped = tokio::select! {
             biased;
-            stopped = self.hold(lease) => stopped,
+            stopped = self.hold(shared, exclusive) => stopped,
             stopped = self.give_up() => stopped,
         };
         self.tell(SeatNews::Left(stopped));
     }
 
-    async fn hold(&self, lease: Lease) -> Stopped {
-        match lease.hold_scoped(|term| self.occupy(term)).await {
+    async fn hold(&self, shared: Lease, exclusive: Lease) -> Stopped {
+        let mut held = shared.hold_scoped(|term| self.occupy(term)).await;
+        // A user's own `LeaseStore` may know no sharers.
+        if let Err(HoldError::NotAcquired { name, defeat: Defeat::Store(error) }) = &held
+            && matches!(error.kind(), StoreErrorKind::Config(_))
+        {
+            tracing::warn!(group = %name, %error, "the members cannot share the lease of the group's name, so one of them runs all shards");
+            held = exclusive.hold_scoped(|term| self.occupy(term)).await;
+        }
+        match held {
             Ok(held) if matches!(held.release, Some(Release::Released | Release::NotHolder(_))) => {
                 Stopped::Clean
             }

@@ -556,3 +556,12 @@ fn a_member_of_a_group_joins_a_live_term_whoever_waits() {
     script.see(&shared(1, &sharer(9, 9), TTL));
     assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 1);
 }
+
+#[test]
+fn a_member_of_a_group_takes_its_reservation_whoever_waits() {
+    let mut script = Script::new(1, &[entry(1, 1)]);
+    let key = script.share(Access::SharedAtOnce);
+    let state = LeaseState::Reserved { successor: replica(ME), remaining: TTL };
+    script.see(&LeaseRecord { state, ..vacant(1) });
+    assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 1);
+}

@@ -313,3 +313,18 @@ async fn without_the_setting_both_run_and_the_group_warns_of_a_holder_that_is_no
         assert_eq!(lines.with("replacing_lease").len(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_member_runs_the_shards_if_its_store_knows_no_sharers() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let leader = workers.elect(&stage.sound("old").await).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+    let _member = workers.join(&stage.node("new").await, true).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+    let refusal = leasehold_core::StoreErrorKind::Config("no sharers".into());
+    stage.faults.next(leasehold_core::Verb::Acquire, [Fault::Error(refusal)]);
+    let _ = leader.stop(10 * SECOND).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    assert_eq!(stage.holder("feeds").await.as_deref(), Some("new"));
+}
