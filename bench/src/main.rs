@@ -27,6 +27,7 @@
 //! | `stores` | four numbers of each kind of store |
 //! | `schedules` | ten thousand schedules, and their punctuality |
 //! | `shards` | the moves, takeovers and idle traffic of a group on Redis |
+//! | `sharers` | joins, renewals and the takeover by a writer; `sharers-limits` finds what one entry can take |
 //! | `status` | `status` and `prune` of many names, beside the store's own listing |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `child` | this program, started again for a part of a measurement |
@@ -55,6 +56,7 @@ mod scale;
 mod schedules;
 mod services;
 mod shards;
+mod sharers;
 mod status;
 mod stores;
 mod table;
@@ -67,7 +69,7 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 16] = [
+const TOPICS: [(&str, &[&str]); 18] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
@@ -78,6 +80,8 @@ const TOPICS: [(&str, &[&str]); 16] = [
     ("Bytes written and stored", &["bytes"]),
     ("Services", &["services"]),
     ("Round trips", &["round-trips"]),
+    ("Shared holds", &["sharers"]),
+    ("Limits of a shared lease", &["sharers-limits"]),
     ("Shards", &["shards", "shards-idle"]),
     ("Checks and fenced writes", &["check", "fenced", "fences"]),
     ("Metrics", &["telemetry"]),
@@ -157,6 +161,8 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "shards" => shards::run(&mut table)?,
             "shards-large" => shards::large(&mut table)?,
             "shards-idle" => shards::idle(&mut table)?,
+            "sharers" => sharers::run(&mut table)?,
+            "sharers-limits" => sharers::limits(&mut table)?,
             "status" => status::run(&mut table, None)?,
             "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
