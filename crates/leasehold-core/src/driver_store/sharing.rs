@@ -14,8 +14,8 @@ use tokio::time::Instant;
 /// How often a change is decided again because another sharer wrote first.
 const MAX_ATTEMPTS: usize = 128;
 /// After this many conflicts in a row, a change pauses. Without pauses, n sharers that come together would send n² / 2 swaps.
-const CONFLICTS_BEFORE_PAUSE: usize = 3;
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const CONFLICTS_BEFORE_PAUSE: usize = 2;
+const LONGEST_PAUSE: Duration = Duration::from_secs(3);
 
 impl<D: Driver> Shared<D> {
     pub(super) async fn share(
@@ -115,6 +115,8 @@ impl<D: Driver> Shared<D> {
             if verb != Verb::Renew && attempt % CONFLICTS_BEFORE_PAUSE == 0 {
                 let longest = (begun.elapsed() * 2).min(LONGEST_PAUSE);
                 tokio::time::sleep(backoff(longest, longest).jitter(longest)).await;
+                // The state is outdated by now, and a read costs less than a swap that fails.
+                seen = self.get(name, &key).await?;
             }
         }
         Err(DriverError::refused(StoreErrorKind::Locked(begun.elapsed())))
