@@ -27,7 +27,9 @@ use tokio::sync::watch;
 
 /// Which group has replaced another.
 pub mod successor {
-    pub use crate::successor::{Fitness, announce, fitness, has_members, named_by, read, refusal};
+    pub use crate::successor::{
+        Fitness, announce, fitness, has_members, members, named_by, read, refusal, ring,
+    };
 }
 
 impl Readiness {
