@@ -164,7 +164,7 @@ impl<'a> Search<'a> {
         }
         match place.parent {
             Some(parent) if is_missing_field && is_blank(place.stored, MAX_DEPTH) => {
-                self.visit_blank(place, parent, path)
+                self.visit_blank(place, parent, path);
             }
             Some(parent) if is_missing_field => self.visit_field(place, parent, path),
             _ => self.visit_text(place, path),

@@ -92,7 +92,7 @@ impl Candidate {
         match &result {
             None => self.acquisition.log_obstacle(),
             Some(Err(Defeat::Store(error))) => {
-                self.acquisition.report_lasting_obstacle(&Obstacle::Store(error.clone()))
+                self.acquisition.report_lasting_obstacle(&Obstacle::Store(error.clone()));
             }
             Some(_) => {}
         }

@@ -108,7 +108,7 @@ impl Holding {
             Msg::ToRenewer(msg) => self.tell_renewer(msg),
             Msg::Order(Order::Recheck) => self.tell_renewer(RenewerMsg::Recheck),
             Msg::Order(Order::Stop | Order::Kill) if matches!(self.renewer, Renewer::Scoped(_)) => {
-                self.end_renewer()
+                self.end_renewer();
             }
             // The rest is late, or matters only to an election.
             _ => {}

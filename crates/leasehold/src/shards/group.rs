@@ -338,7 +338,7 @@ impl Group {
                 }
             }
             SeatNews::Refused(error) => {
-                self.settings.report.send_modify(|report| report.failure = Some(error))
+                self.settings.report.send_modify(|report| report.failure = Some(error));
             }
             SeatNews::Left(stopped) => match &mut self.leaving {
                 Some(leaving) => {

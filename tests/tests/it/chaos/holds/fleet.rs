@@ -94,7 +94,7 @@ impl<'a> Fleet<'a> {
             // A hold has no successor.
             Trouble::HandOver => return,
             Trouble::Force => {
-                self.forced.extend(self.site.force().map(|(_, fence)| (self.site.lease(), fence)))
+                self.forced.extend(self.site.force().map(|(_, fence)| (self.site.lease(), fence)));
             }
             Trouble::Cut => {
                 self.proxy.blackhole(Direction::Both);

@@ -144,7 +144,7 @@ impl World {
 
     fn answer(&mut self, node: usize, event: impl FnOnce(&mut Arbiter, Moment) + 'static) {
         self.on_node(node, self.nodes[node].latency, move |world| {
-            event(&mut world.nodes[node].arbiter, at(world.now))
+            event(&mut world.nodes[node].arbiter, at(world.now));
         });
     }
 
@@ -162,7 +162,7 @@ impl World {
                     world.answer(node, |arbiter, now| arbiter.on_roster(now, Some(roster)));
                 }),
                 Action::ReadRecord(place) => {
-                    self.send(node, move |world| world.show(node, place, Source::Read))
+                    self.send(node, move |world| world.show(node, place, Source::Read));
                 }
                 Action::WakeAt(due) => self.wake_by(node, due),
             }
