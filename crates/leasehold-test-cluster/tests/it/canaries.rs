@@ -70,6 +70,33 @@ fn a_program_that_replaces_another_group_is_refused() {
     });
 }
 
+/// Both programs see the old group at their start. So only the database can tell that the second `.replacing` is outdated.
+#[test]
+#[ignore = "takes long"]
+fn only_one_of_two_racing_groups_gets_the_kind() {
+    crate::databases::run(crate::seeds(2), async |cluster| {
+        start_old_group(cluster).await;
+        let refusals = Arc::<AtomicUsize>::default();
+        let start = async |group: &'static str| {
+            let refusals = refusals.clone();
+            let program = async move |replica: Replica| {
+                let host = replica.storage.host::<Cell>(Arc::default()).replacing("old");
+                if let Err(error) = replica.serve_entities(replica.node.shards(group, 2).ttl(TTL), host).await
+                {
+                    assert!(error.to_string().contains("belong to the group"), "{error}");
+                    refusals.fetch_add(1, Relaxed);
+                }
+                Ok(())
+            };
+            cluster.start(1, program).await;
+        };
+        tokio::join!(start("left"), start("right"));
+        assert_eq!(refusals.load(Relaxed), 1, "neither group replaces the other, so one must be refused");
+        assert_eq!(count(WITH_OLD_GROUP), 0);
+        Ok(())
+    });
+}
+
 #[derive(Serialize, Deserialize)]
 enum Msg {
     Add(Reply<u32>),

@@ -6,6 +6,7 @@ use crate::{
     support::{
         keys::slot_of,
         tables::count,
+        unfit,
         waits::{PATIENCE, TTL, until_count, until_ok, with_faults, within},
     },
 };
@@ -28,6 +29,8 @@ const WAYS: u32 = 4;
 const DELAY: Duration = Duration::from_secs(8);
 /// The items from here on belong to the part without faults.
 const FIRST_CALM_ITEM: u32 = 1200;
+/// The items from here on are sent while the canary cannot serve.
+const FIRST_UNFIT_ITEM: u32 = 2400;
 
 #[test]
 #[ignore = "takes long"]
@@ -215,6 +218,10 @@ async fn run_canary(
         }
         Err("the later program leads no shard")
     };
+    if !cluster.seed().is_multiple_of(2) {
+        until_ok("I20", find_entrance).await;
+        deposit_beside_unfit_canary(cluster, accounts, ledger).await;
+    }
     let entrance = until_ok("I20", find_entrance).await;
     for item in (FIRST_CALM_ITEM..).take((KEYS * WAYS) as usize) {
         ledger.credits.push((item, entrance.tell(Msg::Credit(item)).await));
@@ -250,6 +257,18 @@ async fn run_canary(
     cluster.roll_out(["r2"], earlier_program(refusals)).await;
     assert_eq!(refusals.get(), 1, "the rollback has started, although it would drop a field");
     cluster.roll_out(["r2"], later_program).await;
+}
+
+/// The canary leads a shard and cannot serve it, so the earlier program must take over.
+async fn deposit_beside_unfit_canary(cluster: &Cluster, accounts: &Entities<Msg>, ledger: &mut Ledger) {
+    unfit::disable(cluster, "r2", cluster.seed() / 2);
+    for item in (FIRST_UNFIT_ITEM..).take(KEYS as usize) {
+        let account = accounts.key(key_of(item)).once(item.to_string()).timeout(5 * SECOND);
+        within(75 * SECOND, "I19", async || account.tell(Msg::Deposit(item)).await).await;
+        ledger.deposits.push((item, Ok(())));
+    }
+    until_count(75 * SECOND, "I20", "@message", 0).await;
+    cluster.heal().await;
 }
 
 async fn until_rows(what: &str, rows: &str) {

@@ -10,6 +10,7 @@ mod bulk;
 mod canaries;
 mod checkpoints;
 mod clocks;
+mod counters;
 mod crashes;
 mod databases;
 mod deploys;

@@ -2,7 +2,10 @@
 
 use crate::{
     MS, SECOND,
-    support::waits::{PATIENCE, TTL, until_count, until_ok, with_faults},
+    support::{
+        unfit,
+        waits::{PATIENCE, TTL, until_count, until_ok, with_faults, within},
+    },
 };
 use futures_util::future::join_all;
 use leasehold_entity::prelude::*;
@@ -28,10 +31,18 @@ fn without_faults_no_call_fails() {
     crate::databases::run(crate::seeds(2), async |cluster| simulate(cluster, Weather::Calm).await);
 }
 
+#[test]
+#[ignore = "takes long"]
+fn a_rollout_goes_on_after_a_canary_that_cannot_serve() {
+    crate::databases::run(crate::seeds(4), async |cluster| simulate(cluster, Weather::UnfitCanary).await);
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Weather {
     Calm,
     Faults,
+    /// The only fault is that the first new replica cannot serve.
+    UnfitCanary,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -122,6 +133,20 @@ async fn deploy_all(cluster: &Cluster, counts: [u32; 3], rng: &mut StdRng) {
     }
 }
 
+/// The old replica must serve all keys while the canary is unfit. Then the rollout is repeated.
+async fn deploy_unfit_canary(cluster: &Cluster, lists: &Entities<Msg>, counts: [u32; 3], rng: &mut StdRng) {
+    let program = async move |replica| serve(replica, 1, counts).await;
+    cluster.roll_out(["r2"], program).await;
+    sleep(rng.random_range(0..3000) * MS).await;
+    unfit::disable(cluster, "r2", cluster.seed());
+    until_count(75 * SECOND, "I19", "@assignment WHERE group_name = 'first'", 1).await;
+    for key in KEYS {
+        within(75 * SECOND, "I19", async || call!(lists.key(key), Msg::Read)).await;
+    }
+    cluster.roll_out(["r2", "r1"], program).await;
+    until_count(PATIENCE, "I20", "@assignment WHERE group_name = 'second'", 1).await;
+}
+
 /// Adds one item after the other, every second one with an id. Returns the result of each.
 async fn write(
     list: EntityRef<Msg>,
@@ -136,13 +161,13 @@ async fn write(
         } else {
             let once = list.once(item.to_string());
             let first = call!(once, Msg::Add, item);
-            assert!(first.is_ok() || weather == Weather::Faults, "a call with an id has failed: {first:?}");
+            assert!(first.is_ok() || weather != Weather::Calm, "a call with an id has failed: {first:?}");
             sleep(300 * MS).await;
             let position = until_ok("I20", async || call!(once, Msg::Add, item)).await;
             assert!(first.is_err() || first == Ok(position), "I15: {first:?}, and then {position}");
             Ok(position)
         };
-        assert!(result.is_ok() || weather == Weather::Faults, "a call has failed: {result:?}");
+        assert!(result.is_ok() || weather != Weather::Calm, "a call has failed: {result:?}");
         results.push(result);
         sleep(300 * MS).await;
     }
@@ -160,7 +185,7 @@ async fn watch(list: EntityRef<Msg>, weather: Weather, copy: &RefCell<Vec<u32>>)
             }
             Ok(Update::Event(item)) => copy.borrow_mut().push(item),
             Err(error) => {
-                assert!(weather == Weather::Faults, "a watch has failed: {error}");
+                assert!(weather != Weather::Calm, "a watch has failed: {error}");
                 sleep(SECOND).await;
             }
         }
@@ -178,7 +203,11 @@ async fn simulate(cluster: &Cluster, weather: Weather) -> Result<(), BoxError> {
     let copy = RefCell::default();
     let work = async {
         let deploy = async {
-            deploy_all(cluster, counts, rng).await;
+            if weather == Weather::UnfitCanary {
+                deploy_unfit_canary(cluster, &lists, counts, rng).await;
+            } else {
+                deploy_all(cluster, counts, rng).await;
+            }
             is_done.set(true);
         };
         let writers = join_all(KEYS.map(|key| write(lists.key(key), weather, &is_done)));
@@ -186,7 +215,7 @@ async fn simulate(cluster: &Cluster, weather: Weather) -> Result<(), BoxError> {
     };
     let work_and_check = async {
         let results = match weather {
-            Weather::Calm => work.await,
+            Weather::Calm | Weather::UnfitCanary => work.await,
             Weather::Faults => with_faults(cluster, 40 * SECOND, work).await,
         };
         until_count(PATIENCE, "I20", "@message", 0).await;

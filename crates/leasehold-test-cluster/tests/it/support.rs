@@ -3,4 +3,5 @@
 pub(crate) mod keys;
 pub(crate) mod tables;
 pub(crate) mod time;
+pub(crate) mod unfit;
 pub(crate) mod waits;
