@@ -123,3 +123,14 @@ pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
 pub fn put_behind_firewall(cluster: &Cluster, replica: &str, is_silent: bool) {
     cluster.begin_fault(replica, Kind::Firewall { is_silent, stops_itself: false, breaks_connections: true });
 }
+
+/// Lets each request of a replica to the database take so long, until it restarts or the cluster heals.
+pub fn slow_down_database(cluster: &Cluster, replica: &str, latency: Duration) {
+    let kind = Kind::SlowDatabase {
+        latency,
+        per_row: Duration::ZERO,
+        per_kib: Duration::ZERO,
+        statement_timeout: None,
+    };
+    cluster.begin_fault(replica, kind);
+}

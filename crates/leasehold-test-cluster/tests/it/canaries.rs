@@ -90,7 +90,13 @@ fn only_one_of_two_racing_groups_gets_the_kind() {
             };
             cluster.start(1, program).await;
         };
-        tokio::join!(start("left"), start("right"));
+        // Otherwise one process would finish its assignment within a single turn.
+        let slow_down = async {
+            for replica in ["r3", "r4"] {
+                extension::slow_down_database(cluster, replica, 500 * MS);
+            }
+        };
+        tokio::join!(start("left"), start("right"), slow_down);
         assert_eq!(refusals.load(Relaxed), 1, "neither group replaces the other, so one must be refused");
         assert_eq!(count(WITH_OLD_GROUP), 0);
         Ok(())

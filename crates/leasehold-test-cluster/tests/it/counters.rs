@@ -12,6 +12,7 @@ use crate::{
 use leasehold_entity::prelude::*;
 use leasehold_test_cluster::{Cluster, extension::sql};
 use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
 
 /// The fence and the process are the same after the restore, so only the sequence number shows that the cached state is wrong.
 #[test]
@@ -20,6 +21,8 @@ fn a_lone_call_does_not_build_on_a_turn_that_a_restore_has_undone() {
     crate::databases::run(crate::seeds(2), async |cluster| {
         let counter = start(cluster, 1).await?.key("a");
         let add = async |id: &str| until_ok("I20", async || call!(counter.once(id), Msg::Add)).await;
+        // Any other commit would notice the restore first, so those of the start must be over.
+        sleep(5 * SECOND).await;
         assert_eq!(add("kept").await, 1);
         let sequence = number("SELECT sequence FROM @owner").unwrap();
         assert_eq!(add("undone").await, 2);
@@ -28,8 +31,11 @@ fn a_lone_call_does_not_build_on_a_turn_that_a_restore_has_undone() {
             "UPDATE @state SET state = '1'",
             "DELETE FROM @receipt WHERE call_id = 'undone'",
         ])?;
-        add("next").await;
-        assert_eq!(add("undone").await, 3, "I14, I15: each of three calls must count once");
+        // A call without an id reads nothing before its turn. It may fail, because the restore ends the term.
+        let next = call!(counter, Msg::Add);
+        assert!(matches!(next, Ok(2) | Err(_)), "I14: a call has built on the undone turn: {next:?}");
+        let total = add("undone").await;
+        assert!(total == 3 || (total == 2 && next.is_err()), "I15: {next:?}, and then {total}");
         Ok(())
     });
 }
@@ -54,7 +60,7 @@ fn a_blocked_mailbox_of_another_replica_does_not_hide_the_next_slot() {
         until_count(5 * SECOND, "I20", "@message WHERE failures > 0", 2).await;
         execute(&format!("UPDATE @message SET due_at = {}", time(now() + millis(HOUR))));
         // Lets the owners' own retries pass. After that, only a search can find a message.
-        tokio::time::sleep(5 * SECOND).await;
+        sleep(5 * SECOND).await;
         assert_eq!(call!(counters.key(next), Msg::Add)?, 1);
         execute(&format!("UPDATE @message SET due_at = {} WHERE key = '{next}'", time(now())));
         until_count(5 * SECOND, "I20", &format!("@message WHERE key = '{next}'"), 0).await;

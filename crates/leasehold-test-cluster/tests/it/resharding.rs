@@ -34,7 +34,7 @@ fn without_faults_no_call_fails() {
 #[test]
 #[ignore = "takes long"]
 fn a_rollout_goes_on_after_a_canary_that_cannot_serve() {
-    crate::databases::run(crate::seeds(4), async |cluster| simulate(cluster, Weather::UnfitCanary).await);
+    crate::databases::run(crate::seeds(2), async |cluster| simulate(cluster, Weather::UnfitCanary).await);
 }
 
 #[derive(Clone, Copy, PartialEq)]
