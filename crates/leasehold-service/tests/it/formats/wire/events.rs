@@ -11,8 +11,7 @@ use futures_util::StreamExt;
 use h2::{RecvStream, SendStream};
 use http::Response;
 use leasehold_testkit::steps::within;
-use std::time::Instant;
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 
 /// Only an open request has this header.
 pub(super) const FROM: &str = "leasehold-from";
