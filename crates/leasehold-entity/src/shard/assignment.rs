@@ -4,6 +4,7 @@
 //! that has the kind is less fit to serve, a retired group takes the kind back. None of this is needed for safety: the owner rows let
 //! only one group commit.
 
+mod comeback;
 mod formers;
 mod neighbours;
 mod start;
@@ -21,6 +22,7 @@ use crate::{
     error::truncate_error,
     lock,
 };
+use comeback::Comeback;
 use formers::Formers;
 use futures_util::future::join_all;
 use leasehold::shards::Layout;
@@ -169,6 +171,23 @@ impl Kind {
         self.rivals.set(&self.replica, &replicas);
     }
 
+    /// Only a group that replaces the present one comes back.
+    async fn come_back_if_due(&self, comeback: &mut Comeback, present: &Layout) {
+        if self.settings.replacing.is_empty() {
+            return;
+        }
+        if !matches!(successor::fitness(self.node.store_handle(), &self.layout).await, Ok(Fitness::Fit)) {
+            comeback.on_unfit();
+        }
+        let from = present.name().as_str();
+        if comeback.is_due(*present == self.layout) && self.settings.replacing.iter().any(|name| name == from)
+        {
+            tracing::info!(target: TARGET, kind = &*self.name, group = %self.layout.name(), from, "this group has recovered, and takes its entities again");
+            // After a failure, the next check tries again.
+            let _ = self.backend.database.assign(&self.name, &self.layout, Some(from)).await;
+        }
+    }
+
     /// The next check finds out whether this has worked.
     async fn take_back_from(&self, other: &Layout) -> bool {
         tracing::warn!(
@@ -200,6 +219,7 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
     let Some(mut neighbours) = kind.upgrade().map(|kind| Neighbours::of(&kind)) else { return };
     let mut pause = CHECK_EVERY;
     let mut checks_less_fit = 0;
+    let mut comeback = Comeback::new();
     loop {
         sleep(pause).await;
         pause = CHECK_EVERY;
@@ -208,6 +228,7 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
         let database = &*kind.backend.database;
         let assignment = Assignment::read(database, &kind.name, &kind.layout);
         let Some(assignment) = upkeep.run(database, assignment).await else {
+            comeback.on_unfit();
             if kind.retire_if_announced().await {
                 formers.point_to(None, &kind).await;
             }
@@ -236,6 +257,9 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
                 pause = Duration::ZERO;
                 continue;
             }
+        }
+        if let Some(present) = present {
+            kind.come_back_if_due(&mut comeback, present).await;
         }
         formers.point_to(present, &kind).await;
         kind.witness_rivals(present).await;

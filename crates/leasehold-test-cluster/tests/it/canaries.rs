@@ -200,5 +200,7 @@ async fn disable_canary(cluster: &Cluster, fault: fn(&Cluster, &str, bool)) -> R
         sleep(SECOND).await;
     }
     add(3).await;
+    until_count(45 * SECOND, "I20: the canary has recovered", WITH_OLD_GROUP, 0).await;
+    add(4).await;
     Ok(())
 }
