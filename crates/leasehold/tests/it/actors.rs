@@ -30,5 +30,6 @@ pub(crate) mod stage;
 pub(crate) mod threads;
 mod tree;
 mod unknown;
+mod wait_limits;
 mod watching;
 mod workers;
