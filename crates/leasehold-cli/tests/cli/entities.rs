@@ -231,6 +231,12 @@ fn operate(site: &Site) {
         64,
         "still serves the kind `cart`",
     );
+    let other = site.files.path("other.db");
+    site.fails(
+        &format!("entity rename cart basket --store sqlite:{}", other.display()),
+        64,
+        "does not know the group",
+    );
     site.fails(&format!("entity rename cart cart --force --store {}", site.store), 64, "names are the same");
     messages_arrive_and_all_is_shown(site, &service);
     versions_are_counted_and_the_retention_is_corrected(site);

@@ -23,7 +23,7 @@ pub struct Renamed {
 }
 
 impl Admin {
-    /// Fails if the group of a kind has replicas in this store. A kind that is being renamed passes, because they cannot serve it.
+    /// Fails if the group of a kind has replicas in this store, or is unknown there. A kind that is being renamed passes, because they cannot serve it.
     pub async fn need_unserved(&self, kind: &str, store: &StoreHandle) -> Result<()> {
         let Some([group, count]) = self.group(kind).await? else { return Ok(()) };
         if unfinished_command(&group).is_some() {
@@ -31,6 +31,11 @@ impl Admin {
         }
         let layout = Layout::new(&group, count.parse().unwrap_or_default())
             .map_err(|error| Error::Unavailable(error.to_string()))?;
+        if !layout.check(store.shared()).await.map_err(|error| Error::Unavailable(error.to_string()))? {
+            return Err(Error::Usage(format!(
+                "this store does not know the group `{group}`, so it cannot tell whether `{kind}` is served: name the store of its replicas, or add --force"
+            )));
+        }
         match successor::has_members(store, &layout).await {
             Ok(false) => Ok(()),
             Ok(true) => Err(Error::Usage(format!(
