@@ -132,8 +132,8 @@ impl Released<'_> {
         self.sql(&fs::read_to_string(fixture).unwrap());
         let [backup, restore] = backup_and_restore(matches!(self.tools, Tools::Postgres(..)));
         self.tools.run(&self.files, &backup);
-        self.migrate_as_in("upgrading", "From 0.1.4");
-        self.migrate_as_in("upgrading", "From 0.1.5");
+        self.migrate_as_in("archive/upgrading", "From 0.1.4");
+        self.migrate_as_in("archive/upgrading", "From 0.1.5");
         let upgraded = self.dump();
         self.run(&self.app, "entity erase cart ada");
         self.run(&self.app, r#"entity send cart eve "later""#);
