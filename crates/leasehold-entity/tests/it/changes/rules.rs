@@ -126,11 +126,11 @@ enum Change {
     Insert(u64),
     Remove,
     Reverse,
-    ChangeTag,
+    SwitchTag,
     EditAllAndReverse,
     MoveToList,
-    ChangeVariant,
-    ChangeToExact,
+    SwitchVariant,
+    SwitchToExact,
 }
 
 impl Change {
@@ -142,11 +142,11 @@ impl Change {
             Self::Insert(rng.random::<u32>().into()),
             Self::Remove,
             Self::Reverse,
-            Self::ChangeTag,
+            Self::SwitchTag,
             Self::EditAllAndReverse,
             Self::MoveToList,
-            Self::ChangeVariant,
-            Self::ChangeToExact,
+            Self::SwitchVariant,
+            Self::SwitchToExact,
         ];
         *all.choose(rng).unwrap()
     }
@@ -156,8 +156,8 @@ impl Change {
         match self {
             Self::EditAllAndReverse => Some("list"),
             Self::MoveToList => Some("optional"),
-            Self::ChangeVariant => Some("external"),
-            Self::ChangeToExact => Some("internal"),
+            Self::SwitchVariant => Some("external"),
+            Self::SwitchToExact => Some("internal"),
             _ => None,
         }
     }
@@ -217,17 +217,17 @@ impl Shapes {
                 self.list.reverse();
             }
             Change::MoveToList => self.list.extend(self.optional.take()),
-            Change::ChangeVariant => {
+            Change::SwitchVariant => {
                 if let Some(External::Open(item)) = &self.external {
                     self.external = Some(External::Closed(item.clone()));
                 }
             }
-            Change::ChangeTag => {
+            Change::SwitchTag => {
                 if let Some(Internal::Open(item)) = &self.internal {
                     self.internal = Some(Internal::Closed(item.clone()));
                 }
             }
-            Change::ChangeToExact => {
+            Change::SwitchToExact => {
                 if let Some(Internal::Open(item)) = &self.internal {
                     self.internal = Some(Internal::Exact(Exact { id: item.id }));
                 }
