@@ -249,6 +249,24 @@ impl LeaseStore for FaultyStore {
         })
     }
 
+    /// An exclusive claim is only released, as by a store without this verb, so that tests reach what a node does then.
+    fn release_above<'a>(
+        &'a self,
+        claim: &'a Claim,
+        options: &'a ReleaseOptions,
+        floor: Fence,
+    ) -> BoxFuture<'a, Release> {
+        if !claim.attempt.is_shared() {
+            return self.release(claim, options);
+        }
+        Box::pin(async move {
+            let failed =
+                |error, perhaps| if perhaps { Release::Unknown(error) } else { Release::Refused(error) };
+            let request = || self.store.release_above(claim, options, floor);
+            self.around(Verb::Release, Some(&claim.name), request, failed).await.0
+        })
+    }
+
     /// Counts as a release, and meets its faults. While other faults await acquire requests, the two are sent apart.
     fn release_and_acquire<'a>(
         &'a self,
