@@ -10,8 +10,7 @@
 //! `consul://`, or `consuls://` with encryption, and the address of an agent and a prefix of keys:
 //! `consuls://HOST:PORT/PREFIX?token_file=FILE`.
 //! [`docs/semantics/consul.md`](https://docs.rs/crate/leasehold-consul/latest/source/docs/semantics/consul.md) describes the parameters,
-//! and what the
-//! store guarantees.
+//! and what the store guarantees.
 //!
 //! # Map
 //! ```text

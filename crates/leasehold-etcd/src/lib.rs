@@ -10,8 +10,7 @@
 //! `etcd://`, or `etcds://` with encryption, and the members of the cluster:
 //! `etcds://USER:PASSWORD@HOST:PORT,HOST:PORT?ca=FILE`.
 //! [`docs/semantics/etcd.md`](https://docs.rs/crate/leasehold-etcd/latest/source/docs/semantics/etcd.md) describes the parameters, and what
-//! the
-//! store guarantees.
+//! the store guarantees.
 //!
 //! # Map
 //! ```text

@@ -9,8 +9,7 @@
 //! # Addresses
 //! `kubernetes:NAMESPACE?context=…&kubeconfig=…`.
 //! [`docs/semantics/kubernetes.md`](https://docs.rs/crate/leasehold-kubernetes/latest/source/docs/semantics/kubernetes.md) describes the
-//! parameters, the
-//! permissions that the store needs, and what it guarantees.
+//! parameters, the permissions that the store needs, and what it guarantees.
 //!
 //! # Map
 //! ```text

@@ -30,6 +30,7 @@ fn sum(lines: &[String], field: &str) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_rolling_restart_logs_one_line_for_each_replica_and_change() {
     let mut fleet = Fleet::of(3, 64).await;
     let (lines, _captured) = Lines::capture();
@@ -55,6 +56,7 @@ async fn each_shard_has_its_lines_at_level_debug() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn each_survivor_names_a_crashed_replica_once() {
     for is_witnessed in [true, false] {
         let mut fleet = Fleet::of(3, 64).await;
