@@ -48,8 +48,8 @@ pub(crate) struct Shared {
     /// Why elections have given up, for as long as their handles exist.
     pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(crate) root: ActorCell,
-    /// Set by a shutdown to the time that work has to finish. Each hold has a receiver until it has ended.
-    pub(crate) stop_holds: watch::Sender<Option<Duration>>,
+    /// Set by a shutdown. Each hold has a receiver until it has ended.
+    pub(crate) stop_holds: watch::Sender<Option<HoldsStop>>,
     pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) watcher: ActorRef<WatcherMsg>,
     pub(crate) messenger: ActorRef<MessengerMsg>,
@@ -108,6 +108,13 @@ impl Context {
     pub(crate) fn set_alarm(&self, alarm: &mut Alarm, at: Moment) {
         alarm.set_on(&self.own, at, self.until(at));
     }
+}
+
+/// The time that a shutdown gives the work of holds to finish.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HoldsStop {
+    pub(crate) since: Instant,
+    pub(crate) within: Duration,
 }
 
 /// Lets other crates finish their work at the end of a shutdown.

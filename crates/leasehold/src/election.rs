@@ -501,7 +501,7 @@ impl Electing {
         let health = self.args.health.clone();
         let on_need = Callback::new(move |check| health.need(check));
         let leadership = Leadership::new(on_need, warmed, assumed_in, on_started);
-        let work = WorkState::new(ctx.clock.clone(), ctx.app.clone(), Some(leadership));
+        let work = WorkState::elected(ctx, leadership);
         let term = Term::new(win.claim, Arc::new(work));
         let owner = me.clone();
         let args = HolderArgs {

@@ -9,6 +9,7 @@
 //! | `semaphore` | the same hold, with a choice of leases |
 //! | `several` | one work under several holds |
 //! | `nesting` | notices work that waits for itself |
+//! | `shutdown` | when the shutdown of the node reaches a hold |
 
 mod handle;
 mod holding;
@@ -18,6 +19,7 @@ mod request;
 mod scoped;
 mod semaphore;
 mod several;
+mod shutdown;
 mod task;
 mod waiting;
 
@@ -33,7 +35,7 @@ use crate::{
     node::Node,
     observe::standing::Standings,
     queue::{Access, Caller, Demand, LeaseChoice, Ticket},
-    term::{Term, WorkState},
+    term::{ElectedWorker, Term, WorkState},
     worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
 use handle::HoldHandle;
@@ -65,6 +67,8 @@ pub struct Lease {
     others: Vec<(LeaseName, Access)>,
     options: LeaseOptions,
     wait: Wait,
+    /// The worker that has set the lease up.
+    elected_worker: Option<ElectedWorker>,
     obeys_shutdown: bool,
 }
 
@@ -97,6 +101,7 @@ impl Lease {
 
     fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
         Self {
+            elected_worker: ElectedWorker::current(node.context()),
             node,
             wanted,
             access: Access::Exclusive,
@@ -335,7 +340,7 @@ impl Lease {
             begun,
             is_quiet,
         };
-        let Some(inbox) = Inbox::open(ctx, self.obeys_shutdown) else {
+        let Some(inbox) = Inbox::open(ctx, self.elected_worker, self.obeys_shutdown) else {
             return Err(HoldError::Stopped { name: wanted.name }.with_begun(false));
         };
         let mut ticket = None;

@@ -188,6 +188,9 @@ impl Node {
     /// **Time.** A quarter of `within`, at most 2 s, is reserved for waiting and releasing. The workers have the rest
     /// to finish.
     ///
+    /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. For the holds of an elected worker, both
+    /// happen only when that worker is asked to stop, so that it can go on until its successor is ready.
+    ///
     /// **Releases.** If the store does not confirm a release, the release is repeated while time is left and the
     /// error may be temporary. So a shutdown may take all of its time if the store cannot be reached.
     ///

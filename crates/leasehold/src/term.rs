@@ -2,9 +2,11 @@
 //!
 //! A term is a claim and a work. `claim` has what belongs to the lease: the grant, the predecessor and the notes. `work` has what
 //! belongs to the user's code: its `children`, its `liveness`, the request to `quiesce`, and in an election, its `leadership`.
+//! `elected` ties the holds of a worker to it.
 
 mod children;
 mod claim;
+mod elected;
 mod interception;
 mod leadership;
 mod liveness;
@@ -15,6 +17,7 @@ mod supervised;
 mod work;
 
 pub(crate) use claim::{ClaimState, SemaphorePlace};
+pub(crate) use elected::{ElectedWorker, WorkerPhase};
 pub(crate) use interception::Interceptor;
 pub use interception::{Gate, Intercepted};
 pub(crate) use leadership::{Leadership, WarmUpOutput};

@@ -1,5 +1,6 @@
 //! What wakes the task of a hold.
 
+use super::shutdown::ShutdownWatch;
 use crate::{
     client::store_client::Acquired,
     context::Context,
@@ -12,11 +13,11 @@ use crate::{
         mailbox::{Mailbox, Sender},
         reply::{Callback, Reply},
     },
+    term::ElectedWorker,
 };
 use leasehold_core::{Candidacy, Moment};
 use ractor::ActorStatus;
 use std::{borrow::Cow, future::pending, time::Duration};
-use tokio::sync::watch;
 
 #[derive(Debug)]
 pub(super) enum Msg {
@@ -57,22 +58,20 @@ impl StopHandle {
 pub(super) struct Inbox {
     pub(super) ctx: Context,
     mailbox: Mailbox<Msg>,
-    /// A shutdown waits until this is dropped.
-    shutdown: watch::Receiver<Option<Duration>>,
+    pub(super) shutdown: ShutdownWatch,
     obeys_shutdown: bool,
 }
 
 impl Inbox {
-    /// `None` once the node's shutdown has begun.
-    pub(super) fn open(ctx: &Context, obeys_shutdown: bool) -> Option<Self> {
+    /// `None` if the node has ended, or its shutdown refuses the hold.
+    pub(super) fn open(ctx: &Context, worker: Option<ElectedWorker>, obeys_shutdown: bool) -> Option<Self> {
         let inbox = Self {
             ctx: ctx.clone(),
             mailbox: Mailbox::new(),
-            shutdown: ctx.stop_holds.subscribe(),
+            shutdown: ShutdownWatch::open(ctx, worker)?,
             obeys_shutdown,
         };
-        let is_open = inbox.shutdown.borrow().is_none() && inbox.is_node_alive();
-        is_open.then_some(inbox)
+        inbox.is_node_alive().then_some(inbox)
     }
 
     pub(super) fn stop_handle(&self) -> StopHandle {
@@ -97,8 +96,7 @@ impl Inbox {
             Some(msg) => msg,
             None => tokio::select! {
                 biased;
-                Ok(()) = self.shutdown.changed(), if self.obeys_shutdown => {
-                    let within = self.shutdown.borrow().unwrap_or_default();
+                within = self.shutdown.next(), if self.obeys_shutdown => {
                     Msg::Stop { within, by: "its node".into(), reason: "the node is shutting down" }
                 }
                 msg = self.mailbox.recv() => msg,

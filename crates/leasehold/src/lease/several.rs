@@ -13,7 +13,7 @@ use crate::{
     error::{ConfigError, HoldError},
     finished::Finished,
     queue::Access,
-    term::{Term, WorkState},
+    term::{ElectedWorker, Term, WorkState},
     worker::{BoxError, SharedError, WorkResult},
 };
 use leasehold_core::{LeaseName, Moment};
@@ -98,6 +98,7 @@ impl Several {
         };
         state.liveness.expect_poll();
         let running = term.run(work, |error| error.0.to_string().into());
+        let running = ElectedWorker::scope(self.lease.elected_worker.clone(), running);
         let returned = spawn_owned(&self.lease.node.context().app, running).await.flatten();
         let ended = self.join().await;
         // The report of the term has the message of a panic.
@@ -150,11 +151,13 @@ impl Several {
     /// If it fails, what it has acquired is released as unused. Without an error, the holds tell why.
     async fn try_round(&mut self) -> Result<ScopedTerm, Option<HoldError>> {
         let ctx = self.lease.node.context();
-        let work = Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), None));
+        let work =
+            Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), self.lease.elected_worker.clone()));
         let mut all = ScopedTerm::without_claims(ctx.clone(), work.clone());
         for (name, access) in &self.names {
             let lease = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
-            let lease = Lease { access: *access, wait: self.next_wait(), ..lease };
+            let elected_worker = self.lease.elected_worker.clone();
+            let lease = Lease { access: *access, wait: self.next_wait(), elected_worker, ..lease };
             let (sender, mut term) = oneshot::channel();
             let mut hold = lease.begin(WorkSite::Caller(sender), Some(work.clone()), self.is_quiet)?;
             let next = tokio::select! {

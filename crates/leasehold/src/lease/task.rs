@@ -83,7 +83,9 @@ impl HoldTask {
         if self.wanted.is_semaphore() {
             claim.place = Some(SemaphorePlace { semaphore: self.wanted.name.clone(), number: place as u32 });
         }
-        let new_work = || Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), None));
+        let new_work = || {
+            Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), self.inbox.shutdown.worker.clone()))
+        };
         HolderArgs {
             ctx: ctx.clone(),
             settings: self.settings.clone(),

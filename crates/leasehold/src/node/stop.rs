@@ -3,7 +3,7 @@
 use super::{members::Members, root::RootMsg};
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
-    context::{Context, Shared},
+    context::{Context, HoldsStop, Shared},
     stopped::Stopped,
     support::reply::Reply,
 };
@@ -56,7 +56,7 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
 }
 
 async fn stop_in_order(parts: &Parts, quiesce: Duration) {
-    parts.ctx.stop_holds.send_replace(Some(quiesce));
+    parts.ctx.stop_holds.send_replace(Some(HoldsStop { since: Instant::now(), within: quiesce }));
     loop {
         // Repeated until no actor is left and none is being started.
         let members = parts.members.alive().await;

@@ -2,7 +2,7 @@
 
 mod supervisor;
 
-use super::{panic::panic_text, supervised::Supervised};
+use super::{elected::ElectedWorker, panic::panic_text, supervised::Supervised};
 use crate::{
     observe::{
         event::WorkerOutcome,
@@ -38,6 +38,7 @@ pub(crate) struct Children {
     renewer: OnceLock<ActorCell>,
     /// Links to the start of the term.
     origin: OnceLock<Origin>,
+    elected_worker: Option<ElectedWorker>,
 }
 
 /// Tasks have it only by a weak reference, because it owns them.
@@ -67,8 +68,19 @@ struct Running {
 pub(super) type BlockingResult<T> = Result<T, Box<dyn Any + Send>>;
 
 impl Children {
-    pub(super) fn new(app: Handle) -> Self {
-        Self { app, registry: Arc::default(), renewer: OnceLock::new(), origin: OnceLock::new() }
+    pub(super) fn new(app: Handle, elected_worker: Option<ElectedWorker>) -> Self {
+        Self {
+            app,
+            registry: Arc::default(),
+            renewer: OnceLock::new(),
+            origin: OnceLock::new(),
+            elected_worker,
+        }
+    }
+
+    /// The worker for which this work and its children run.
+    pub(crate) fn elected_worker(&self) -> Option<ElectedWorker> {
+        self.elected_worker.clone()
     }
 
     pub(crate) fn traced_by(&self, origin: Origin) {
@@ -91,7 +103,7 @@ impl Children {
         let registry = Arc::downgrade(&self.registry);
         let origin = self.origin().or_here();
         // It is boxed, because each future around it would have room for another copy.
-        let task = Box::pin(task);
+        let task = Box::pin(ElectedWorker::scope(self.elected_worker(), task));
         let watched = async move {
             let Err(panic) = AssertUnwindSafe(origin.poll(task)).catch_unwind().await else {
                 return;
@@ -113,6 +125,8 @@ impl Children {
         let (done, called) = oneshot::channel();
         let registry = Arc::downgrade(&self.registry);
         let origin = self.origin().or_here();
+        let worker = self.elected_worker();
+        let call = || ElectedWorker::sync_scope(worker, call);
         let call = move || {
             let returned = catch_unwind(AssertUnwindSafe(|| origin.run(call)));
             // If it cannot be sent, the caller no longer waits for the result.
@@ -142,7 +156,7 @@ impl Children {
             Some(renewer) if on_end.is_none() => renewer.clone(),
             _ => self.supervisor(&mut running)?,
         };
-        let mut actor = Supervised::new(actor, self.origin());
+        let mut actor = Supervised::new(actor, self.origin(), self.elected_worker());
         if on_end.is_none() {
             let registry = registry.clone();
             actor = actor.on_failure(move |error| {

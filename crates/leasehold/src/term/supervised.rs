@@ -3,7 +3,7 @@
 //! By default, ractor answers any end of a child by stopping the parent in order, which its own supervisor cannot tell from
 //! finished work. So an actor that stops because of a child ends here as that child has.
 
-use super::panic::panic_text;
+use super::{elected::ElectedWorker, panic::panic_text};
 use crate::{
     observe::telemetry::Origin,
     support::{reply::Callback, supervision::is_kill},
@@ -26,6 +26,7 @@ pub(crate) struct Supervised<A> {
     start: Origin,
     /// The origin of its later spans.
     origin: Origin,
+    elected_worker: Option<ElectedWorker>,
     /// The end of a child that the actor has just handled, until it is known to go on.
     cause: Mutex<Option<Cause>>,
     on_failure: Option<Callback<Arc<str>>>,
@@ -40,11 +41,12 @@ enum Cause {
 }
 
 impl<A> Supervised<A> {
-    pub(crate) fn new(actor: A, origin: &Origin) -> Self {
+    pub(crate) fn new(actor: A, origin: &Origin, elected_worker: Option<ElectedWorker>) -> Self {
         Self {
             actor,
             start: origin.or_here(),
             origin: origin.clone(),
+            elected_worker,
             cause: Mutex::new(None),
             on_failure: None,
             on_doubt: None,
@@ -62,7 +64,8 @@ impl<A> Supervised<A> {
     }
 
     async fn run_hook<F: Future<Output = Outcome>>(&self, hook: impl FnOnce() -> F) -> Outcome {
-        let ended = self.origin.poll(pin!(AssertUnwindSafe(async { hook().await }).catch_unwind())).await;
+        let hook = pin!(AssertUnwindSafe(async { hook().await }).catch_unwind());
+        let ended = ElectedWorker::scope(self.elected_worker.clone(), self.origin.poll(hook)).await;
         if let Some(report) = &self.on_failure {
             match &ended {
                 Ok(Ok(())) => {}
@@ -81,7 +84,8 @@ impl<A: Actor> Actor for Supervised<A> {
     type Arguments = A::Arguments;
 
     async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> Outcome<A::State> {
-        self.start.poll(pin!(self.actor.pre_start(me, args))).await
+        let start = pin!(self.actor.pre_start(me, args));
+        ElectedWorker::scope(self.elected_worker.clone(), self.start.poll(start)).await
     }
 
     async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {

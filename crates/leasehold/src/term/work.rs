@@ -1,6 +1,13 @@
 //! The part of a term that concerns the user's code. It knows of no lease.
 
-use super::{children::Children, leadership::Leadership, liveness::Liveness, quiesce::Quiesce};
+use super::{
+    children::Children,
+    elected::{ElectedWorker, WorkerPhase},
+    leadership::Leadership,
+    liveness::Liveness,
+    quiesce::Quiesce,
+};
+use crate::context::Context;
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
     Arc, Mutex,
@@ -20,15 +27,30 @@ pub(crate) struct WorkState {
 }
 
 impl WorkState {
-    /// Its children run on `app`.
-    pub(crate) fn new(clock: Arc<dyn Clock>, app: Handle, leadership: Option<Leadership>) -> Self {
+    /// The work of a hold, which `worker` has made. Its children run on `app`.
+    pub(crate) fn new(clock: Arc<dyn Clock>, app: Handle, worker: Option<ElectedWorker>) -> Self {
         Self {
-            children: Children::new(app),
+            children: Children::new(app, worker),
             liveness: Liveness::new(clock),
             quiesce: Quiesce::default(),
-            leadership: leadership.map(Box::new),
+            leadership: None,
             has_begun: AtomicBool::new(false),
             end: Mutex::default(),
+        }
+    }
+
+    /// The work of an election.
+    pub(crate) fn elected(ctx: &Context, leadership: Leadership) -> Self {
+        let work = Self::new(ctx.clock.clone(), ctx.app.clone(), Some(ElectedWorker::new(ctx)));
+        Self { leadership: Some(Box::new(leadership)), ..work }
+    }
+
+    /// Tells the holds of an elected worker its phase. The work of such a hold does not speak for the worker.
+    pub(crate) fn set_phase(&self, phase: WorkerPhase) {
+        if self.leadership.is_some()
+            && let Some(worker) = self.children.elected_worker()
+        {
+            worker.set_phase(phase);
         }
     }
 
@@ -62,6 +84,7 @@ impl WorkState {
 
     /// Ends what a worker that has ended has left behind, and waits for that.
     pub(crate) async fn join(&self) {
+        self.set_phase(WorkerPhase::Ended);
         self.children.join().await;
         if let Some(leadership) = self.leadership() {
             // A term that its user keeps must not keep a span open.

@@ -63,7 +63,9 @@ where
         let startup = Startup::new(&term, self.local.clone());
         let work = term.work.clone();
         let worker = WatchedWorker::new(term.clone(), startup.clone());
-        let worker = Supervised::new(worker, term.work.children.origin()).on_doubt(move || work.doubt_end());
+        let children = &term.work.children;
+        let worker = Supervised::new(worker, children.origin(), children.elected_worker())
+            .on_doubt(move || work.doubt_end());
         let make = self.make.clone();
         let given = term.clone();
         let (actor, join) = start(worker, Box::new(move || make(given)), renewer, app)?;

@@ -1,7 +1,10 @@
 //! A future as a worker.
 
 use super::{BoxError, SpawnedWorker, WorkerFactory, factory::start};
-use crate::{support::reply::Callback, term::Term};
+use crate::{
+    support::reply::Callback,
+    term::{ElectedWorker, Term},
+};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::{pin::Pin, sync::Arc};
 use tokio::runtime::Handle;
@@ -24,10 +27,10 @@ impl WorkerFactory for TaskFactory {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let given = term.clone();
         let make = self.work.clone();
-        let work: Work = Box::pin(async move {
+        let work: Work = Box::pin(ElectedWorker::scope(term.work.children.elected_worker(), async move {
             given.work.begin();
             make(given).await
-        });
+        }));
         let (actor, join) = start(TaskWorker, (work, term.clone()), renewer, app)?;
         // A future has no start that could be told from its work.
         if let Some(leadership) = term.work.leadership() {

@@ -1,6 +1,6 @@
 //! A feed with one reader for each shard. A reader needs time to warm up, and publishes numbered records.
 
-use leasehold::{BoxError, Term, shards::Shards};
+use leasehold::{BoxError, HoldError, Node, Term, shards::Shards};
 use leasehold_service::{Publisher, Subscription, protocol};
 use leasehold_test_cluster::Replica;
 use std::{
@@ -14,6 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 pub(super) const GROUP: &str = "feed";
 /// Records are lost at the two ends of a term, where a reader always publishes. More between them would only slow the run.
 const PUBLISH_EVERY: Duration = Duration::from_secs(30);
+/// The readers of so many shards need a shared lease too.
+const SHARERS: usize = 4;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(super) enum Records {}
@@ -118,11 +120,13 @@ impl Feed {
                 Ok::<_, BoxError>(Cache)
             },
         );
-        let read = move |shard: u32, term, events| self.clone().read(shard as usize, term, events);
+        let node = replica.node.clone();
+        let read =
+            move |shard: u32, term, events| self.clone().read(node.clone(), shard as usize, term, events);
         Ok(replica.network.serve_shard_events(group, read).await?)
     }
 
-    async fn read(self, shard: usize, term: Term, events: Publisher<Records>) {
+    async fn read(self, node: Node, shard: usize, term: Term, events: Publisher<Records>) {
         let is_warm = term.take_warmed::<Cache>().is_some();
         if term.check().is_ok() {
             self.state().on_term(shard, &term, is_warm);
@@ -132,7 +136,11 @@ impl Feed {
         }
         self.publish(shard, &term, &events);
         while !term.is_quiescing() {
-            let _ = timeout(PUBLISH_EVERY, term.quiescing()).await;
+            if shard >= SHARERS {
+                let _ = timeout(PUBLISH_EVERY, term.quiescing()).await;
+            } else if let Err(HoldError::Stopped { .. }) = wait_as_sharer(&node, &term).await {
+                break;
+            }
             self.publish(shard, &term, &events);
         }
         sleep(self.flush).await;
@@ -170,6 +178,18 @@ impl Feed {
             has_gap = false;
         }
     }
+}
+
+/// Waits for the next record, or until either term is to end.
+async fn wait_as_sharer(node: &Node, term: &Term) -> Result<(), HoldError> {
+    let stop = |index: Term| async move {
+        tokio::select! {
+            biased;
+            _ = term.quiescing() => {}
+            _ = index.quiescing() => {}
+        }
+    };
+    node.lease("index").shared().hold_scoped(|index| timeout(PUBLISH_EVERY, stop(index))).await.map(drop)
 }
 
 impl State {

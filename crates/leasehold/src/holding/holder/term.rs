@@ -15,7 +15,7 @@ use crate::{
     queue::Ticket,
     stopped::Stopped,
     support::{alarm::Alarm, reply::Callback},
-    term::{Leadership, Notice, Term},
+    term::{Leadership, Notice, Term, WorkerPhase},
     worker::WorkerFactory,
 };
 use leasehold_core::{
@@ -437,12 +437,15 @@ impl HeldTerm {
             let _entered = span.as_ref().map(Span::enter);
             notify.call(Notice::Quiesce { within, done });
         }
+        // This comes last, so that the notice of the worker is sent before those of its holds.
+        self.term.work.set_phase(WorkerPhase::Quiescing { since: tokio::time::Instant::now(), within });
     }
 
     fn resume(&mut self) -> Option<Event> {
         self.worker.stopping = None;
         self.worker.note = None;
         self.term.work.quiesce.halfway().send_replace(None);
+        self.term.work.set_phase(WorkerPhase::Working);
         // The worker has not started, so it was never asked to end.
         let Some(notify) = &self.worker.notify else { return Some(Event::Resumed) };
         let (done, resumed) = oneshot::channel();
@@ -463,6 +466,7 @@ impl HeldTerm {
             self.term.claim.grant.end(self.expected_cause());
         }
         self.emit_ending();
+        self.term.work.set_phase(WorkerPhase::Ended);
         self.term.work.children.abort();
         self.worker.slot.kill();
     }

@@ -5,6 +5,7 @@ mod departures;
 mod failures;
 mod fleet;
 mod former_lease;
+mod holds;
 mod large;
 mod layouts;
 mod loads;
