@@ -134,6 +134,9 @@ impl Clinic {
             0,
             "an error has outlived an erasure"
         );
+        // An operator's erasure outranks the owner, whose next attempt would not count. This call makes it give way first.
+        let done = until_ok("I19", async || call!(self.ward(entity), Msg::Read)).await;
+        assert_eq!(done, [], "I22: {entity:?} is erased");
         self.plans.remove(&entity);
         Ok(())
     }

@@ -49,7 +49,7 @@ fn a_canary_gets_the_kind_only_when_it_is_reached() {
             assert_both_groups_answer(cluster).await;
             sleep(40 * SECOND).await;
         };
-        assert_eq!(count_moves(deploy).await, 0);
+        assert_eq!(measure_stays(deploy).await.len(), 1);
         cluster.heal().await;
         until_count(20 * SECOND, "I20: the canary can be reached", WITH_OLD_GROUP, 0).await;
         assert_both_groups_answer(cluster).await;
@@ -72,7 +72,7 @@ fn restarted_replicas_send_on_the_callers_of_a_canary_that_nobody_reaches() {
             // A canary without witnesses would take itself for recovered within this time.
             sleep(50 * SECOND).await;
         };
-        assert_eq!(count_moves(restart).await, 0);
+        assert_eq!(measure_stays(restart).await.len(), 1);
         Ok(())
     });
 }
@@ -106,9 +106,15 @@ fn a_fault_of_all_replicas_moves_the_kind_only_after_pauses() {
                 tokio::join!(join_all((0..12).map(add)), sleep(2 * SECOND));
             }
         };
-        // The old group tries once, and again after each of the canary's pauses. A third pause may just end in this time.
-        let moves = count_moves(calls).await;
-        assert!((1..=6).contains(&moves), "the kind has moved {moves} times");
+        let stays = measure_stays(calls).await;
+        // The canary has the kind first, and the last stay is cut short.
+        let pauses: Vec<_> = stays[..stays.len() - 1].iter().copied().skip(1).step_by(2).collect();
+        assert!(pauses.len() >= 2, "I19: the canary does not try again: {stays:?}");
+        // It first comes back after 30 s of fitness, and later after 20 checks of an unfit rival, which span 38 s.
+        assert!(
+            pauses[0] >= 29 && pauses[1..].iter().all(|pause| *pause >= 37),
+            "the kind swings: {stays:?}"
+        );
         execute("ALTER TABLE @missing RENAME TO @state");
         within(75 * SECOND, "I20", async || add(0).await).await;
         Ok(())
@@ -256,15 +262,14 @@ async fn start_canary_now(cluster: &Cluster, finished: Arc<AtomicUsize>) {
     cluster.start(1, program).await;
 }
 
-/// How often the kind changes its group during `work`.
-async fn count_moves(work: impl Future<Output = ()>) -> usize {
+/// For how many seconds the kind stays with one group after the other during `work`.
+async fn measure_stays(work: impl Future<Output = ()>) -> Vec<usize> {
     let mut work = Box::pin(work);
     let mut samples = vec![count(WITH_OLD_GROUP)];
     while timeout(SECOND, &mut work).await.is_err() {
         samples.push(count(WITH_OLD_GROUP));
     }
-    samples.dedup();
-    samples.len() - 1
+    samples.chunk_by(|a, b| a == b).map(<[_]>::len).collect()
 }
 
 /// The callers are new, and so know of no move.
