@@ -68,13 +68,14 @@ fn choose_settings(cluster: &Cluster, scene: Scene) -> Settings {
         ttl: if scene == Scene::LostAnswers { 10 * SECOND } else { 3 * SECOND },
         latency: rng.random_range(0..=2) * MS,
         longest_pause: *pauses.choose(rng).unwrap() * MS,
+        extension: Duration::ZERO,
     };
     cluster.note(format_args!("{settings:?}"));
     settings
 }
 
 async fn on_one_clock(cluster: &Cluster, scene: Scene) -> Result<(), BoxError> {
-    let settings = choose_settings(cluster, scene);
+    let mut settings = choose_settings(cluster, scene);
     let workload = Workload::new(settings, cluster.seed());
     let store = MemoryStore::new(Arc::new(TokioClock::new()));
     let mut nodes = Vec::new();
@@ -88,6 +89,8 @@ async fn on_one_clock(cluster: &Cluster, scene: Scene) -> Result<(), BoxError> {
         faults.everything(&Fault::Hang);
         drop(callers);
         workload.history().crashed = Some(Instant::now());
+        sleep(2 * settings.latency).await;
+        settings.extension = extension_of("n0", Arc::new(store.peer()), settings).await?;
     }
     workload.until_terms(90).await?;
     workload.drain().await?;
@@ -114,6 +117,16 @@ async fn start_node(
         Node::builder(store).replica(format!("n{number}")).clock(Arc::new(TokioClock::new())).start().await?;
     faults.seeded(mix);
     Ok((node, faults))
+}
+
+/// A node asks for a longer window even if only callers of a higher priority keep passing it.
+async fn extension_of(node: &str, store: SharedStore, settings: Settings) -> Result<Duration, BoxError> {
+    let entries = store.candidates(&LeaseName::new(settings.roster())?).await?;
+    let windows = entries.iter().filter(|entry| entry.replica.as_str() == node).filter_map(|entry| {
+        let millis = entry.id.as_bytes()[4..].strip_prefix(b"extend")?.first_chunk()?;
+        Some(u32::from(u16::from_be_bytes(*millis)) * MS)
+    });
+    Ok(windows.max().unwrap_or_default())
 }
 
 async fn nothing_is_left(store: SharedStore, settings: Settings) -> Result<(), BoxError> {

@@ -378,9 +378,11 @@ impl Arbiter {
         let waiter = self.waiters[&key];
         let available = self.available_places();
         let ahead = self.roster.ahead(key.priority(), self.listed_before(key), available.len(), false);
+        // If a place that is left to those ahead only seemed free, this waiter would take the one that they wait for.
+        let is_room_certain = available.iter().take(ahead.waiters).all(|at| self.places[*at].is_known());
         let place = match available.get(ahead.waiters) {
-            Some(place) => Some(*place),
-            None => self.missed_place(now, ahead, waiter.patience),
+            Some(place) if is_room_certain => Some(*place),
+            _ => self.missed_place(now, ahead, waiter.patience),
         };
         let Some(place) = place else {
             self.wait(now, key, ahead);

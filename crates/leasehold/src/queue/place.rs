@@ -13,6 +13,11 @@ struct Version {
     stage: Stage,
 }
 
+impl Version {
+    /// It is below the version of any answer or record.
+    const UNKNOWN: Self = Self { term: None, stage: Stage::Held };
+}
+
 /// The stages of a term, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
@@ -71,7 +76,7 @@ impl Place {
     pub(super) const fn unknown(now: Moment) -> Self {
         Self {
             state: State::Free { since: now },
-            version: Version { term: None, stage: Stage::Held },
+            version: Version::UNKNOWN,
             offer: None,
             is_reserved_here: false,
             shared_term: None,
@@ -79,6 +84,11 @@ impl Place {
             own_term: None,
             pause: Duration::ZERO,
         }
+    }
+
+    /// Whether an answer or a record has shown its state.
+    pub(super) fn is_known(&self) -> bool {
+        self.version != Version::UNKNOWN
     }
 
     /// The latest known term.

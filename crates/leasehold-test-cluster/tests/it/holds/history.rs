@@ -41,6 +41,8 @@ pub(super) struct Settings {
     pub(super) latency: Duration,
     /// The longest time between two calls of a caller.
     pub(super) longest_pause: Duration,
+    /// The longer window that the crashed node had asked for, if any.
+    pub(super) extension: Duration,
 }
 
 impl Settings {

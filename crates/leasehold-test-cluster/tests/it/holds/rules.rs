@@ -1,6 +1,6 @@
 //! The rules of `docs/contributing/holds.md`, for a finished history whose times are those of one clock.
 
-use super::history::{Call, Ending, History, Scene, Settings};
+use super::history::{Call, Ending, History, Scene, Settings, TermRecord};
 use crate::MS;
 use leasehold::store::WorkEnd;
 use std::{ops::Range, time::Duration};
@@ -38,7 +38,7 @@ fn longest_idle(settings: Settings) -> Duration {
     match settings.scene {
         Scene::Patient if settings.places() == 1 => requests(settings),
         Scene::Patient | Scene::Leaving | Scene::Hasty => look,
-        Scene::Crash => look + WINDOW,
+        Scene::Crash => look + WINDOW + settings.extension,
         Scene::LostAnswers | Scene::Faults => settings.ttl / 2,
     }
 }
@@ -64,7 +64,18 @@ fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), Stri
                 vacancy.start = crashed + settings.ttl;
             }
             for call in &history.calls {
-                let idle = vacancy.end.min(call.waited_until()) - vacancy.start.max(call.arrived);
+                let until = vacancy.end.min(call.waited_until());
+                let mut since = vacancy.start.max(call.arrived);
+                if history.crashed.is_some_and(|crashed| crashed <= since) && since < until {
+                    // A newcomer of a higher priority gives the crashed node a window of its own.
+                    let ahead = history
+                        .calls
+                        .iter()
+                        .filter(|other| other.plan.priority > call.plan.priority && other.arrived < until);
+                    let latest = since + (WINDOW + settings.extension) * (settings.nodes - 1);
+                    since = ahead.map(|other| other.arrived).fold(since, Instant::max).min(latest);
+                }
+                let idle = until - since;
                 if idle > longest_idle(settings) {
                     return Err(format!(
                         "the place {place} is idle for {idle:?} of {vacancy:?}, while {call:?} waits"
@@ -79,6 +90,7 @@ fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), Stri
 fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<(), String> {
     // Callers ask for several places at once, and their answers come in any order.
     let slack = if settings.places() == 1 { Duration::ZERO } else { longest_idle(settings) };
+    let mut times_passed = vec![0; history.calls.len()];
     for term in &history.terms {
         let served = &history.calls[term.call];
         // A short wait leaves others less than a window, and any wait may end with a request out of turn.
@@ -99,12 +111,31 @@ fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<
             } else {
                 passed.plan.priority > served.plan.priority && known_at < term.began
             };
-            if is_ahead && (is_local || !may_be_ignored(history, settings, passed, term.began)) {
+            if !is_ahead || (!is_local && may_be_ignored(history, settings, passed, term.began)) {
+                continue;
+            }
+            // Bad luck must not add up to starvation.
+            times_passed[index] += 1;
+            if times_passed[index] > settings.places()
+                || !may_have_asked_in_vain(history, settings, passed, term)
+            {
                 return Err(format!("{served:?} overtakes {passed:?}"));
             }
         }
     }
     Ok(())
+}
+
+/// Whether the caller may have asked for another place as this term began, not knowing that another node had taken that one.
+fn may_have_asked_in_vain(history: &History, settings: Settings, call: &Call, term: &TermRecord) -> bool {
+    let around = term.began - requests(settings)..=term.began + requests(settings);
+    history.terms.iter().any(|other| {
+        let is_unknown = around.contains(&other.began)
+            || (around.contains(&call.arrived)
+                && other.began < term.began
+                && other.ended >= Some(call.arrived));
+        other.place != term.place && history.calls[other.call].node != call.node && is_unknown
+    })
 }
 
 /// Whether another node may have passed a waiter of this call's node in the last ten windows, for example one that had just arrived.

@@ -419,3 +419,54 @@ async fn a_limit_out_of_range_is_refused_before_any_request() {
     assert_eq!(long.to_string(), "the name of a semaphore may have 190 bytes, not 191");
     assert_eq!(stage.faults.total(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_returns_at_once_does_not_starve_a_waiter_beside_a_long_holder() {
+    let stage = Stage::new();
+    let journal = Journal::default();
+    let nodes = nodes(&stage, 2).await;
+    let _long = journal.call(&nodes[0], 2, 0, 60 * SECOND);
+    sleep(10 * MS).await;
+    let returning = async {
+        for _ in 0..20 {
+            journal.call(&nodes[1], 2, 1, 200 * MS).await.unwrap();
+        }
+    };
+    let waiting = async {
+        let (node, faults, _) = stage.apart("distant").await;
+        faults.everything(&Fault::Slow(2 * MS));
+        sleep(10 * MS).await;
+        journal.call(&node, 2, 2, 200 * MS).await.unwrap();
+    };
+    tokio::join!(returning, waiting);
+    assert_eq!(journal.order().iter().position(|who| *who == 2), Some(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_with_a_higher_limit_does_not_starve_a_slow_waiter_with_a_lower_one() {
+    let stage = Stage::new();
+    let journal = Journal::default();
+    stage.faults.everything(&Fault::Slow(MS));
+    let nodes = nodes(&stage, 2).await;
+    let (distant, faults, _) = stage.apart("distant").await;
+    faults.everything(&Fault::Slow(20 * MS));
+    let _long = journal.call(&nodes[0], 2, 0, 600 * SECOND);
+    sleep(50 * MS).await;
+    let returning = async {
+        // These overtake the waiter, which then asks for an extension. On S3, it has one from the start.
+        for _ in 0..5 {
+            let work = journal.clone().work(1, 200 * MS);
+            let _ = nodes[1].semaphore("l", 2).try_once().hold(|_, _| work).await.unwrap();
+        }
+        for _ in 0..50 {
+            journal.call(&nodes[1], 3, 1, 200 * MS).await.unwrap();
+        }
+    };
+    let waiting = async {
+        sleep(20 * MS).await;
+        journal.call(&distant, 2, 2, MS).await.unwrap();
+    };
+    tokio::join!(returning, waiting);
+    let at = journal.order().iter().position(|who| *who == 2).unwrap();
+    assert!((6..10).contains(&at), "served at {at}");
+}
