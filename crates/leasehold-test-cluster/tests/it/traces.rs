@@ -58,6 +58,13 @@ fn each_change_of_leader_has_a_trace_that_agrees_with_its_events() {
     }
 }
 
+#[test]
+#[ignore = "takes long"]
+fn a_step_that_a_shutdown_cuts_off_has_an_outcome() {
+    const SEED: u64 = 1_798_686_032_028;
+    leasehold_test_cluster::run(SEED..SEED + 1, simulate);
+}
+
 async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let (recorder, _subscribed) = Recorder::install();
     let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 0x33);

@@ -89,6 +89,11 @@ pub(crate) struct PendingSpan {
 
 impl PendingSpan {
     pub(crate) fn end(mut self, outcome: &str, failure: Option<&Failure>) {
+        self.set_outcome(outcome, failure);
+    }
+
+    /// The span still ends only when this is dropped.
+    pub(crate) fn set_outcome(&mut self, outcome: &str, failure: Option<&Failure>) {
         self.if_dropped = None;
         self.span.record("outcome", outcome);
         if let Some(failure) = failure {
@@ -108,10 +113,15 @@ impl Deref for PendingSpan {
 impl Drop for PendingSpan {
     fn drop(&mut self) {
         if let Some(message) = self.if_dropped {
-            let failure = Failure::new("cancelled", message);
-            catch_subscriber_panic(|| failure.record(self.span.record("outcome", "cancelled")));
+            record_cancelled(&self.span, message);
         }
     }
+}
+
+/// Gives a span the outcome of work that was dropped. It may be called in a destructor.
+pub(crate) fn record_cancelled(span: &Span, message: &str) {
+    let failure = Failure::new("cancelled", message);
+    catch_subscriber_panic(|| failure.record(span.record("outcome", "cancelled")));
 }
 
 /// For `parent:` of a span that gets the parent `sent`. A span keeps its local parent open, so it has one only in place of that.

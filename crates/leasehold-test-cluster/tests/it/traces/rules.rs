@@ -105,7 +105,12 @@ impl<'a> TermSpans<'a> {
         if predecessor.has_stopped() {
             // A grant that was undone had no worker, and so has no end.
             if let (Some(start), Some(end)) = (start, Self { fence: ended.fence, ..self }.end()) {
-                assert!(start.trace == end.trace, "I33: {start:?} is not in the trace of {end:?}");
+                // A successor that was paused for a whole term is still in the handoff that it had begun.
+                let is_late = start.name == "handoff.assume"
+                    && Self { fence: ended.fence, ..self }
+                        .find(STARTS)
+                        .is_some_and(|former| start.trace <= former.trace);
+                assert!(start.trace == end.trace || is_late, "I33: {start:?} is not in the trace of {end:?}");
             }
         } else if let Some(takeover) = self.expect(self.find(&["lease.takeover"])) {
             self.require(takeover.get("from") == ended.replica.as_str(), takeover);
@@ -143,8 +148,18 @@ impl<'a> TermSpans<'a> {
         let is_success = match ending {
             Ending::Done { fence, .. } => {
                 let next = Self { fence: *fence, ..self };
+                // A leader that was paused may see only a later term of its successor.
+                let has_term_between = self.spans.iter().any(|span| {
+                    STARTS.contains(&span.name)
+                        && span.get("lease") == self.event.lease.as_str()
+                        && span
+                            .get("fence")
+                            .parse()
+                            .is_ok_and(|other: u64| self.fence.get() < other && other < fence.get())
+                });
                 // If the release was lost, the successor has got the lease by its expiry.
                 if let Some(start) = next.find(STARTS)
+                    && !has_term_between
                     && next.find(&["lease.takeover"]).is_none()
                 {
                     self.require(start.trace == handoff.trace, start);

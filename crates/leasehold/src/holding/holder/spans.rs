@@ -3,7 +3,7 @@
 use crate::observe::{
     event::WorkerOutcome,
     failure::{Failure, WorkerEnd, truncate},
-    telemetry::{OwnedSpan, PendingSpan, Traces, integer},
+    telemetry::{OwnedSpan, PendingSpan, Traces, integer, record_cancelled},
 };
 use leasehold_core::{
     Claim, WorkEnd,
@@ -111,7 +111,7 @@ impl HandoffSpans {
             self.whole.record("gap_us", integer(gap.as_micros()));
         }
         // A worker that fails during the search ends the search, and is then the cause of the ending.
-        self.whole.end(ending.as_str(), worker.failure.as_ref().or(failure.as_ref()));
+        self.whole.set_outcome(ending.as_str(), worker.failure.as_ref().or(failure.as_ref()));
     }
 
     /// What went wrong with the move itself.
@@ -127,6 +127,15 @@ impl HandoffSpans {
                 Some(failure?.with_message(self.declined.clone()))
             }
             _ => failure,
+        }
+    }
+}
+
+/// A step is still open here only if the node was killed, as at the end of a shutdown's time.
+impl Drop for HandoffSpans {
+    fn drop(&mut self) {
+        for open in self.step.iter().chain(self.quiesce.as_deref()) {
+            record_cancelled(open, "the handoff was cut off in this step");
         }
     }
 }
