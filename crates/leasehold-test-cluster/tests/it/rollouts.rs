@@ -214,6 +214,13 @@ fn a_subscriber_gets_the_events_of_a_short_last_term() {
 
 #[test]
 #[ignore = "takes long"]
+fn on_a_slow_store_a_leaver_stops_looking_for_a_member_that_has_left() {
+    const SEED: u64 = 1_798_686_032_001;
+    run(SEED..SEED + 1, short_terms);
+}
+
+#[test]
+#[ignore = "takes long"]
 fn extended_half_an_hour_of_stalls_moves_few_shards() {
     run(seeds(2), async |cluster| stalls(cluster, 30 * MINUTE).await);
 }

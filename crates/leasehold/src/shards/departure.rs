@@ -135,7 +135,8 @@ impl Departure {
         invitations: &Invitations,
         now: Instant,
     ) {
-        let patience = invitations.valid_for.min(self.ramp());
+        // A move looks for its member for a quarter of the time that is left, and that must be enough.
+        let patience = invitations.valid_for.min((self.until - now) / 4);
         if let Some(search) = self.searches.get_mut(name)
             && let MoveError::Failed { to, ending } = error
             && (ending != Ending::Aborted(Kept::NotACandidate) || now >= search.since + patience)

@@ -52,7 +52,7 @@ impl Transition<'_> {
         let search = Search::Reading { again: u32::try_from(again).unwrap_or(0) };
         let to_itself = ask.to == To::Replica(self.term.me.clone());
         let handoff = Box::new(Handoff { id, ask, successor: None, until, has_start: false });
-        let choosing = Box::new(Choosing { handoff, choose_until, search });
+        let choosing = Box::new(Choosing { handoff, choose_until, read_until: self.now.after(wait), search });
         if to_itself {
             self.give_up_search(*choosing, Kept::ToItself)
         } else if self.now >= choose_until {
@@ -96,7 +96,7 @@ impl Transition<'_> {
         if !ranked.is_empty() {
             ranked.reverse();
             self.propose_to_next(choosing, ranked)
-        } else if is_known && again > 0 {
+        } else if is_known && again > 0 && self.now < choosing.read_until {
             choosing.search =
                 Search::Waiting { read_at: self.now.after(ROSTER_POLL_INTERVAL), again: again - 1 };
             State::Choosing(choosing)
@@ -168,8 +168,11 @@ impl Transition<'_> {
     pub(super) fn on_message(&mut self, state: State, from: &ReplicaId, message: &HandoffMessage) -> State {
         let ours = message.lease == self.term.lease && message.fence == self.term.fence;
         let awaited = state.handoff().is_some_and(|handoff| handoff.id == message.handoff);
+        // A replica that leaves its group is counted as declining, also while the roster does not show it yet.
+        let declines_unasked =
+            matches!(message.kind, MessageKind::Decline { .. }) && state.is_looking_for(from);
         // Ignored: late, from another replica, or about another term.
-        if !ours || !awaited || state.partner() != Some(from) {
+        if !ours || !awaited || (state.partner() != Some(from) && !declines_unasked) {
             return state;
         }
         match &message.kind {

@@ -2,7 +2,7 @@
 
 use crate::{
     Fence, Moment, ReplicaId,
-    machines::handoff::{Ask, HandoffId, Otherwise},
+    machines::handoff::{Ask, HandoffId, Otherwise, To},
 };
 
 /// The progress of the end of a term.
@@ -75,6 +75,8 @@ pub(super) struct Choosing {
     pub(super) handoff: Box<Handoff>,
     /// When a successor must have been found.
     pub(super) choose_until: Moment,
+    /// After this, the roster is not read again. Slow reads would otherwise use up the time.
+    pub(super) read_until: Moment,
     pub(super) search: Search,
 }
 
@@ -186,6 +188,12 @@ impl State {
             Self::Assuming(assuming) => Some(&assuming.successor),
             state => state.handoff()?.successor.as_ref(),
         }
+    }
+
+    /// Whether this replica is the requested successor, and is not ready yet.
+    pub(super) fn is_looking_for(&self, replica: &ReplicaId) -> bool {
+        let Self::Choosing(choosing) = self else { return false };
+        matches!(&choosing.handoff.ask.to, To::Replica(named) if named == replica)
     }
 
     /// The next deadline.

@@ -230,6 +230,33 @@ fn candidates_are_read_again_while_there_are_none() {
     assert_eq!(proposed(&todo), ["b"]);
 }
 
+/// One that has 4 s to hand over to `b`, and reads the roster.
+fn looking_for_b() -> TermEnd {
+    let mut leader = TermEnd::new(replica("a"), lease(), fence(7), Plan { enlist: MS * 1000, ..plan() });
+    let ask = ask(To::Replica(replica("b")), MS * 4000, Otherwise::LeadOn);
+    leader.step(at(0), Event::HandOff { id: id(1), ask });
+    leader
+}
+
+#[test]
+fn slow_reads_look_for_a_candidate_only_for_a_quarter_of_the_time() {
+    let mut leader = looking_for_b();
+    assert_eq!(leader.step(at(500), Event::Candidates(Some(Vec::new()))), [Action::WakeAt(at(550))]);
+    leader.step(at(550), Event::Wake);
+    let todo = leader.step(at(1050), Event::Candidates(Some(Vec::new())));
+    assert_eq!(ending(&todo), Some(&Ending::Aborted(Kept::NotACandidate)));
+}
+
+#[test]
+fn the_requested_successor_can_decline_before_it_is_found() {
+    let mut leader = looking_for_b();
+    let decline = || MessageKind::Decline { why: "it leaves".into() };
+    assert_eq!(ending(&heard(&mut leader, 1, "c", decline())), None);
+    heard(&mut leader, 2, "b", MessageKind::Ready);
+    assert!(leader.phase() == Phase::Working, "it was not asked, so it cannot be ready");
+    assert_eq!(ending(&heard(&mut leader, 3, "b", decline())), Some(&Ending::Aborted(Kept::NobodyReady)));
+}
+
 fn committing() -> TermEnd {
     let (mut leader, _) = asked(To::Anyone, MS * 1000, Otherwise::LeadOn, &["b"]);
     heard(&mut leader, 5, "b", MessageKind::Ready);

@@ -136,7 +136,7 @@ impl HeldTerm {
         }
     }
 
-    /// It counts as declining if it is being asked. A successor that is ready stays the successor.
+    /// It counts as declining if it is being asked or looked for. A successor that is ready stays the successor.
     pub(super) fn on_candidate_left(&mut self, candidate: ReplicaId) {
         if let Some(handoff) = self.end.handoff()
             && self.is_choosing()
