@@ -36,7 +36,7 @@ use crate::{
     },
     stopped::{Stopped, WorstEnd},
     support::{alarm::Alarm, reply::Callback, seed, supervision::ended_child},
-    term::{Leadership, Term, WorkState},
+    term::{ElectedWorker, Leadership, Term, WorkState},
     worker::WorkerFactory,
 };
 use candidate::{CampaignMsg, Candidate};
@@ -501,7 +501,8 @@ impl Electing {
         let health = self.args.health.clone();
         let on_need = Callback::new(move |check| health.need(check));
         let leadership = Leadership::new(on_need, warmed, assumed_in, on_started);
-        let work = WorkState::elected(ctx, leadership);
+        let worker = ElectedWorker::new(ctx.root.get_id());
+        let work = WorkState::elected(ctx.clock.clone(), ctx.app.clone(), worker, leadership);
         let term = Term::new(win.claim, Arc::new(work));
         let owner = me.clone();
         let args = HolderArgs {

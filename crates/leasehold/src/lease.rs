@@ -101,7 +101,7 @@ impl Lease {
 
     fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
         Self {
-            elected_worker: ElectedWorker::current(node.context()),
+            elected_worker: ElectedWorker::current(node.context().root.get_id()),
             node,
             wanted,
             access: Access::Exclusive,

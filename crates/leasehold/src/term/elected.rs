@@ -2,7 +2,6 @@
 //!
 //! In a shutdown, such a worker goes on until its successor has warmed up (I31). It could not if its holds ended first.
 
-use crate::context::Context;
 use ractor::ActorId;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::futures::TaskLocalFuture, time::Instant};
@@ -30,14 +29,14 @@ pub(crate) enum WorkerPhase {
 }
 
 impl ElectedWorker {
-    pub(crate) fn new(ctx: &Context) -> Self {
-        Self(Arc::new(Shared { node: ctx.root.get_id(), phase: watch::Sender::new(WorkerPhase::Working) }))
+    pub(crate) fn new(node: ActorId) -> Self {
+        Self(Arc::new(Shared { node, phase: watch::Sender::new(WorkerPhase::Working) }))
     }
 
     /// The worker for which the caller runs. That of another node does not count, because a shutdown of this one never stops it.
-    pub(crate) fn current(ctx: &Context) -> Option<Self> {
+    pub(crate) fn current(node: ActorId) -> Option<Self> {
         let worker = CURRENT.try_with(Clone::clone).ok().flatten();
-        worker.filter(|worker| worker.0.node == ctx.root.get_id())
+        worker.filter(|worker| worker.0.node == node)
     }
 
     /// Makes `worker` the current one while `future` runs.

@@ -7,7 +7,6 @@ use super::{
     liveness::Liveness,
     quiesce::Quiesce,
 };
-use crate::context::Context;
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
     Arc, Mutex,
@@ -40,8 +39,13 @@ impl WorkState {
     }
 
     /// The work of an election.
-    pub(crate) fn elected(ctx: &Context, leadership: Leadership) -> Self {
-        let work = Self::new(ctx.clock.clone(), ctx.app.clone(), Some(ElectedWorker::new(ctx)));
+    pub(crate) fn elected(
+        clock: Arc<dyn Clock>,
+        app: Handle,
+        worker: ElectedWorker,
+        leadership: Leadership,
+    ) -> Self {
+        let work = Self::new(clock, app, Some(worker));
         Self { leadership: Some(Box::new(leadership)), ..work }
     }
 
