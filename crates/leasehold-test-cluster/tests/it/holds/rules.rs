@@ -9,6 +9,8 @@ use tokio::time::Instant;
 /// How long a node relies on its list of waiters.
 const CACHE: Duration = Duration::from_millis(50);
 const WINDOW: Duration = Duration::from_millis(100);
+/// How long a waiter that has missed its window is ignored.
+const IGNORED_FOR: Duration = WINDOW.saturating_mul(10);
 /// When a node looks whether those before it still wait.
 const FIRST_LOOK: Duration = Duration::from_millis(10);
 /// The stride of the store in memory.
@@ -32,13 +34,17 @@ fn requests(settings: Settings) -> Duration {
     settings.latency * (5 + settings.places()) + MS
 }
 
+/// The time until a node finds that a waiter before it has left.
+fn recheck(settings: Settings) -> Duration {
+    FIRST_LOOK + STRIDE * (settings.nodes - 2) + 2 * requests(settings)
+}
+
 /// The longest time for which a free place may wait for its next caller.
 fn longest_idle(settings: Settings) -> Duration {
-    let look = FIRST_LOOK + STRIDE * (settings.nodes - 2) + 2 * requests(settings);
     match settings.scene {
         Scene::Patient if settings.places() == 1 => requests(settings),
-        Scene::Patient | Scene::Leaving | Scene::Hasty => look,
-        Scene::Crash => look + WINDOW + settings.extension,
+        Scene::Patient | Scene::Leaving | Scene::Hasty => recheck(settings),
+        Scene::Crash => recheck(settings) + WINDOW + settings.extension,
         Scene::LostAnswers | Scene::Faults => settings.ttl / 2,
     }
 }
@@ -63,6 +69,11 @@ fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), Stri
             {
                 vacancy.start = crashed + settings.ttl;
             }
+            let mut limit = longest_idle(settings);
+            let next = history.terms_of(place).find(|term| term.began == vacancy.end);
+            if next.is_some_and(|term| may_have_missed_term(history, settings, &history.calls[term.call])) {
+                limit = limit.max(recheck(settings));
+            }
             for call in &history.calls {
                 let until = vacancy.end.min(call.waited_until());
                 let mut since = vacancy.start.max(call.arrived);
@@ -76,7 +87,7 @@ fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), Stri
                     since = ahead.map(|other| other.arrived).fold(since, Instant::max).min(latest);
                 }
                 let idle = until - since;
-                if idle > longest_idle(settings) {
+                if idle > limit {
                     return Err(format!(
                         "the place {place} is idle for {idle:?} of {vacancy:?}, while {call:?} waits"
                     ));
@@ -87,9 +98,17 @@ fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), Stri
     Ok(())
 }
 
+/// Whether another node's whole term may have run before the caller's watch began. The caller then still counts that waiter.
+fn may_have_missed_term(history: &History, settings: Settings, call: &Call) -> bool {
+    let around = call.arrived - requests(settings)..=call.arrived + requests(settings);
+    let mut foreign = history.terms.iter().filter(|term| history.calls[term.call].node != call.node);
+    foreign.any(|term| around.contains(&term.began) && around.contains(&term.ended.unwrap()))
+}
+
 fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<(), String> {
     // Callers ask for several places at once, and their answers come in any order.
     let slack = if settings.places() == 1 { Duration::ZERO } else { longest_idle(settings) };
+    let mut first_passed = vec![None; history.calls.len()];
     let mut times_passed = vec![0; history.calls.len()];
     for term in &history.terms {
         let served = &history.calls[term.call];
@@ -111,14 +130,19 @@ fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<
             } else {
                 passed.plan.priority > served.plan.priority && known_at < term.began
             };
-            if !is_ahead || (!is_local && may_be_ignored(history, settings, passed, term.began)) {
+            if !is_ahead {
+                continue;
+            }
+            // Without this limit, each overtake would excuse the next.
+            let is_recent = term.began - *first_passed[index].get_or_insert(term.began) <= IGNORED_FOR;
+            if !is_local && is_recent && may_be_ignored(history, settings, passed, term.began) {
                 continue;
             }
             // Bad luck must not add up to starvation.
             times_passed[index] += 1;
-            if times_passed[index] > settings.places()
-                || !may_have_asked_in_vain(history, settings, passed, term)
-            {
+            let is_bad_luck = may_have_asked_in_vain(history, settings, passed, term)
+                || (!is_local && may_leave_place_to_crashed_node(history, settings, passed, term));
+            if times_passed[index] > settings.places() || !is_bad_luck {
                 return Err(format!("{served:?} overtakes {passed:?}"));
             }
         }
@@ -126,16 +150,33 @@ fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<
     Ok(())
 }
 
-/// Whether the caller may have asked for another place as this term began, not knowing that another node had taken that one.
+/// Whether the caller may have asked for a place as this term began, not knowing that another node had taken it.
 fn may_have_asked_in_vain(history: &History, settings: Settings, call: &Call, term: &TermRecord) -> bool {
     let around = term.began - requests(settings)..=term.began + requests(settings);
-    history.terms.iter().any(|other| {
-        let is_unknown = around.contains(&other.began)
-            || (around.contains(&call.arrived)
-                && other.began < term.began
-                && other.ended >= Some(call.arrived));
-        other.place != term.place && history.calls[other.call].node != call.node && is_unknown
+    let is_foreign = |term: &TermRecord| history.calls[term.call].node != call.node;
+    history.terms.iter().filter(|other| other.place != term.place).any(|other| {
+        if around.contains(&other.began) {
+            // Nodes learn of two releases in different orders, so it may have asked for either place.
+            return is_foreign(other) || is_foreign(term);
+        }
+        let was_held_at_arrival = other.began < term.began && other.ended >= Some(call.arrived);
+        is_foreign(other) && around.contains(&call.arrived) && was_held_at_arrival
     })
+}
+
+/// Nodes ignore a crashed waiter at different times. So one may leave a free place to a caller that leaves it to the crashed waiter.
+fn may_leave_place_to_crashed_node(
+    history: &History,
+    settings: Settings,
+    call: &Call,
+    term: &TermRecord,
+) -> bool {
+    let Some(crashed) = history.crashed else { return false };
+    let is_crashed_ahead = |other: &Call| other.began.is_none() && other.plan.priority >= call.plan.priority;
+    let is_listed = term.began < crashed + 4 * settings.ttl && history.calls.iter().any(is_crashed_ahead);
+    let other_places = (0..settings.places()).filter(|place| *place != term.place);
+    let mut vacancies = other_places.flat_map(|place| vacancies(history, place));
+    is_listed && vacancies.any(|vacancy| crashed < vacancy.start && vacancy.contains(&term.began))
 }
 
 /// Whether another node may have passed a waiter of this call's node in the last ten windows, for example one that had just arrived.
@@ -143,7 +184,7 @@ fn may_be_ignored(history: &History, settings: Settings, call: &Call, now: Insta
     let recent = history
         .terms
         .iter()
-        .filter(|term| term.began < now && now - term.began <= 10 * WINDOW + requests(settings));
+        .filter(|term| term.began < now && now - term.began <= IGNORED_FOR + requests(settings));
     recent.map(|term| &history.calls[term.call]).any(|served| {
         served.node != call.node
             && history.calls.iter().any(|waiter| {
