@@ -56,10 +56,13 @@ fn postgres() -> Result<Verdict> {
 
 /// On SQLite, where a seed of an optimised build is several times quicker.
 fn faults() -> Result<Verdict> {
-    // Other seeds in each release. A failure names its own.
-    let first_seed = std::time::UNIX_EPOCH.elapsed()?.as_secs() * 1000;
+    let first_seed = match std::env::var("LEASEHOLD_FIRST_SEED") {
+        Ok(chosen) if !chosen.trim().is_empty() => chosen,
+        // Other seeds in each release. A failure names its own.
+        _ => (std::time::UNIX_EPOCH.elapsed()?.as_secs() * 1000).to_string(),
+    };
     let mut tests = workloads("sqlite");
-    tests.env("LEASEHOLD_FIRST_SEED", first_seed.to_string()).args(["--skip", "bugs::"]);
+    tests.env("LEASEHOLD_FIRST_SEED", first_seed).args(["--skip", "bugs::"]);
     step::run(tests.env("LEASEHOLD_FAULTS", "100000").env("LEASEHOLD_SEED_FACTOR", "25"))?;
     Ok(OK)
 }
