@@ -159,10 +159,13 @@ impl<const KIND: usize> Log<KIND> {
 }
 
 /// Compares the tables, in which the state of each key says how many entries its history must have, and what is in them.
+///
+/// The numbers need not begin at 1, because a key that stays active during its erasure counts on.
 pub(super) fn check_histories() -> Result<(), BoxError> {
     let differ = "SELECT (SELECT count(*) FROM @state s WHERE kind <> 'checkpoint'
             AND CAST(state ->> 'turns' AS bigint) <> (SELECT count(*) FROM @history WHERE kind = s.kind AND key = s.key))
-        + (SELECT count(*) FROM @history h WHERE CAST(recorded ->> 0 AS bigint) IS DISTINCT FROM sequence
+        + (SELECT count(*) FROM @history h WHERE CAST(recorded ->> 0 AS bigint)
+            IS DISTINCT FROM sequence + 1 - (SELECT min(sequence) FROM @history WHERE kind = h.kind AND key = h.key)
             OR NOT EXISTS (SELECT 1 FROM @state WHERE kind = h.kind AND key = h.key))";
     match sql(&[differ])? {
         Some(0) => Ok(()),
