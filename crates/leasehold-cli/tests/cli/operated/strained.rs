@@ -152,8 +152,9 @@ fn a_slow_store_hands_over_and_is_released_at_a_signal(site: &Site) {
     // The leader learns the latency from a renewal. The first may have been answered before the change.
     a.expect_renewal();
     a.expect_renewal();
-    succeeds(&mut site.program(proxy.addr(), "handoff moved --to=c"));
+    let (code, out, err) = output(&mut site.program(proxy.addr(), "handoff moved --to=c"));
     c.stop();
+    assert_eq!(code, 0, "{out}{err}\nthe successor:\n{}", c.stderr());
     let lease: serde_json::Value = serde_json::from_str(&status()).unwrap();
     assert!(lease["state"] != "held" || lease["replica"] != "c", "{lease}");
 }
