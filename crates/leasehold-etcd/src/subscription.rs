@@ -46,7 +46,19 @@ impl EtcdSubscription {
         Self { link, keys, topics, watches: 0, stream: None, is_lost: false, events }
     }
 
-    /// Starts the watches of all topics again, from now on. Changes before that must be read.
+    /// Starts the watches that are not running. If the future is dropped, the next call does it.
+    async fn start(&mut self) -> Result<(), DriverError> {
+        if self.stream.is_none() && !self.topics.is_empty() {
+            self.open().await?;
+        }
+        self.wait_until_started().await?;
+        if self.stream.is_some() && std::mem::take(&mut self.is_lost) {
+            self.events.push_back(Event::Missed);
+        }
+        Ok(())
+    }
+
+    /// Requests the watches of all topics on a new stream. Changes before they start must be read.
     async fn open(&mut self) -> Result<(), DriverError> {
         let connection = self.link.connect().await?;
         let (requests, sent) = mpsc::unbounded_channel();
@@ -56,10 +68,6 @@ impl EtcdSubscription {
         let pending = self.topics.values().copied().collect();
         let responses = self.link.watch(&connection, sent).await?;
         self.stream = Some(Stream { connection, requests, responses, pending });
-        self.wait_until_started().await?;
-        if std::mem::take(&mut self.is_lost) {
-            self.events.push_back(Event::Missed);
-        }
         Ok(())
     }
 
@@ -148,15 +156,11 @@ impl Subscription for EtcdSubscription {
             }
         }
         let had_stream = self.stream.is_some();
-        let mut begun = match &self.stream {
-            None if self.topics.is_empty() => Ok(()),
-            None => self.open().await,
-            Some(_) => self.wait_until_started().await,
-        };
+        let mut begun = self.start().await;
         // The member was restarted, or no longer accepts the token. A new stream solves both.
         let may_be_mended = |error: &DriverError| had_stream || *error.kind() == StoreErrorKind::Denied;
         if self.stream.is_none() && begun.as_ref().is_err_and(may_be_mended) {
-            begun = self.open().await;
+            begun = self.start().await;
         }
         if let Err(error) = begun {
             self.topics.retain(|topic, _| !add.contains(topic));
@@ -178,20 +182,19 @@ impl Subscription for EtcdSubscription {
             }
             match &self.stream {
                 None if self.topics.is_empty() => std::future::pending().await,
-                None => self.open().await?,
-                Some(_) => _ = self.receive().await?,
+                Some(_) if !self.is_lost => _ = self.receive().await?,
+                _ => self.start().await?,
             }
         }
     }
 
-    /// Use the same member as requests do: a request may have found out that this one is silent.
     async fn check(&mut self) -> Result<(), DriverError> {
-        let Some(stream) = &self.stream else { return Ok(()) };
-        if self.link.is_latest(&stream.connection) {
-            return Ok(());
+        // Use the same member as requests do: a request may have found out that this one is silent.
+        if self.stream.as_ref().is_some_and(|stream| !self.link.is_latest(&stream.connection)) {
+            self.on_lost();
         }
-        self.on_lost();
-        self.open().await
+        // Each check interrupts `next`, which would never get a stream from a slow server.
+        self.start().await
     }
 }
 

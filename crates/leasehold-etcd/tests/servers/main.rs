@@ -28,5 +28,6 @@ async fn on_a_plain_server_all_cases_hold() {
         outages::a_change_whose_answer_was_lost_is_found_to_be_made(&server),
         outages::an_address_works_though_its_first_members_are_down(&server),
         outages::a_watch_shows_what_it_missed_although_the_history_was_compacted(&server),
+        outages::a_lost_watch_starts_again_on_a_slow_server(&server),
     );
 }

@@ -15,6 +15,7 @@ use leasehold_testkit::{
     server::free_port,
     steps::{until, within},
 };
+use std::time::Duration;
 
 /// With a password, because a restart also ends all logins.
 #[tokio::test]
@@ -81,6 +82,18 @@ pub(crate) async fn a_watch_shows_what_it_missed_although_the_history_was_compac
     server.ctl(&["compact", &revision(server).to_string()]);
     proxy.heal();
     until(&mut watch, |seen| seen.claim() == Some(&second)).await;
+}
+
+/// The wait for an event is interrupted each second, which is sooner than this server answers.
+pub(crate) async fn a_lost_watch_starts_again_on_a_slow_server(server: &EtcdServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let near = open_at(server, "slow").await;
+    let far = open(&format!("etcd://{}?prefix=leasehold/slow/", proxy.addr())).await;
+    let mut watch = far.watch(Scope::All).await.unwrap();
+    proxy.latency(Direction::Down, Duration::from_millis(1500));
+    proxy.reset();
+    let claim = win(&near, "feed").await.claim;
+    until(&mut watch, |seen| seen.claim() == Some(&claim)).await;
 }
 
 async fn without_most_of_the_members_nothing_is_granted_and_doctor_says_why(cluster: &mut EtcdCluster) {
