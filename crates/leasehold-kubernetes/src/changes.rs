@@ -5,7 +5,10 @@ use crate::{
     link::Link,
     object::{self, COLLECTION},
 };
-use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{
+    FutureExt, StreamExt,
+    stream::{BoxStream, Peekable},
+};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
     Error,
@@ -15,7 +18,8 @@ use leasehold_core::{
     BootClock, Clock, Moment, StoreErrorKind,
     driver::{Change, Changes, Collection, DriverError, Topic},
 };
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, pin::Pin, sync::Arc, time::Duration};
+use tokio::task::JoinSet;
 
 /// How long a watch lasts before it is started again, in seconds. This also detects a silent connection.
 const WATCH_TIMEOUT_SECS: u32 = 30;
@@ -31,14 +35,14 @@ pub struct KubernetesChanges {
     /// The resource version up to which all changes were reported. `None`: some changes were missed.
     version: Option<String>,
     watch: Option<Watch>,
-    /// The next watch, while it starts. It continues after the caller has stopped waiting for a change.
-    beginning: Option<BoxFuture<'static, Result<Watch, DriverError>>>,
+    /// The next watch, while it starts. It is a task, because its time limit also runs while the caller does other work.
+    beginning: JoinSet<Result<Watch, DriverError>>,
 }
 
 struct Watch {
     /// The resource version from which it reports changes.
     version: String,
-    events: BoxStream<'static, kube::Result<WatchEvent<Lease>>>,
+    events: Peekable<BoxStream<'static, kube::Result<WatchEvent<Lease>>>>,
     since: Moment,
     connection: u64,
 }
@@ -59,8 +63,15 @@ impl Watch {
         let since = &*version;
         let events =
             link.read(move |leases| async move { Ok(leases.watch(which, since).await?.boxed()) }).await;
-        let events = events.map_err(|error| failure(&error))?;
+        let events = events.map_err(|error| failure(&error))?.peekable();
         Ok(Self { version, events, since: BootClock.now(), connection: link.number() })
+    }
+
+    /// Whether its end is overdue, and not merely unread because the caller was busy.
+    fn is_silent(&mut self) -> bool {
+        let longest = Duration::from_secs(WATCH_TIMEOUT_SECS.into()) + WATCH_GRACE_PERIOD;
+        BootClock.now().since(self.since) > longest
+            && Pin::new(&mut self.events).peek().now_or_never().is_none()
     }
 }
 
@@ -77,7 +88,7 @@ impl KubernetesChanges {
     pub(crate) async fn begin(link: Arc<Link>) -> Result<Self, DriverError> {
         let watch = Watch::begin(link.clone(), None).await?;
         let version = Some(watch.version.clone());
-        Ok(Self { link, topics: BTreeSet::new(), version, watch: Some(watch), beginning: None })
+        Ok(Self { link, topics: BTreeSet::new(), version, watch: Some(watch), beginning: JoinSet::new() })
     }
 
     /// Converts an event to a change, if it belongs to a topic.
@@ -113,9 +124,12 @@ impl Changes for KubernetesChanges {
     async fn next(&mut self) -> Result<Change, DriverError> {
         loop {
             let Some(watch) = &mut self.watch else {
-                let begin = || Watch::begin(self.link.clone(), self.version.clone()).boxed();
-                let begun = self.beginning.get_or_insert_with(begin).await;
-                self.beginning = None;
+                if self.beginning.is_empty() {
+                    self.beginning.spawn(Watch::begin(self.link.clone(), self.version.clone()));
+                }
+                let Some(Ok(begun)) = self.beginning.join_next().await else {
+                    return Err(StoreErrorKind::Unreachable.into());
+                };
                 let watch = self.watch.insert(begun?);
                 if self.version.is_none() {
                     self.version = Some(watch.version.clone());
@@ -155,8 +169,7 @@ impl Changes for KubernetesChanges {
     async fn check(&mut self) -> Result<(), DriverError> {
         // A request has found the connection silent, or the credentials have changed. The next watch resumes this one.
         self.watch.take_if(|watch| watch.connection != self.link.number());
-        let longest = Duration::from_secs(WATCH_TIMEOUT_SECS.into()) + WATCH_GRACE_PERIOD;
-        let is_silent = self.watch.as_ref().is_some_and(|watch| BootClock.now().since(watch.since) > longest);
+        let is_silent = self.watch.as_mut().is_some_and(Watch::is_silent);
         if is_silent { Err(StoreErrorKind::Unreachable.into()) } else { Ok(()) }
     }
 }
