@@ -18,7 +18,10 @@ use leasehold_core::{
     driver::{Collection, DriverError, Event, SessionId, Subscription, Topic},
 };
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
-use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Interval, MissedTickBehavior, interval, sleep},
+};
 use tokio_postgres::types::Type;
 
 /// After this many attempts to get a channel's lock, the subscription waits for it no longer. Normally the lock is held
@@ -42,6 +45,8 @@ pub struct PostgresSubscription {
     /// The sessions whose end must be reported, and when to check them.
     sessions: Vec<i64>,
     polls: Interval,
+    /// The poll in progress. It is a task, because `next` may be dropped before a slow server answers.
+    poll: JoinSet<Result<Option<SessionId>, Fault>>,
     checks: u32,
     /// Whether a change may have been missed and not reported yet.
     is_missed: bool,
@@ -65,6 +70,7 @@ impl PostgresSubscription {
             locked: BTreeSet::new(),
             sessions: Vec::new(),
             polls,
+            poll: JoinSet::new(),
             checks: 0,
             is_missed: false,
         })
@@ -145,12 +151,15 @@ impl PostgresSubscription {
         self.topics.contains(&topic).then_some(event)
     }
 
-    /// A session that has ended.
-    async fn ended_session(&self) -> Result<Option<SessionId>, Fault> {
-        let statement = &self.server.statements.ended_sessions;
-        let rows = self.listening.connection.query(statement, &[&self.sessions]).await?;
-        let ended: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
-        Ok(ended.map(|session| session.to_string().into()))
+    /// Looks for a session that has ended.
+    fn start_poll(&mut self) {
+        let (server, connection) = (self.server.clone(), self.listening.connection.clone());
+        let sessions = self.sessions.clone();
+        self.poll.spawn(async move {
+            let rows = connection.query(&server.statements.ended_sessions, &[&sessions]).await?;
+            let ended: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
+            Ok(ended.map(|session| session.to_string().into()))
+        });
     }
 }
 
@@ -182,8 +191,9 @@ impl Subscription for PostgresSubscription {
                         return Ok(event);
                     }
                 }
-                _ = self.polls.tick(), if !self.sessions.is_empty() => {
-                    if let Some(session) = self.ended_session().await? {
+                _ = self.polls.tick(), if !self.sessions.is_empty() && self.poll.is_empty() => self.start_poll(),
+                Some(Ok(ended)) = self.poll.join_next() => {
+                    if let Some(session) = ended? {
                         return Ok(Event::SessionEnded(session));
                     }
                 }

@@ -91,6 +91,14 @@ impl SqliteSubscription {
         Ok(())
     }
 
+    async fn handle_next_signal(&mut self) -> Result<(), DriverError> {
+        if let Some(signal) = self.pending.first().cloned() {
+            self.on_signal(&signal).await?;
+            self.pending.remove(&signal);
+        }
+        Ok(())
+    }
+
     async fn on_signal(&mut self, signal: &Signal) -> Result<(), DriverError> {
         match signal {
             Signal::Written => self.read_changes().await,
@@ -163,9 +171,8 @@ impl Subscription for SqliteSubscription {
             if let Some(event) = self.events.pop_front() {
                 return Ok(event);
             }
-            if let Some(signal) = self.pending.first().cloned() {
-                self.on_signal(&signal).await?;
-                self.pending.remove(&signal);
+            if !self.pending.is_empty() {
+                self.handle_next_signal().await?;
                 continue;
             }
             tokio::select! {
@@ -175,6 +182,11 @@ impl Subscription for SqliteSubscription {
                 }
             }
         }
+    }
+
+    /// Each check interrupts `next`, which would never finish a read from a slow disk.
+    async fn check(&mut self) -> Result<(), DriverError> {
+        self.handle_next_signal().await
     }
 }
 
@@ -205,3 +217,6 @@ fn covers(topics: &BTreeSet<Topic>, key: &Key) -> bool {
         _ => false,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,8 +1,10 @@
 //! The crash witness on a real server.
 
 use crate::common::{eventually, fresh, open, renew, request, until};
+use futures_util::FutureExt;
 use leasehold_core::{
     Acquire, AcquireRequest, LeaseState, LeaseStore, Predecessor, Renew, Scope, StoreErrorKind,
+    driver::{Driver, Event, Key, Subscription, Topic},
 };
 use leasehold_testkit::{
     Proxy,
@@ -23,6 +25,7 @@ async fn every_case_holds() {
     let server = Postgres::new().start().await.unwrap();
     leasehold_testkit::run_cases!(
         a_waiter_hears_of_a_crash_and_takes_over_though_the_ttl_is_long(fresh(&server).await),
+        a_crash_is_reported_although_each_wait_ends_before_its_answer(fresh(&server).await),
         a_session_that_was_ended_is_connected_again_and_the_lease_renewed(fresh(&server).await),
         a_new_session_takes_over_the_lock_of_an_old_one_that_lives_on(fresh(&server).await),
         a_request_with_a_session_that_the_server_does_not_see_is_refused(fresh(&server).await),
@@ -40,6 +43,21 @@ async fn a_waiter_hears_of_a_crash_and_takes_over_though_the_ttl_is_long(server:
     let second = won(waiter.acquire(&with_session("job", "b")).await);
     assert!(second.claim.fence > first.claim.fence);
     assert!(matches!(second.predecessor, Predecessor::Crashed(ended) if ended.fence == first.claim.fence));
+}
+
+/// On a slow server, a process stops waiting for an event before any answer arrives.
+async fn a_crash_is_reported_although_each_wait_ends_before_its_answer(server: &PostgresServer) {
+    let (holder, waiter) = (open(&server.url()).await, open(&server.url()).await);
+    won(holder.acquire(&with_session("job", "a")).await);
+    let entry = waiter.driver().get(&[Key::lease(&lease("job"))]).await.remove(0).unwrap().unwrap();
+    let session = entry.session.unwrap();
+    let mut subscription = waiter.driver().subscribe().await.unwrap();
+    subscription.update(&[Topic::Session(session.clone())], &[]).await.unwrap();
+    drop(holder);
+    eventually("the end of the session is reported", async || {
+        matches!(subscription.next().now_or_never(), Some(Ok(Event::SessionEnded(ended))) if ended == session)
+    })
+    .await;
 }
 
 async fn a_session_that_was_ended_is_connected_again_and_the_lease_renewed(server: &PostgresServer) {
