@@ -25,7 +25,7 @@ pub enum ConfigError {
         renew_every: Duration,
     },
     /// The store does not support a crash witness.
-    #[error("a {kind} store does not support crash witnesses: turn the option off, or use another store")]
+    #[error("this {kind} store does not support crash witnesses: turn the option off, or use another store")]
     NoCrashWitness {
         /// The kind of store.
         kind: &'static str,
