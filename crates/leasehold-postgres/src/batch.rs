@@ -5,16 +5,20 @@
 
 use crate::{
     entry::Keys,
+    error::LOCK_TIMEOUT,
     statements::{Statement, Statements},
 };
 use leasehold_core::driver::Key;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio_postgres::types::ToSql;
 
 type Arrays<'a> = Vec<Box<dyn ToSql + Send + Sync + 'a>>;
 
 /// One caller's part of a statement.
 pub(crate) trait Part: Sized + Send + Sync + 'static {
+    /// How long it waits for a login, before it borrows the connection of the renewals.
+    const LOGIN_WAIT: Duration = LOCK_TIMEOUT;
+
     fn statement(statements: &Statements) -> &Statement;
 
     /// The parameters of the statement.
@@ -126,6 +130,9 @@ pub(crate) struct Notify {
 }
 
 impl Part for Notify {
+    // A process may end right after its last release.
+    const LOGIN_WAIT: Duration = Duration::ZERO;
+
     fn statement(statements: &Statements) -> &Statement {
         &statements.notify
     }

@@ -203,23 +203,26 @@ impl Pool {
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        let seat = self.seat(reserved.slot).await?;
+        let seat = self.seat(reserved.slot, LOCK_TIMEOUT).await?;
         let _blocking = seat.slot.blocking.clone();
         self.ask(seat.slot, statement, values).await
     }
 
     /// An open connection for a statement with so many requests.
-    async fn seat_for_batch(&self, statement: &Statement, size: usize) -> Result<Seat<'_>, DriverError> {
+    async fn seat_for_batch<P: Part>(&self, size: usize) -> Result<Seat<'_>, DriverError> {
+        let statement = P::statement(&self.server.statements);
         let quick = self.quick();
         let is_quick = statement.effect == Effect::None || self.may_share(size) && !quick.may_be_blocked();
-        self.seat(if is_quick { quick } else { self.least_busy(1).unwrap_or(quick) }).await
+        self.seat(if is_quick { quick } else { self.least_busy(1).unwrap_or(quick) }, P::LOGIN_WAIT).await
     }
 
-    /// Opens this connection, or borrows that of the renewals if the login is slow.
-    async fn seat<'a>(&'a self, slot: &'a Slot) -> Result<Seat<'a>, DriverError> {
+    /// Opens this connection, or borrows that of the renewals if the login takes longer than `login_wait`.
+    async fn seat<'a>(&'a self, slot: &'a Slot, login_wait: Duration) -> Result<Seat<'a>, DriverError> {
         // A login to a slow server takes many round trips: longer than one such statement could delay a renewal.
         let turn = async {
-            sleep(LOCK_TIMEOUT).await;
+            if !login_wait.is_zero() {
+                sleep(login_wait).await;
+            }
             self.guest.lock().await
         };
         tokio::select! {
@@ -302,13 +305,13 @@ impl Pool {
 
     /// Sends a request as a batch of its own.
     pub(crate) async fn ask_apart<P: Part>(&self, part: P) -> Outcome {
-        let seat = self.seat_for_batch(P::statement(&self.server.statements), 1).await;
+        let seat = self.seat_for_batch::<P>(1).await;
         self.ask_parts(seat.as_ref().map(|seat| seat.slot), &[part]).await.pop().flatten()
     }
 
     async fn send_batch<P: Part>(self: Arc<Self>, mut batch: Batch<P, Outcome>) {
         let size = batch.gather().await;
-        let seat = self.seat_for_batch(P::statement(&self.server.statements), size).await;
+        let seat = self.seat_for_batch::<P>(size).await;
         let slot = seat.as_ref().map(|seat| seat.slot);
         batch.send(async |parts: Vec<P>| self.ask_parts(slot, &parts).await).await;
     }

@@ -1,6 +1,6 @@
 //! Notifications are a help: what they cost, and that nobody depends on them.
 
-use crate::common::{client, fresh, lease, open, release, renew, server, until, win, within};
+use crate::common::{client, fresh, lease, open, release, renew, server, set, until, win, within};
 use leasehold_core::{LeaseState, LeaseStore, Renew, Scope, Watch};
 use leasehold_testkit::postgres::{Flavour, Postgres, PostgresServer};
 use std::future::poll_fn;
@@ -96,6 +96,30 @@ async fn whoever_begins_to_listen_during_a_silent_change_sees_it_and_does_not_wa
         client.batch_execute("COMMIT").await.unwrap();
         vacant(&mut watch).await;
     }
+}
+
+/// A holder opens a second connection for its release, and may end before that login does.
+#[tokio::test]
+async fn a_last_release_is_announced_although_a_login_is_slow() {
+    let server = server(Postgres::new()).await;
+    let waiter = open(&server.url()).await;
+    let _watch = waiter.watch(Scope::All).await.unwrap();
+    let (_client, mut told) = overhearing(&server).await;
+    let holder = tokio::task::spawn_blocking(move || {
+        // The store's tasks end with this runtime, as they do with a process.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let store = open(&server.url()).await;
+            let granted = win(&store, "job").await;
+            within(told.recv()).await.expect("the grant is announced");
+            assert!(matches!(renew(&store, &granted.claim).await, Renew::Renewed { .. }));
+            set(&server, "pre_auth_delay = 20");
+            release(&store, &granted.claim).await;
+        });
+        (server, told)
+    });
+    let (_server, mut told) = holder.await.unwrap();
+    within(told.recv()).await.expect("the release is announced");
 }
 
 /// The queue of all notifications of a server is as long as its slowest listener is behind. When it is full, whoever notifies is refused.
