@@ -397,6 +397,8 @@ impl Slot {
         });
         let ended = async { task.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into())) };
         let connecting = ended.boxed().shared();
+        // A result that nobody has awaited would count as a login in progress, and its error would fail a later request.
+        runtime.spawn(connecting.clone().map(drop));
         state.connecting = Some(connecting.clone());
         connecting
     }

@@ -1,6 +1,9 @@
 //! Who comes, by which way, and how the other side is known.
 
-use crate::common::{TTL, eventually, keep, note_sessions, open, prepared, round, server, set, win, with};
+use crate::common::{
+    TTL, eventually, keep, note_sessions, open, prepared, release, round, server, set, win, with,
+};
+use futures_util::FutureExt;
 use leasehold_core::{LeaseStore, Renew, Renewal, StoreErrorKind};
 use leasehold_postgres::PostgresStore;
 use leasehold_testkit::{
@@ -156,7 +159,7 @@ async fn a_release_does_not_wait_for_a_slow_login() {
     let claim = crate::common::win(&store, "job").await.claim;
     leasehold_testkit::steps::keep(&store, &claim).await;
     set(&server, "pre_auth_delay = 60");
-    crate::common::release(&store, &claim).await;
+    release(&store, &claim).await;
 }
 
 #[tokio::test]
@@ -191,4 +194,22 @@ async fn a_lost_connection_causes_one_login_however_many_requests_it_had() {
     });
     assert!(answers.iter().flatten().all(|answer| matches!(answer, Renew::Renewed { .. })), "{answers:?}");
     assert_eq!(proxy.connections() - logins, 1);
+}
+
+#[tokio::test]
+async fn a_failed_login_that_nobody_waited_for_fails_no_later_request() {
+    let server = server(Postgres::new()).await;
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open(&server.url_at(proxy.addr())).await;
+    let granted = win(&store, "job").await;
+    // From now on, changes need a second connection.
+    keep(&store, &granted.claim).await;
+    let metrics = tokio::runtime::Handle::current().metrics();
+    let tasks = metrics.num_alive_tasks();
+    proxy.refuse();
+    assert!(release(&store, &granted.claim).now_or_never().is_none());
+    eventually("the login has failed", async || proxy.broken() > 0 && metrics.num_alive_tasks() <= tasks)
+        .await;
+    proxy.heal();
+    release(&store, &granted.claim).await;
 }
