@@ -144,7 +144,9 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     for load in &loads {
         let items = until_ok("I20", async || call!(stocks.key(&load.key), Msg::Read)).await;
         check_effects(load, &items, &calls.lock().unwrap());
-        assert_eq!(count(&format!("@receipt WHERE key = '{}'", load.key)), items.len(), "I15: the receipts");
+        // A read that is repeated after a crash has a receipt, too. Its reply is a list.
+        let receipts = count(&format!("@receipt WHERE key = '{}' AND reply NOT LIKE '[%'", load.key));
+        assert_eq!(receipts, items.len(), "I15: the receipts");
     }
     Ok(())
 }
