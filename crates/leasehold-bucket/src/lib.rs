@@ -49,3 +49,10 @@ use leasehold_core::{DriverStore, driver::ObservedDriver};
 
 /// A store in a bucket.
 pub type BucketStore = DriverStore<ObservedDriver<BucketDocuments>>;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    BucketStore::open_shared(address)
+}

@@ -38,3 +38,10 @@ pub use documents::ConsulDocuments;
 
 /// A store in Consul.
 pub type ConsulStore = leasehold_core::DriverStore<leasehold_core::driver::ObservedDriver<ConsulDocuments>>;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    ConsulStore::open_shared(address)
+}

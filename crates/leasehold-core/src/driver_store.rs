@@ -11,11 +11,14 @@
 //! ledgers     the slots of each schedule that have run
 //! messages    messages between replicas
 //! subscriber  one task that feeds the store's changes to all watches and inboxes of this process
+//! dyn_driver  the driver as a trait object, on which all this is compiled once; `forward` leads there
 //! ```
 
 mod cache;
 mod candidates;
+mod dyn_driver;
 mod fences;
+mod forward;
 mod gate;
 mod leases;
 mod ledgers;
@@ -27,28 +30,40 @@ mod sharing;
 mod subscriber;
 
 use crate::{
-    Acquire, Admit, Force, LeaseName, Release, Renew, StoreError, Verb,
+    Acquire, Admit, BoxFuture, Force, LeaseName, Release, Renew, SharedStore, StoreError, Verb,
     driver::{Collection, Connect, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
     schedule::WriteLedger,
 };
 use cache::LeaseCache;
+use dyn_driver::DynDriver;
 use futures_util::TryStreamExt;
 use name_locks::NameLocks;
 use shared_gates::SharedGates;
-use std::{fmt, sync::Arc};
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 use subscriber::Subscribers;
 
 /// A store on top of a driver, with every operation that leasehold needs.
 ///
 /// Clones share the same connections, which close with the last clone. Claims are not released then; they expire with their ttl.
 pub struct DriverStore<D: Driver> {
-    shared: Arc<Shared<D>>,
-    subscribers: Arc<Subscribers<D>>,
+    // The trait object in it is `driver`, whose type decides about unwind safety.
+    erased: AssertUnwindSafe<ErasedStore>,
+    driver: Arc<D>,
+}
+
+#[doc(hidden)]
+pub type Opening<'a> = BoxFuture<'a, Result<SharedStore, StoreError>>;
+
+/// The store without the type of its driver. It is not generic, so only this crate compiles it.
+#[derive(Clone)]
+struct ErasedStore {
+    shared: Arc<Shared>,
+    subscribers: Arc<Subscribers>,
 }
 
 /// The state that requests share with the subscriber task.
-struct Shared<D> {
-    driver: D,
+struct Shared {
+    driver: Arc<dyn DynDriver>,
     cache: LeaseCache,
     gates: SharedGates,
     sharers: NameLocks,
@@ -56,13 +71,13 @@ struct Shared<D> {
 
 impl<D: Driver> Clone for DriverStore<D> {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone(), subscribers: self.subscribers.clone() }
+        Self { erased: AssertUnwindSafe(self.erased.clone()), driver: self.driver.clone() }
     }
 }
 
 impl<D: Driver> fmt::Debug for DriverStore<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.shared.driver.fmt(f)
+        self.driver.fmt(f)
     }
 }
 
@@ -70,19 +85,14 @@ impl<D: Driver> DriverStore<D> {
     /// Creates a store on this driver.
     #[must_use]
     pub fn on(driver: D) -> Self {
-        let shared = Arc::new(Shared {
-            driver,
-            cache: LeaseCache::default(),
-            gates: SharedGates::default(),
-            sharers: NameLocks::default(),
-        });
-        Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
+        let driver = Arc::new(driver);
+        Self { erased: AssertUnwindSafe(ErasedStore::on(driver.clone())), driver }
     }
 
     /// The driver.
     #[must_use]
     pub fn driver(&self) -> &D {
-        &self.shared.driver
+        &self.driver
     }
 }
 
@@ -97,6 +107,12 @@ impl<D: Driver + Connect> DriverStore<D> {
         Self::with(&config).await
     }
 
+    /// Like [`open`](Self::open), without the types of the future and the store.
+    #[doc(hidden)]
+    pub fn open_shared(address: &str) -> Opening<'_> {
+        Box::pin(async move { Ok(Arc::new(Self::open(address).await?) as SharedStore) })
+    }
+
     /// Opens the store that a configuration describes.
     ///
     /// # Errors
@@ -107,7 +123,25 @@ impl<D: Driver + Connect> DriverStore<D> {
     }
 }
 
-impl<D: Driver> Shared<D> {
+impl ErasedStore {
+    fn on(driver: Arc<dyn DynDriver>) -> Self {
+        let shared = Arc::new(Shared {
+            driver,
+            cache: LeaseCache::default(),
+            gates: SharedGates::default(),
+            sharers: NameLocks::default(),
+        });
+        Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
+    }
+}
+
+impl fmt::Debug for ErasedStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.shared.driver.fmt(f)
+    }
+}
+
+impl Shared {
     fn error(&self, error: DriverError, verb: Verb, lease: Option<&LeaseName>) -> StoreError {
         error.into_store_error(verb, self.driver.address(), lease)
     }

@@ -40,3 +40,10 @@ pub use subscription::EtcdSubscription;
 
 /// A store in an etcd cluster.
 pub type EtcdStore = leasehold_core::DriverStore<EtcdDriver>;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    EtcdStore::open_shared(address)
+}

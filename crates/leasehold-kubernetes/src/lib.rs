@@ -42,3 +42,10 @@ pub use documents::KubernetesDocuments;
 /// A store in a Kubernetes cluster.
 pub type KubernetesStore =
     leasehold_core::DriverStore<leasehold_core::driver::ObservedDriver<KubernetesDocuments>>;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    KubernetesStore::open_shared(address)
+}

@@ -65,3 +65,10 @@ pub use driver::{PostgresDriver, PostgresStore};
 pub use layout::{LAYOUT_VERSION, grants_sql, layout_sql, migrate};
 pub use pooler::{backend, is_one_session};
 pub use subscription::PostgresSubscription;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    PostgresStore::open_shared(address)
+}

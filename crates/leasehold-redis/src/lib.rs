@@ -49,3 +49,10 @@ pub use subscription::RedisSubscription;
 /// `RedisStore::open(address)` waits until the server answers; see [the addresses](crate#addresses). Dropping the last
 /// handle does not release claims: they expire after their ttl.
 pub type RedisStore = leasehold_core::DriverStore<RedisDriver>;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    RedisStore::open_shared(address)
+}

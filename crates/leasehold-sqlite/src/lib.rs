@@ -49,3 +49,10 @@ pub use config::{Config, MAX_PATIENCE, MIN_SAFETY_POLL};
 pub use driver::{SqliteDriver, SqliteStore};
 pub use migrate::migrate;
 pub use subscription::SqliteSubscription;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    SqliteStore::open_shared(address)
+}

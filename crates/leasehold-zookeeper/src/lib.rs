@@ -41,3 +41,10 @@ pub use subscription::ZooKeeperSubscription;
 
 /// A store in a ZooKeeper ensemble.
 pub type ZooKeeperStore = leasehold_core::DriverStore<ZooKeeperDriver>;
+
+/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+#[doc(hidden)]
+#[inline(never)]
+pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+    ZooKeeperStore::open_shared(address)
+}

@@ -100,7 +100,7 @@ pub async fn connect(url: &str) -> Result<SharedStore, StoreError> {
     open_boxed(url).await
 }
 
-/// An `async fn` is compiled in each crate that polls it, with all that it calls: here every driver, after each edit of a user.
+/// An `async fn` is compiled in each crate that polls it, with all that it calls. So this is boxed, and so is each store in its own crate.
 #[inline(never)]
 fn open_boxed(url: &str) -> BoxFuture<'_, Result<SharedStore, StoreError>> {
     Box::pin(open(url))
@@ -116,34 +116,26 @@ async fn open(url: &str) -> Result<SharedStore, StoreError> {
     match scheme {
         "memory" => Ok(Arc::new(MemoryStore::default())),
         #[cfg(feature = "sqlite")]
-        "sqlite" => Ok(Arc::new(leasehold_sqlite::SqliteStore::open(url).await?)),
+        "sqlite" => leasehold_sqlite::open_shared(url).await,
         #[cfg(feature = "redis")]
-        _ if leasehold_redis::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_redis::RedisStore::open(url).await?))
-        }
+        _ if leasehold_redis::Config::SCHEMES.contains(&scheme) => leasehold_redis::open_shared(url).await,
         #[cfg(feature = "postgres")]
         _ if leasehold_postgres::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_postgres::PostgresStore::open(url).await?))
+            leasehold_postgres::open_shared(url).await
         }
         #[cfg(feature = "etcd")]
-        _ if leasehold_etcd::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_etcd::EtcdStore::open(url).await?))
-        }
+        _ if leasehold_etcd::Config::SCHEMES.contains(&scheme) => leasehold_etcd::open_shared(url).await,
         #[cfg(feature = "zookeeper")]
         _ if leasehold_zookeeper::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_zookeeper::ZooKeeperStore::open(url).await?))
+            leasehold_zookeeper::open_shared(url).await
         }
         #[cfg(feature = "consul")]
-        _ if leasehold_consul::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_consul::ConsulStore::open(url).await?))
-        }
+        _ if leasehold_consul::Config::SCHEMES.contains(&scheme) => leasehold_consul::open_shared(url).await,
         #[cfg(feature = "bucket")]
-        _ if leasehold_bucket::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_bucket::BucketStore::open(url).await?))
-        }
+        _ if leasehold_bucket::Config::SCHEMES.contains(&scheme) => leasehold_bucket::open_shared(url).await,
         #[cfg(feature = "kubernetes-any-version")]
         _ if leasehold_kubernetes::Config::SCHEMES.contains(&scheme) => {
-            Ok(Arc::new(leasehold_kubernetes::KubernetesStore::open(url).await?))
+            leasehold_kubernetes::open_shared(url).await
         }
         _ => {
             let known: Vec<_> =

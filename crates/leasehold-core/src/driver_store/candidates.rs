@@ -1,9 +1,9 @@
 //! The candidates for a lease. Each has its own entry, so that a thousand candidates do not contend for one.
 
-use super::DriverStore;
+use super::ErasedStore;
 use crate::{
     AttemptId, BoxFuture, Candidacy, LeaseName, ReplicaId, Roster, StoreError, Verb,
-    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Listed, Selection, Swap},
+    driver::{Collection, Condition, DriverError, Entry, Key, Listed, Selection, Swap},
     listing::Rosters,
     roster::rank,
 };
@@ -53,14 +53,14 @@ fn by_lease(entries: Listed) -> HashMap<LeaseName, Vec<Candidacy>> {
     rosters
 }
 
-impl<D: Driver> DriverStore<D> {
+impl ErasedStore {
     async fn change(&self, swap: Swap, verb: Verb, name: &LeaseName) -> Result<(), StoreError> {
         let changed = self.shared.swap(swap).await;
         changed.map(drop).map_err(|error| self.shared.error(error, verb, Some(name)))
     }
 }
 
-impl<D: Driver> Roster for DriverStore<D> {
+impl Roster for ErasedStore {
     fn announce<'a>(
         &'a self,
         candidacy: &'a Candidacy,

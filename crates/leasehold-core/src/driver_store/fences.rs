@@ -1,12 +1,12 @@
 //! Fence marks and gates, for resources that cannot compare fences themselves.
 
 use super::{
-    DriverStore, Shared,
+    ErasedStore, Shared,
     gate::{self, GateRefusal, IfHeld, Mode},
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
-    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Selection, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Entry, Key, Selection, Swap, Swapped},
 };
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ impl FenceRequest<'_> {
     }
 }
 
-impl<D: Driver> Shared<D> {
+impl Shared {
     /// The highest fence that a resource has accepted.
     pub(super) fn accepted_fence(
         &self,
@@ -149,7 +149,7 @@ impl<D: Driver> Shared<D> {
     }
 }
 
-impl<D: Driver> FenceChecks for DriverStore<D> {
+impl FenceChecks for ErasedStore {
     fn admit<'a>(
         &'a self,
         resource: &'a ResourceName,

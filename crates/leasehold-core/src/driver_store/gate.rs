@@ -6,7 +6,7 @@
 use super::Shared;
 use crate::{
     AttemptId, BootClock, Clock, Fence, GateGuard, Moment, Stale, StoreErrorKind,
-    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Swap, Swapped, Version},
+    driver::{Collection, Condition, DriverError, Entry, Key, Swap, Swapped, Version},
 };
 use std::{
     sync::{
@@ -64,8 +64,8 @@ pub(super) enum GateRefusal {
 type CloseResult<T> = Result<Result<T, GateRefusal>, DriverError>;
 
 /// Waits until the gate beside a mark is open, and keeps it closed until the guard is dropped.
-pub(super) async fn close<D: Driver>(
-    shared: Arc<Shared<D>>,
+pub(super) async fn close(
+    shared: Arc<Shared>,
     mark: Key,
     fence: Fence,
     mode: Mode,
@@ -105,8 +105,8 @@ impl Gate {
     }
 }
 
-struct Holder<D> {
-    shared: Arc<Shared<D>>,
+struct Holder {
+    shared: Arc<Shared>,
     key: Key,
     id: String,
     fence: Fence,
@@ -114,7 +114,7 @@ struct Holder<D> {
     if_held: IfHeld,
 }
 
-impl<D: Driver> Holder<D> {
+impl Holder {
     async fn run(self, wanted: oneshot::Sender<CloseResult<GateGuard>>) {
         let (mut gate, mut sent) = match self.enter(|| wanted.is_closed()).await {
             Ok(Ok(entered)) => entered,

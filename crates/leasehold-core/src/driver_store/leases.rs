@@ -1,13 +1,13 @@
 //! The operations on leases.
 
-use super::{DriverStore, Outcome, Shared, cache::Snapshot, prune};
+use super::{ErasedStore, Outcome, Shared, cache::Snapshot, prune};
 use crate::{
     Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, Granted, LeaseName,
     LeaseRecord, LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope,
     Severity, StoreError, StoreErrorKind, Verb, Watch, bounds,
     driver::{
-        Collection, Condition, Driver, DriverError, Entry, Found, Key, Listed, Liveness, Swap, Swapped,
-        Version, link::Limits,
+        Collection, Condition, DriverError, Entry, Found, Key, Listed, Liveness, Swap, Swapped, Version,
+        link::Limits,
     },
     lease::{Decision, Lease, Next, Owner},
     listing::{Paged, PruneOptions, Pruned},
@@ -29,7 +29,7 @@ const MAX_ATTEMPTS: usize = 64;
 /// By how many milliseconds a new fence may be ahead of the server's clock without a pause. Tokio's timers are too coarse for less.
 const MAX_LEAD: u64 = 4;
 
-impl<D: Driver> Shared<D> {
+impl Shared {
     /// Changes a lease: decides on its last known state and swaps; after a conflict, decides again.
     async fn change<A: Outcome>(
         &self,
@@ -433,7 +433,7 @@ impl<D: Driver> Shared<D> {
     }
 }
 
-impl<D: Driver> LeaseStore for DriverStore<D> {
+impl LeaseStore for ErasedStore {
     fn address(&self) -> &str {
         self.shared.driver.address()
     }

@@ -1,9 +1,9 @@
 //! The ledgers of schedules: one entry for each schedule.
 
-use super::{DriverStore, Shared};
+use super::{ErasedStore, Shared, dyn_driver::DynDriver};
 use crate::{
     BoxFuture, LeaseName, Reach, StoreError, StoreErrorKind, Verb,
-    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Entry, Key, Swap, Swapped},
     schedule::{Ledger, Ledgers, NamedLedgers, Slot, StoredLedger, WriteLedger},
 };
 use std::{sync::Arc, time::Duration};
@@ -15,7 +15,7 @@ fn key(schedule: &LeaseName) -> Key {
     Key::new(Collection::Schedule, schedule.as_str(), "")
 }
 
-fn read_ledger(driver: &impl Driver, key: &Key, entry: &Entry) -> Result<StoredLedger, DriverError> {
+fn read_ledger(driver: &dyn DynDriver, key: &Key, entry: &Entry) -> Result<StoredLedger, DriverError> {
     let ledger = Ledger::from_text(&entry.value);
     let ledger = ledger.map_err(|problem| DriverError::corrupt(driver.name(key), problem))?;
     Ok(StoredLedger { ledger: Arc::new(ledger), version: entry.version.clone() })
@@ -24,7 +24,7 @@ fn read_ledger(driver: &impl Driver, key: &Key, entry: &Entry) -> Result<StoredL
 /// Refuses a ledger too far in the future: a host whose clock is years ahead would claim the slots of
 /// years, and those would never run.
 fn check_clock(
-    driver: &impl Driver,
+    driver: &dyn DynDriver,
     before: Option<&StoredLedger>,
     next: &Ledger,
 ) -> Result<(), DriverError> {
@@ -41,12 +41,12 @@ fn check_clock(
 }
 
 async fn write_ledger(
-    shared: &Shared<impl Driver>,
+    shared: &Shared,
     schedule: &LeaseName,
     before: Option<&StoredLedger>,
     next: &Ledger,
 ) -> Result<WriteLedger, DriverError> {
-    check_clock(&shared.driver, before, next)?;
+    check_clock(&*shared.driver, before, next)?;
     let key = key(schedule);
     let condition = match before {
         None => Condition::Absent,
@@ -61,13 +61,13 @@ async fn write_ledger(
         // A failover may lose this claim, so it must not be used. A retry finds it, and writes it again.
         Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),
         Swapped::Conflict(entry) => {
-            let seen = entry.map(|entry| read_ledger(&shared.driver, &key, &entry)).transpose()?;
+            let seen = entry.map(|entry| read_ledger(&*shared.driver, &key, &entry)).transpose()?;
             WriteLedger::Conflict(seen)
         }
     })
 }
 
-impl<D: Driver> Ledgers for DriverStore<D> {
+impl Ledgers for ErasedStore {
     fn ledger<'a>(
         &'a self,
         schedule: &'a LeaseName,
@@ -75,8 +75,9 @@ impl<D: Driver> Ledgers for DriverStore<D> {
         Box::pin(async move {
             let key = key(schedule);
             let read = self.shared.find(&key).await;
-            let read = read
-                .and_then(|entry| entry.map(|entry| read_ledger(self.driver(), &key, &entry)).transpose());
+            let read = read.and_then(|entry| {
+                entry.map(|entry| read_ledger(&*self.shared.driver, &key, &entry)).transpose()
+            });
             read.map_err(|error| self.shared.error(error, Verb::ReadSchedule, Some(schedule)))
         })
     }
@@ -108,7 +109,7 @@ impl<D: Driver> Ledgers for DriverStore<D> {
             let read = |(key, entry): (Key, Result<Entry, DriverError>)| {
                 // An entry whose key is not a valid name is not a schedule.
                 let name = LeaseName::from_stored(key.group.clone()).ok()?;
-                let stored = entry.and_then(|entry| read_ledger(self.driver(), &key, &entry));
+                let stored = entry.and_then(|entry| read_ledger(&*self.shared.driver, &key, &entry));
                 let ledger = stored.map(|stored| Arc::unwrap_or_clone(stored.ledger));
                 let error = |error| self.shared.error(error, Verb::ReadSchedule, Some(&name));
                 Some((name.clone(), ledger.map_err(error)))

@@ -1,11 +1,11 @@
 //! Messages between replicas, one entry each. Only the process that removes an entry delivers the message, so it arrives at
 //! most once.
 
-use super::{DriverStore, Shared};
+use super::{ErasedStore, Shared};
 use crate::{
     AttemptId, BoxFuture, Inbox, LeaseName, Message, Messages, NameSet, ReplicaId, StoreError, TraceContext,
     Verb, bounds,
-    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Selection, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Entry, Key, Selection, Swap, Swapped},
     message::{MAX_MESSAGE_AGE, MAX_MESSAGES},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -64,7 +64,7 @@ fn read(value: &str) -> Option<Message> {
     })
 }
 
-async fn send(shared: &Shared<impl Driver>, to: &ReplicaId, message: &Message) -> Result<(), DriverError> {
+async fn send(shared: &Shared, to: &ReplicaId, message: &Message) -> Result<(), DriverError> {
     bounds::message(message)?;
     let key = Key::new(Collection::Message, to.as_str(), &AttemptId::random().to_hex());
     shared.swap(Swap::put(key, Condition::Absent, write(message), Some(MAX_MESSAGE_AGE))).await.map(drop)
@@ -72,7 +72,7 @@ async fn send(shared: &Shared<impl Driver>, to: &ReplicaId, message: &Message) -
 
 /// Takes the waiting messages of a replica.
 pub(super) async fn fetch(
-    shared: &Shared<impl Driver>,
+    shared: &Shared,
     me: &ReplicaId,
     interest: &Interest,
 ) -> Result<Vec<Message>, DriverError> {
@@ -92,7 +92,7 @@ pub(super) async fn fetch(
 /// Takes these messages, except those that another process has taken or should take. If there are too many, the oldest are dropped.
 /// Unreadable ones are dropped too, because messages only speed things up.
 pub(super) async fn take(
-    shared: &Shared<impl Driver>,
+    shared: &Shared,
     me: &ReplicaId,
     interest: &Interest,
     waiting: Vec<(Key, Entry)>,
@@ -120,7 +120,7 @@ pub(super) async fn take(
     Ok(messages.collect())
 }
 
-impl<D: Driver> Messages for DriverStore<D> {
+impl Messages for ErasedStore {
     fn send<'a>(&'a self, to: &'a ReplicaId, message: &'a Message) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let sent = send(&self.shared, to, message).await;

@@ -3,7 +3,7 @@
 use super::Shared;
 use crate::{
     LeaseName, StoreErrorKind, Verb,
-    driver::{Collection, Condition, Driver, DriverError, Key, Listed, Pages, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Key, Listed, Pages, Swap, Swapped},
     lease::Owner,
     listing::{PruneOptions, Pruned},
 };
@@ -16,8 +16,8 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 /// How many entries one call of the driver removes.
 const REMOVAL_BATCH: usize = 256;
 
-struct Pruning<'a, D> {
-    shared: &'a Shared<D>,
+struct Pruning<'a> {
+    shared: &'a Shared,
     retired: Option<&'a str>,
     /// What was used since this time of the store stays.
     then: u64,
@@ -35,7 +35,7 @@ struct Pruning<'a, D> {
 
 /// Prunes one page of entries for each item of the stream.
 pub(super) fn pages<'a>(
-    shared: &'a Shared<impl Driver>,
+    shared: &'a Shared,
     options: &'a PruneOptions,
 ) -> BoxStream<'a, Result<Pruned, DriverError>> {
     let retired = options.retired.as_ref().map(LeaseName::as_str);
@@ -61,7 +61,7 @@ pub(super) fn pages<'a>(
     stream::try_unfold(pruning, Pruning::step).boxed()
 }
 
-fn time_before(shared: &Shared<impl Driver>, age: Duration) -> Result<u64, &'static str> {
+fn time_before(shared: &Shared, age: Duration) -> Result<u64, &'static str> {
     let now = shared.clock_floor().ok_or(
         "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
          names that are never used again with `prune --retired PREFIX`, without an age",
@@ -71,7 +71,7 @@ fn time_before(shared: &Shared<impl Driver>, age: Duration) -> Result<u64, &'sta
     Ok(now.get().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
 }
 
-impl<D: Driver> Pruning<'_, D> {
+impl Pruning<'_> {
     async fn step(mut self) -> Result<Option<(Pruned, Self)>, DriverError> {
         self.failure.take().map_or(Ok(()), Err)?;
         let mut step = Pruned::default();

@@ -4,7 +4,7 @@ use super::{Shared, cache::Snapshot};
 use crate::{
     Acquire, AcquireRequest, Claim, Fence, LeaseName, Release, ReleaseOptions, Renew, Renewal,
     StoreErrorKind, Verb,
-    driver::{Driver, DriverError, Key, Liveness, Swap, Swapped, link::backoff},
+    driver::{DriverError, Key, Liveness, Swap, Swapped, link::backoff},
     lease::{Decision, Lease},
     store::ShareMode,
 };
@@ -17,7 +17,7 @@ const MAX_ATTEMPTS: usize = 128;
 const CONFLICTS_BEFORE_PAUSE: usize = 2;
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
 
-impl<D: Driver> Shared<D> {
+impl Shared {
     pub(super) async fn share(
         &self,
         request: &AcquireRequest,

@@ -20,11 +20,11 @@ mod watches;
 
 pub(super) use requests::Subscribers;
 
-use super::{Shared, cache::Snapshot, messages};
+use super::{Shared, cache::Snapshot, dyn_driver::DynSubscription, messages};
 use crate::{
     LeaseName, LeaseState, ReplicaId, Scope, Verb,
     backoff::{Retry, now, until},
-    driver::{Collection, Driver, DriverError, Entry, Event, Key, Liveness, SessionId, Subscription, Topic},
+    driver::{Collection, DriverError, Entry, Event, Key, Liveness, SessionId, Topic},
 };
 use inboxes::Inboxes;
 use requests::{Request, Requests};
@@ -44,9 +44,9 @@ const BATCH: usize = 1_024;
 /// The shortest time between two reads of expired leases, however many there are.
 const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(5);
 
-struct Subscriber<D: Driver> {
-    shared: Arc<Shared<D>>,
-    subscription: Option<D::Subscription>,
+struct Subscriber {
+    shared: Arc<Shared>,
+    subscription: Option<Box<dyn DynSubscription>>,
     topics: Topics,
     watches: Watches,
     inboxes: Inboxes,
@@ -65,8 +65,8 @@ struct SyncResult {
     fetched: Result<(), DriverError>,
 }
 
-impl<D: Driver> Subscriber<D> {
-    fn new(shared: Arc<Shared<D>>) -> Self {
+impl Subscriber {
+    fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,
             subscription: None,
@@ -128,7 +128,7 @@ impl<D: Driver> Subscriber<D> {
                 }
             }
         }
-        if let Some(subscription) = &mut self.subscription {
+        if let Some(subscription) = self.subscription.as_deref_mut() {
             // The rights may have changed since these were refused. After a failure, the refusals stay.
             self.topics.refusals.update(subscription, &needed, &[]).await.ok();
         }
@@ -194,7 +194,7 @@ impl<D: Driver> Subscriber<D> {
             self.topics = Topics::default();
             self.read_all();
         }
-        let Some(subscription) = &mut self.subscription else { return Ok(()) };
+        let Some(subscription) = self.subscription.as_deref_mut() else { return Ok(()) };
         if self.topics.update(subscription, &mut self.watches, &self.inboxes).await? {
             self.read_all();
         }
@@ -213,7 +213,7 @@ impl<D: Driver> Subscriber<D> {
             self.watches.report_unread(&self.shared.error(error.clone(), Verb::Watch, None));
         }
         // The leases may end with sessions that were not known before.
-        if let Some(subscription) = &mut self.subscription
+        if let Some(subscription) = self.subscription.as_deref_mut()
             && let Err(error) = self.topics.update_sessions(subscription, self.watches.sessions()).await
         {
             tracing::debug!(store = %self.shared.driver.address(), error = %error.kind(), "a crash of another holder is noticed late");
@@ -223,7 +223,7 @@ impl<D: Driver> Subscriber<D> {
 
     async fn check(&mut self) {
         let mut was_connected = true;
-        if let Some(subscription) = &mut self.subscription
+        if let Some(subscription) = self.subscription.as_deref_mut()
             && let Err(error) = subscription.check().await
         {
             was_connected = false;
@@ -239,7 +239,7 @@ impl<D: Driver> Subscriber<D> {
 
     /// Has the entries of refused topics read, which also covers the time before a topic is accepted again.
     async fn poll_refused(&mut self) {
-        let Some(subscription) = &mut self.subscription else { return };
+        let Some(subscription) = self.subscription.as_deref_mut() else { return };
         for topic in self.topics.refusals.topics() {
             match topic {
                 Topic::Leases => self.watches.reread_all(),
@@ -431,7 +431,7 @@ impl SyncResult {
     }
 }
 
-async fn next<S: Subscription>(subscription: &mut Option<S>) -> Result<Event, DriverError> {
+async fn next(subscription: &mut Option<Box<dyn DynSubscription>>) -> Result<Event, DriverError> {
     match subscription {
         Some(subscription) => subscription.next().await,
         None => std::future::pending().await,
@@ -439,7 +439,7 @@ async fn next<S: Subscription>(subscription: &mut Option<S>) -> Result<Event, Dr
 }
 
 /// The next event, if it is ready.
-async fn ready<S: Subscription>(subscription: &mut Option<S>) -> Option<Result<Event, DriverError>> {
+async fn ready(subscription: &mut Option<Box<dyn DynSubscription>>) -> Option<Result<Event, DriverError>> {
     tokio::select! {
         biased;
         event = next(subscription) => Some(event),

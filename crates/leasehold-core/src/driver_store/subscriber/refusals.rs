@@ -4,7 +4,8 @@
 
 use crate::{
     StoreErrorKind,
-    driver::{DriverError, Subscription, Topic},
+    driver::{DriverError, Topic},
+    driver_store::dyn_driver::DynSubscription,
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -39,7 +40,7 @@ impl Refusals {
     /// Adds the topics that the store accepts, and records the others. Then removes topics.
     pub(super) async fn update(
         &mut self,
-        subscription: &mut impl Subscription,
+        subscription: &mut dyn DynSubscription,
         add: &[Topic],
         remove: &[Topic],
     ) -> Result<(), DriverError> {
@@ -68,7 +69,7 @@ impl Refusals {
     }
 
     /// Asks for the next refused topic again. Only if the store accepts that one is it worth asking for all others.
-    pub(super) async fn retry(&mut self, subscription: &mut impl Subscription) -> Result<(), DriverError> {
+    pub(super) async fn retry(&mut self, subscription: &mut dyn DynSubscription) -> Result<(), DriverError> {
         let after = self.last_retried.take().map_or(Unbounded, Excluded);
         let next = self.refused.range((after, Unbounded)).chain(&self.refused).next();
         let Some(topic) = next.map(|(topic, _)| topic.clone()) else { return Ok(()) };
@@ -84,7 +85,7 @@ impl Refusals {
 
 /// Adds what it can of topics that were refused together with `error`. Returns the others.
 async fn add_in_parts(
-    subscription: &mut impl Subscription,
+    subscription: &mut dyn DynSubscription,
     topics: &[Topic],
     error: DriverError,
 ) -> Result<BTreeMap<Topic, DriverError>, DriverError> {

@@ -1,11 +1,7 @@
 //! Requests to the subscriber task.
 
 use super::{Shared, Subscriber};
-use crate::{
-    Inbox, NameSet, ReplicaId, Scope, StoreErrorKind, Watch,
-    driver::{Driver, DriverError},
-    sync::lock,
-};
+use crate::{Inbox, NameSet, ReplicaId, Scope, StoreErrorKind, Watch, driver::DriverError, sync::lock};
 use std::sync::{Arc, Mutex};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -20,8 +16,8 @@ pub(super) enum Request {
 
 /// Starts the task on the first request, on the caller's runtime. The task ends when there are no more watches and inboxes. If
 /// its runtime ends earlier, the next request starts a new task.
-pub(crate) struct Subscribers<D: Driver> {
-    shared: Arc<Shared<D>>,
+pub(crate) struct Subscribers {
+    shared: Arc<Shared>,
     task: Running,
 }
 
@@ -59,8 +55,8 @@ impl Requests {
     }
 }
 
-impl<D: Driver> Subscribers<D> {
-    pub(in super::super) fn new(shared: Arc<Shared<D>>) -> Self {
+impl Subscribers {
+    pub(in super::super) fn new(shared: Arc<Shared>) -> Self {
         Self { shared, task: Running::default() }
     }
 
@@ -107,7 +103,7 @@ impl<D: Driver> Subscribers<D> {
 }
 
 /// The last clone of the store is gone.
-impl<D: Driver> Drop for Subscribers<D> {
+impl Drop for Subscribers {
     fn drop(&mut self) {
         if let Some(task) = lock(&self.task).take() {
             task.handle.abort();

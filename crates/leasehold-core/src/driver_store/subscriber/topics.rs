@@ -3,7 +3,8 @@
 use super::{inboxes::Inboxes, refusals::Refusals, watches::Watches};
 use crate::{
     LeaseName,
-    driver::{DriverError, SessionId, Subscription, Topic},
+    driver::{DriverError, SessionId, Topic},
+    driver_store::dyn_driver::DynSubscription,
 };
 use std::collections::BTreeSet;
 
@@ -50,7 +51,7 @@ impl Topics {
     /// Sets the topics to exactly what is watched and read. Returns whether changes may have been missed before.
     pub(super) async fn update(
         &mut self,
-        subscription: &mut impl Subscription,
+        subscription: &mut dyn DynSubscription,
         watches: &mut Watches,
         inboxes: &Inboxes,
     ) -> Result<bool, DriverError> {
@@ -69,13 +70,13 @@ impl Topics {
         updated.map(|()| had_gap)
     }
 
-    fn polls_leases(&self, subscription: &impl Subscription) -> bool {
+    fn polls_leases(&self, subscription: &dyn DynSubscription) -> bool {
         subscription.polls_leases() || self.refusals.get(&Topic::Leases).is_some()
     }
 
     async fn try_to_update(
         &mut self,
-        subscription: &mut impl Subscription,
+        subscription: &mut dyn DynSubscription,
         watches: &mut Watches,
         inboxes: &Inboxes,
     ) -> Result<(), DriverError> {
@@ -123,7 +124,7 @@ impl Topics {
     /// Sets the sessions whose end is reported.
     pub(super) async fn update_sessions(
         &mut self,
-        subscription: &mut impl Subscription,
+        subscription: &mut dyn DynSubscription,
         sessions: impl Iterator<Item = &SessionId>,
     ) -> Result<(), DriverError> {
         // This follows every event, and the sessions seldom change.

@@ -1,0 +1,129 @@
+//! [`Driver`] and [`Subscription`] as trait objects, so that the store is compiled once, and not for each driver.
+
+use crate::{
+    BoxFuture, Capabilities, Finding,
+    driver::{
+        Collection, Driver, DriverError, Event, Found, Key, Listed, Pages, Selection, Subscription, Swap,
+        Swapped, Topic, link::Limits,
+    },
+};
+use std::{fmt, sync::Arc, time::Duration};
+
+type Reply<'a, T> = BoxFuture<'a, Result<T, DriverError>>;
+
+/// The methods of [`Driver`], with boxed futures.
+pub(super) trait DynDriver: Send + Sync + fmt::Debug {
+    fn address(&self) -> &str;
+    fn name(&self, key: &Key) -> String;
+    fn limits(&self) -> Option<&Limits>;
+    fn is_overdue<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, bool>;
+    fn capabilities(&self) -> &Capabilities;
+    fn time(&self) -> Option<u64>;
+    fn max_skew(&self) -> Duration;
+    fn used_until<'a>(&'a self, keys: &'a [Key]) -> Reply<'a, Vec<Option<u64>>>;
+    fn get<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Found>>;
+    fn attachment<'a>(&'a self, key: &'a Key) -> Reply<'a, Option<Arc<[u8]>>>;
+    fn compare_and_swap<'a>(&'a self, swaps: &'a [Swap]) -> BoxFuture<'a, Vec<Result<Swapped, DriverError>>>;
+    fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Reply<'a, Listed>;
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a>;
+    fn list_groups<'a>(&'a self, collection: Collection, groups: &'a [&'a str]) -> Reply<'a, Option<Listed>>;
+    fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> Reply<'a, ()>;
+    fn subscribe(&self) -> Reply<'_, Box<dyn DynSubscription>>;
+    fn diagnose(&self) -> Reply<'_, Vec<Finding>>;
+}
+
+impl<D: Driver> DynDriver for D {
+    fn address(&self) -> &str {
+        Driver::address(self)
+    }
+
+    fn name(&self, key: &Key) -> String {
+        Driver::name(self, key)
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        Driver::limits(self)
+    }
+
+    fn is_overdue<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, bool> {
+        Box::pin(Driver::is_overdue(self, key))
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        Driver::capabilities(self)
+    }
+
+    fn time(&self) -> Option<u64> {
+        Driver::time(self)
+    }
+
+    fn max_skew(&self) -> Duration {
+        Driver::max_skew(self)
+    }
+
+    fn used_until<'a>(&'a self, keys: &'a [Key]) -> Reply<'a, Vec<Option<u64>>> {
+        Box::pin(Driver::used_until(self, keys))
+    }
+
+    fn get<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Found>> {
+        Box::pin(Driver::get(self, keys))
+    }
+
+    fn attachment<'a>(&'a self, key: &'a Key) -> Reply<'a, Option<Arc<[u8]>>> {
+        Box::pin(Driver::attachment(self, key))
+    }
+
+    fn compare_and_swap<'a>(&'a self, swaps: &'a [Swap]) -> BoxFuture<'a, Vec<Result<Swapped, DriverError>>> {
+        Box::pin(Driver::compare_and_swap(self, swaps))
+    }
+
+    fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Reply<'a, Listed> {
+        Box::pin(Driver::list(self, collection, selection))
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        Driver::pages(self, collection, prefix)
+    }
+
+    fn list_groups<'a>(&'a self, collection: Collection, groups: &'a [&'a str]) -> Reply<'a, Option<Listed>> {
+        Box::pin(Driver::list_groups(self, collection, groups))
+    }
+
+    fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> Reply<'a, ()> {
+        Box::pin(Driver::purge(self, prefix, before))
+    }
+
+    fn subscribe(&self) -> Reply<'_, Box<dyn DynSubscription>> {
+        Box::pin(async { Ok(Box::new(Driver::subscribe(self).await?) as Box<dyn DynSubscription>) })
+    }
+
+    fn diagnose(&self) -> Reply<'_, Vec<Finding>> {
+        Box::pin(Driver::diagnose(self))
+    }
+}
+
+/// The methods of [`Subscription`], with boxed futures.
+pub(super) trait DynSubscription: Send {
+    fn update<'a>(&'a mut self, add: &'a [Topic], remove: &'a [Topic]) -> Reply<'a, ()>;
+    fn next(&mut self) -> Reply<'_, Event>;
+    fn check(&mut self) -> Reply<'_, ()>;
+    fn polls_leases(&self) -> bool;
+}
+
+impl<S: Subscription> DynSubscription for S {
+    fn update<'a>(&'a mut self, add: &'a [Topic], remove: &'a [Topic]) -> Reply<'a, ()> {
+        Box::pin(Subscription::update(self, add, remove))
+    }
+
+    fn next(&mut self) -> Reply<'_, Event> {
+        Box::pin(Subscription::next(self))
+    }
+
+    fn check(&mut self) -> Reply<'_, ()> {
+        Box::pin(Subscription::check(self))
+    }
+
+    fn polls_leases(&self) -> bool {
+        Subscription::polls_leases(self)
+    }
+}
