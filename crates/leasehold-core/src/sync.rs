@@ -1,12 +1,31 @@
 //! Locks and tasks. For the crates of leasehold; not part of the public API.
 
+use crate::BoxFuture;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::{
+    runtime::Handle,
+    task::{AbortHandle, JoinHandle},
+};
 
 /// Locks a mutex, even if a thread has panicked while it held it. So each change under the lock must leave a consistent
 /// value, as one assignment, insertion or removal does.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Like [`tokio::spawn`], but all tasks have one type. For each further type, tokio compiles about 150 functions.
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    spawn_boxed(&Handle::current(), Box::pin(task))
+}
+
+/// Like [`spawn`], on this runtime.
+pub fn spawn_on(runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    spawn_boxed(runtime, Box::pin(task))
+}
+
+#[inline(never)]
+fn spawn_boxed(runtime: &Handle, task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+    runtime.spawn(task)
 }
 
 /// A task that ends with its owner.

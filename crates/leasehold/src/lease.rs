@@ -2,6 +2,7 @@
 //!
 //! | file | its job |
 //! |---|---|
+//! | `erased` | the caller's work without its types |
 //! | `handle` | the caller's end of the task |
 //! | `task`, `inbox` | the task of one hold, and what wakes it |
 //! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
@@ -11,6 +12,7 @@
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
 
+mod erased;
 mod handle;
 mod holding;
 mod inbox;
@@ -38,6 +40,7 @@ use crate::{
     term::{ElectedWorker, Term, WorkState},
     worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
+use erased::{ErasedHold, ErasedOutput, ErasedWork};
 use handle::HoldHandle;
 use holding::WorkSite;
 use inbox::{Inbox, Msg};
@@ -218,16 +221,21 @@ impl Lease {
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
+        erased::downcast(self.hold_erased(ErasedWork::new(work)))
+    }
+
+    #[inline(never)]
+    fn hold_erased(self, work: ErasedWork) -> ErasedHold<'static> {
         let node = self.node.clone();
-        async move {
+        Box::pin(async move {
             if !self.others.is_empty() {
                 return Several::new(self, false)?.spawn(work).await;
             }
-            let held = self.hold_as(work, |_| ()).await;
+            let held = self.hold_one(work, |_| ()).await;
             // It is kept until here, because a node and its leases end with its last handle.
             drop(node);
             held
-        }
+        })
     }
 
     /// Like [`hold`](Self::hold), for request handlers: the work runs in the caller's task, so it may borrow, and need not be `Send`.
@@ -286,16 +294,24 @@ impl Lease {
     pub(crate) async fn hold_as<R, F, Fut>(
         self,
         work: F,
-        on_start: impl FnOnce(&StopHandle),
+        on_start: impl FnOnce(&StopHandle) + Send,
     ) -> Result<Finished<R::Output>, HoldError>
     where
         R: WorkResult<Output: Send + 'static>,
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
+        erased::downcast(Box::pin(self.hold_one(ErasedWork::new(work), on_start))).await
+    }
+
+    async fn hold_one(
+        self,
+        work: ErasedWork,
+        on_start: impl FnOnce(&StopHandle),
+    ) -> Result<Finished<ErasedOutput>, HoldError> {
         let returned = ResultSlot::new();
         let nesting = self.nesting()?;
-        let work = once(move |term| nesting.enclose(term, work), &returned);
+        let work = once(move |term| nesting.enclose(term, |term| work.run(term)), &returned);
         let mut hold = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))), None, false)?;
         on_start(&hold.stop);
         let ended = hold.join().await;

@@ -21,7 +21,7 @@
 
 use crate::{client::handle::StoreHandle, context::Context, node::Node, observe::telemetry};
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, NameError, ReplicaId, StoreError, name::MAX_NAME_BYTES,
+    AttemptId, Candidacy, LeaseName, NameError, ReplicaId, StoreError, name::MAX_NAME_BYTES, sync::spawn_on,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
@@ -235,7 +235,7 @@ impl RosterEntry {
         let Refresh { mut ttl, longest, times, marker } = refresh;
         let (candidacy, mut latest) = watch::channel(candidacy);
         let (store, root) = (ctx.store.clone(), ctx.root.clone());
-        let task = ctx.own.spawn(async move {
+        let task = spawn_on(&ctx.own, async move {
             loop {
                 tokio::select! {
                     biased;

@@ -317,7 +317,7 @@ impl Term {
     /// the task's spans are children of the current span, which is not kept open for that. Outside of any span, they are
     /// linked to the start of the term.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.work.children.spawn(task);
+        self.work.children.spawn(Box::pin(task));
     }
 
     /// Runs code that blocks, such as a synchronous database client, on its own thread, and waits for the result. The

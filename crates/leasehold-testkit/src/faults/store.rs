@@ -8,7 +8,7 @@ use leasehold_core::{
     ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError,
     StoreErrorKind, Verb, Watch,
     store::{ShareMode, Sharers},
-    sync::lock,
+    sync::{lock, spawn},
 };
 use std::{
     sync::{Arc, Mutex},
@@ -91,8 +91,7 @@ impl FaultyStore {
             }
             Fault::Straggle(delay) => {
                 let delay = *delay;
-                #[allow(clippy::disallowed_methods, reason = "a request on the wire belongs to nobody")]
-                tokio::spawn(async move {
+                spawn(async move {
                     tokio::time::sleep(delay).await;
                     later.await;
                 });

@@ -1,6 +1,7 @@
 //! The calls to the store that an actor has in flight.
 
-use leasehold_core::sync::AbortOnDrop;
+use futures_util::FutureExt;
+use leasehold_core::sync::{AbortOnDrop, spawn};
 use tokio::task::{AbortHandle, JoinSet};
 
 /// An actor's calls in flight, each in a task of its own. Dropping it aborts them.
@@ -16,7 +17,7 @@ impl Calls {
     pub(crate) fn start(&mut self, call: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         while self.tasks.try_join_next().is_some() {}
         // It is boxed, so that a task which has ended keeps little memory until the next start.
-        self.tasks.spawn(Box::pin(call))
+        self.tasks.spawn(call.boxed())
     }
 
     /// Returns whether all calls have ended, and the actor has handled what they have sent it.
@@ -25,7 +26,7 @@ impl Calls {
     pub(crate) fn drain(&mut self, tell: impl FnOnce() + Send + 'static) -> bool {
         if self.drain.is_none() && !self.tasks.is_empty() {
             let mut tasks = std::mem::take(&mut self.tasks);
-            let drain = tokio::spawn(async move {
+            let drain = spawn(async move {
                 while tasks.join_next().await.is_some() {}
                 tell();
             });

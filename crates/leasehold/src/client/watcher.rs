@@ -13,7 +13,8 @@ use crate::{
 };
 use holdings::Holdings;
 use leasehold_core::{
-    AttemptId, Claim, LeaseName, LeaseRecord, LeaseState, Scope, WatchEvent, sync::AbortOnDrop,
+    AttemptId, Claim, LeaseName, LeaseRecord, LeaseState, Scope, WatchEvent,
+    sync::{AbortOnDrop, spawn},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::HashMap, time::Duration};
@@ -194,7 +195,7 @@ fn listen(
 ) -> AbortOnDrop {
     let mut events = store.subscribe(scope.clone());
     let incidents = store.incidents().clone();
-    let task = tokio::spawn(async move {
+    let task = spawn(async move {
         loop {
             match events.next().await {
                 WatchEvent::State(record) => drop(me.cast(message(record))),

@@ -137,10 +137,7 @@ impl ElectionBuilder {
         W: Worker,
         F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
-        let factory = Arc::new(ActorFactory::new(make));
-        let mut election = self.start(factory.clone()).await?;
-        election.worker = Some(factory.local.clone());
-        Ok(election)
+        self.start(Arc::new(ActorFactory::new(Arc::new(make)))).await
     }
 
     /// Boxed, so that the actors are compiled once, and not in each crate that awaits this.
@@ -171,6 +168,7 @@ impl ElectionBuilder {
         // The elections of a group share theirs.
         let health = self.health.map(|health| if self.group.is_some() { health } else { health.fork() });
         let health = health.unwrap_or_default();
+        let worker = factory.local_worker();
         let factory: Arc<dyn WorkerFactory> = match self.parent {
             Some(parent) => Arc::new(DependentFactory { inner: factory, parent }),
             None => factory,
@@ -208,7 +206,8 @@ impl ElectionBuilder {
         };
         // The election begins only after its handle exists, so that it can always be stopped.
         let seen = Observations { standings: stream, position: watched, leader: leaders };
-        let election = Election::new(&self.node, name, actor.clone(), seen, longest_end, last_end);
+        let mut election = Election::new(&self.node, name, actor.clone(), seen, longest_end, last_end);
+        election.worker = worker;
         let _ = actor.cast(ElectionMsg::Begin);
         Ok(election)
     }

@@ -1,7 +1,7 @@
 //! The leader, as a candidate or an observer sees it.
 
 use crate::{client::watcher::Following, node::Node};
-use leasehold_core::{Fence, LeaseName, NameError, ReplicaId};
+use leasehold_core::{Fence, LeaseName, NameError, ReplicaId, sync::spawn_on};
 use tokio::sync::watch;
 
 /// The leader of an election.
@@ -30,7 +30,7 @@ impl Node {
             known.send_if_modified(|known| std::mem::replace(known, leader) != *known);
         });
         let stopped = self.stopped();
-        ctx.own.spawn(async move {
+        spawn_on(&ctx.own, async move {
             tokio::select! {
                 () = sender.closed() => {}
                 () = stopped => {}

@@ -21,7 +21,7 @@ use leasehold_core::{
         successor::{Action, Event},
         wire,
     },
-    sync::AbortOnDrop,
+    sync::{AbortOnDrop, spawn_on},
 };
 use ractor::ActorRef;
 use std::{fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
@@ -285,7 +285,7 @@ impl Succession {
             }
             let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
         };
-        let task = self.ctx.app.spawn(work.instrument(span));
+        let task = spawn_on(&self.ctx.app, work.instrument(span));
         self.warming = Some(task.into());
         true
     }

@@ -28,6 +28,7 @@ use crate::{
 };
 use leasehold_core::{
     Lost, LostCause, Moment, Stale, Standing, Timing,
+    sync::spawn_on,
     tenure::{Action, Tenure},
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -145,7 +146,7 @@ impl Renewer {
                 }
                 let term = term.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if the tree is killed.
-                ctx.own.spawn(async move {
+                spawn_on(&ctx.own, async move {
                     let not_started = join_actor(join).await;
                     term.work.join().await;
                     holder.call(RenewerNews::WorkerJoined { not_started });

@@ -12,6 +12,7 @@ use crate::{
     term::{ClaimState, Term, WorkState, panic_text},
 };
 use futures_util::{FutureExt, future::select_all};
+use leasehold_core::sync::spawn_on;
 use std::{future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -148,7 +149,7 @@ impl Drop for ScopedTerm {
         });
         // Most work starts no tasks.
         if joined.as_mut().now_or_never().is_none() {
-            self.ctx.own.spawn(joined);
+            spawn_on(&self.ctx.own, joined);
         }
     }
 }

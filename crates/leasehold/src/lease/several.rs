@@ -4,6 +4,7 @@
 
 use super::{
     Lease, Wait,
+    erased::{ErasedOutput, ErasedWork},
     handle::{EndedHold, HoldHandle},
     holding::WorkSite,
     nesting::Nesting,
@@ -14,7 +15,7 @@ use crate::{
     finished::Finished,
     queue::Access,
     term::{ElectedWorker, Term, WorkState},
-    worker::{BoxError, SharedError, WorkResult},
+    worker::{BoxError, SharedError},
 };
 use leasehold_core::{LeaseName, Moment};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -67,34 +68,26 @@ impl Several {
     }
 
     /// Runs the work in a task of its own. It is no actor, because it cannot be the child of several renewers.
-    pub(super) async fn spawn<R, F, Fut>(self: Box<Self>, work: F) -> Result<Finished<R::Output>, HoldError>
-    where
-        R: WorkResult<Output: Send + 'static>,
-        F: FnOnce(Term) -> Fut + Send + 'static,
-        Fut: Future<Output = R> + Send + 'static,
-    {
+    pub(super) async fn spawn(
+        self: Box<Self>,
+        work: ErasedWork,
+    ) -> Result<Finished<ErasedOutput>, HoldError> {
         let name = self.first.clone();
         let own = self.lease.node.context().own.clone();
-        let work = |term| async { work(term).await.into_result().map_err(WorkError::new) };
         let hold = spawn_owned(&own, Box::pin(self.hold(work)).in_current_span());
         hold.await.unwrap_or(Err(HoldError::Stopped { name }))
     }
 
     /// The holds stay outside of the work's task. So their drop ends the terms even if the work blocks its thread.
-    async fn hold<T, F, Fut>(mut self: Box<Self>, work: F) -> Result<Finished<T>, HoldError>
-    where
-        T: Send + 'static,
-        F: FnOnce(Term) -> Fut + Send + 'static,
-        Fut: Future<Output = Result<T, WorkError>> + Send + 'static,
-    {
+    async fn hold(mut self: Box<Self>, work: ErasedWork) -> Result<Finished<ErasedOutput>, HoldError> {
         let term = self.acquire().await.map_err(|error| error.with_begun(false))?;
         let state = term.work.clone();
         let first = self.first.clone();
         let nesting = self.nesting.clone();
         let work = move |term: Term| async move {
             let origin = term.work.children.origin().clone();
-            let work = Box::pin(nesting.enclose(term.of(first).unwrap_or(term), work));
-            origin.poll(work).await
+            let work = Box::pin(nesting.enclose(term.of(first).unwrap_or(term), |term| work.run(term)));
+            origin.poll(work).await.map_err(WorkError::new)
         };
         state.liveness.expect_poll();
         let running = term.run(work, |error| error.0.to_string().into());

@@ -3,7 +3,7 @@
 use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
 use leasehold_core::{
     LeaseName, Predecessor, ReplicaId,
-    sync::{AbortOnDrop, lock},
+    sync::{AbortOnDrop, lock, spawn_on},
 };
 use std::{
     collections::BTreeMap,
@@ -156,7 +156,7 @@ impl Repetitions {
             count.latest = latest;
             return false;
         }
-        let task = runtime.spawn(log_each_period(Arc::downgrade(self), message, cause));
+        let task = spawn_on(&runtime, log_each_period(Arc::downgrade(self), message, cause));
         causes.insert(cause, Count { latest, unlogged: 0, _task: task.into() });
         true
     }

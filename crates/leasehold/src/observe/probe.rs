@@ -7,7 +7,10 @@ use crate::observe::{
     measurement::{Measurement, Meters},
     telemetry,
 };
-use leasehold_core::{BootClock, Clock, Moment, Stalls, Timing, sync::lock};
+use leasehold_core::{
+    BootClock, Clock, Moment, Stalls, Timing,
+    sync::{lock, spawn_on},
+};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -99,7 +102,7 @@ impl Probe {
         if holding.running.is_empty() {
             self.record_tick(WORKERS);
             let start = |probed: &ProbedRuntime| {
-                probed.runtime.spawn(watch(self.clone(), probed.clone())).abort_handle()
+                spawn_on(&probed.runtime, watch(self.clone(), probed.clone())).abort_handle()
             };
             holding.running = self.0.runtimes.iter().map(start).collect();
         }

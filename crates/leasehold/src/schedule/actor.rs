@@ -24,7 +24,7 @@ use leasehold_core::{
     Fence, LeaseRecord, Retry, StoreError,
     campaign::Defeat,
     schedule::{Definition, LATE, Ledger, Outlook, Slot, StoredLedger},
-    sync::AbortOnDrop,
+    sync::{AbortOnDrop, spawn},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
@@ -98,7 +98,7 @@ impl Actor for ScheduleActor {
             let follow = async move {
                 while position.changed().await.is_ok() && me.cast(ScheduleMsg::Refresh).is_ok() {}
             };
-            tokio::spawn(follow).into()
+            spawn(follow).into()
         });
         let notified = me.clone();
         let subscription =
@@ -262,7 +262,7 @@ impl Scheduling {
     fn retire(&mut self) {
         self.drain();
         if self.retiring.is_none() {
-            self.retiring = Some((tokio::spawn(retire(self.args.settings.clone())), !self.lanes.is_empty()));
+            self.retiring = Some((spawn(retire(self.args.settings.clone())), !self.lanes.is_empty()));
         }
     }
 
@@ -288,7 +288,7 @@ impl Scheduling {
         let (me, settings) = (self.me.clone(), self.args.settings.clone());
         let (is_first, own_through) = (self.roster_entry.is_none(), self.own_through);
         let suspect = self.abandoned.clone().filter(|(_, at)| *at <= settings.now());
-        let reading = tokio::spawn(async move {
+        let reading = spawn(async move {
             let read = read_ledger(&settings, is_first, own_through, suspect.map(|(theirs, _)| theirs)).await;
             let _ = me.cast(ScheduleMsg::Read(read));
         });
@@ -320,7 +320,7 @@ impl Scheduling {
         }
         if let Some(displaced) = displaced {
             let settings = settings.clone();
-            let task = tokio::spawn(async move {
+            let task = spawn(async move {
                 roster::notify(&settings, &displaced).await;
                 // Again, for a replica that had read the ledger but was not on the roster yet.
                 tokio::time::sleep(Duration::from_secs(SHORT_POLL.cast_unsigned())).await;

@@ -15,7 +15,10 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, LeaseState, campaign::Defeat, schedule::StoredLedger, sync::AbortOnDrop,
+    LeaseName, LeaseRecord, LeaseState,
+    campaign::Defeat,
+    schedule::StoredLedger,
+    sync::{AbortOnDrop, spawn},
 };
 use ractor::ActorRef;
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -41,7 +44,7 @@ impl Lane {
         known: Option<StoredLedger>,
     ) -> Self {
         let (me, settings) = (me.clone(), settings.clone());
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let on_start = |hold: &StopHandle| {
                 drop(me.cast(ScheduleMsg::HoldStarted { lane, hold: hold.clone() }));
             };
@@ -131,7 +134,7 @@ impl StandingBy {
             });
             let _ = client.cast(StoreClientMsg::Inspect { name, within: READ_WITHIN, done });
         };
-        self.timer = Some(tokio::spawn(read).into());
+        self.timer = Some(spawn(read).into());
     }
 
     /// The lease could not be read.

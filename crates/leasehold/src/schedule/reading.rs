@@ -5,6 +5,7 @@ use crate::observe::telemetry;
 use leasehold_core::{
     StoreError, Verb,
     schedule::{Definition, LATE, Ledger, Slot, SlotReport, StoredLedger},
+    sync::spawn,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -112,7 +113,7 @@ fn define(
 pub(super) async fn retire(settings: Arc<Settings>) {
     let Err(error) = mark_retired(&settings).await else { return };
     tracing::warn!(schedule = %settings.name, %error, "the removal of the schedule is not recorded yet; retrying");
-    tokio::spawn(async move {
+    spawn(async move {
         let mut pauses = settings.ctx.store.pauses(RETIRE_PAUSES.0, RETIRE_PAUSES.1);
         let retry = async {
             loop {

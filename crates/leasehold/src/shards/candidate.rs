@@ -8,7 +8,10 @@ use crate::{
     stopped::Stopped,
 };
 use futures_util::{FutureExt, future::Fuse};
-use leasehold_core::{BoxFuture, LeaseName, ReplicaId, sync::AbortOnDrop};
+use leasehold_core::{
+    BoxFuture, LeaseName, ReplicaId,
+    sync::{AbortOnDrop, spawn},
+};
 use ractor::ActorRef;
 use std::{pin::pin, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
@@ -52,7 +55,7 @@ impl Candidate {
     ) -> Self {
         let (orders, received) = mpsc::unbounded_channel();
         let tell = move |news| drop(group.cast(GroupMsg::Candidate(name.clone(), Box::new(news))));
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             // The settings were checked, so only the end of the group prevents the start.
             let stopped = match starting.await {
                 Ok(election) => run(election, received, &tell).await,

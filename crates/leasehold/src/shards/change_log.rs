@@ -3,7 +3,7 @@
 use crate::observe::subscriber::catch_subscriber_panic;
 use leasehold_core::{
     LeaseName, ReplicaId,
-    sync::{AbortOnDrop, lock},
+    sync::{AbortOnDrop, lock, spawn},
 };
 use std::{
     sync::{Arc, Mutex},
@@ -50,7 +50,7 @@ impl ChangeLog {
         }
         let mut change = lock(&self.shared.change);
         if change.is_none() {
-            self.task = Some(tokio::spawn(log_when_over(self.shared.clone())).into());
+            self.task = Some(spawn(log_when_over(self.shared.clone())).into());
         }
         let change =
             change.get_or_insert(Change { gained: 0, given_up: 0, leading: 0, begun_at: now, log_at: now });

@@ -29,6 +29,7 @@ use crate::{
     support::{alarm::Alarm, supervision::ended_child},
     term::Term,
 };
+use futures_util::FutureExt;
 use leasehold_core::{
     AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
     Verb, campaign::Defeat, timing::MAX_TTL,
@@ -176,27 +177,29 @@ impl Actor for GroupActor {
         } = *args;
         let (share, announced) = watch::channel(presence.share());
         let (member, mut sources) = (presence.id(), JoinSet::new());
-        sources.spawn(presence.run(announced, me.clone()));
+        sources.spawn(presence.run(announced, me.clone()).boxed());
         let incidents = settings.node.store_handle().incidents();
         let scope = Scope::Live(settings.watched.clone());
-        sources.spawn(sources::follow_leases(watch, scope, incidents.clone(), me.clone()));
+        sources.spawn(sources::follow_leases(watch, scope, incidents.clone(), me.clone()).boxed());
         let layout_doubt = Arc::new(Notify::new());
-        sources.spawn(marker.keep(layout_doubt.clone(), me.clone()));
+        sources.spawn(marker.keep(layout_doubt.clone(), me.clone()).boxed());
         if let Some(partitions) = partitions {
-            sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()));
+            sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()).boxed());
         }
         let members_changed = Arc::new(Notify::new());
         if let Some(exchange) = loads {
             let group = me.clone();
             let on_read = move |loads, begun| drop(group.cast(GroupMsg::Loads { loads, begun }));
-            sources.spawn(exchange.run(terms, members_changed.clone(), on_read));
+            sources.spawn(exchange.run(terms, members_changed.clone(), on_read).boxed());
         }
         let Settings { node, names, .. } = &settings;
         let seat = settings.request_seat(&me);
         let store = node.store_handle().clone();
-        sources.spawn(seat::warn_of_holder(store, names.clone(), node.replica().clone(), seat.is_some()));
+        sources.spawn(
+            seat::warn_of_holder(store, names.clone(), node.replica().clone(), seat.is_some()).boxed(),
+        );
         let group = me.clone();
-        sources.spawn(settings.health.clone().follow(move || drop(group.cast(GroupMsg::Steer))));
+        sources.spawn(settings.health.clone().follow(move || drop(group.cast(GroupMsg::Steer))).boxed());
         me.cast(GroupMsg::Steer)?;
         Ok(Box::new(Group {
             me: me.clone(),

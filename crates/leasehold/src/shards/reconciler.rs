@@ -152,6 +152,6 @@ impl Reconciler {
     ) {
         while self.tasks.try_join_next().is_some() {}
         let group = group.clone();
-        self.tasks.spawn(async move { drop(group.cast(request.await)) });
+        self.tasks.spawn(async move { drop(group.cast(request.await)) }.boxed());
     }
 }

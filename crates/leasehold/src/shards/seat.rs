@@ -23,7 +23,7 @@ use leasehold_core::{
     LeaseName, Message, Release, ReplicaId, StoreErrorKind,
     campaign::Defeat,
     handoff::{HandoffMessage, MessageKind, wire},
-    sync::AbortOnDrop,
+    sync::{AbortOnDrop, spawn},
 };
 use ractor::ActorRef;
 use std::{
@@ -84,7 +84,7 @@ impl Seat {
             retry_after: settings.options.ttl,
             longest_end: settings.longest_end,
         };
-        let task = tokio::spawn(task.run(lease().shared_at_once(), lease()));
+        let task = spawn(task.run(lease().shared_at_once(), lease()));
         let state = SeatState::Waiting { _handoffs: AcceptHandoffs::start(node.context(), name) };
         Self { state, wanted: Some(wanted), _task: task.into() }
     }

@@ -1,7 +1,10 @@
 //! The one deadline of a state machine.
 
 use super::reply::Callback;
-use leasehold_core::{Moment, sync::AbortOnDrop};
+use leasehold_core::{
+    Moment,
+    sync::{AbortOnDrop, spawn_on},
+};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -46,7 +49,7 @@ impl<T: Copy + Ord> Alarm<T> {
     pub(crate) fn ring_after(&mut self, runtime: &Handle, wait: impl Future<Output = ()> + Send + 'static) {
         self.clear();
         if let Some(ring) = self.ring.clone() {
-            let timer = runtime.spawn(async move {
+            let timer = spawn_on(runtime, async move {
                 wait.await;
                 ring.call(());
             });

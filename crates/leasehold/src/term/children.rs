@@ -14,12 +14,13 @@ use crate::{
     },
 };
 use futures_util::FutureExt;
-use leasehold_core::sync::lock;
+use leasehold_core::{BoxFuture, sync::lock};
 use ractor::{Actor, ActorCell, ActorId, ActorRef, ActorRuntime, SpawnErr};
 use std::{
     any::Any,
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 use supervisor::Supervisor;
@@ -99,12 +100,12 @@ impl Children {
         lock(&self.registry.on_failure).push(Callback::new(callback));
     }
 
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, task: BoxFuture<'static, ()>) {
         let registry = Arc::downgrade(&self.registry);
         let origin = self.origin().or_here();
-        // It is boxed, because each future around it would have room for another copy.
-        let task = Box::pin(ElectedWorker::scope(self.elected_worker(), task));
+        let task = ElectedWorker::scope(self.elected_worker(), task);
         let watched = async move {
+            let task = pin!(task);
             let Err(panic) = AssertUnwindSafe(origin.poll(task)).catch_unwind().await else {
                 return;
             };
@@ -136,7 +137,7 @@ impl Children {
                 registry.report_failure(panic_text("a blocking call of the term", &*panic));
             }
         };
-        self.open()?.tasks.spawn_blocking_on(call, &self.app);
+        self.open()?.tasks.spawn_blocking_on(Box::new(call) as Box<dyn FnOnce() + Send>, &self.app);
         Some(called)
     }
 

@@ -6,7 +6,7 @@ use crate::{
     term::{Supervised, Term},
 };
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
-use std::{marker::PhantomData, sync::Arc};
+use std::sync::Arc;
 use tokio::runtime::Handle;
 
 /// Starts a worker for each term.
@@ -18,6 +18,11 @@ pub(crate) trait WorkerFactory: Send + Sync + 'static {
     /// Whether the worker has a start that can take time, or fail.
     fn has_start(&self) -> bool {
         false
+    }
+
+    /// Where its workers are found, if they are actors of the user.
+    fn local_worker(&self) -> Option<LocalWorker> {
+        None
     }
 }
 
@@ -39,23 +44,20 @@ pub(super) fn start<A: Actor>(
 }
 
 /// Starts a user's actor for each term.
-pub(crate) struct ActorFactory<W, F> {
-    make: Arc<F>,
-    pub(crate) local: LocalWorker,
-    worker: PhantomData<fn() -> W>,
+pub(crate) struct ActorFactory<W: Worker> {
+    make: Arc<MakeWorker<W>>,
+    local: LocalWorker,
 }
 
-impl<W, F> ActorFactory<W, F> {
-    pub(crate) fn new(make: F) -> Self {
-        Self { make: Arc::new(make), local: LocalWorker::default(), worker: PhantomData }
+type MakeWorker<W> = dyn Fn(Term) -> (W, <W as Actor>::Arguments) + Send + Sync;
+
+impl<W: Worker> ActorFactory<W> {
+    pub(crate) fn new(make: Arc<MakeWorker<W>>) -> Self {
+        Self { make, local: LocalWorker::default() }
     }
 }
 
-impl<W, F> WorkerFactory for ActorFactory<W, F>
-where
-    W: Worker,
-    F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
-{
+impl<W: Worker> WorkerFactory for ActorFactory<W> {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         if let Some(leadership) = term.work.leadership() {
             leadership.set_actor_starting(true);
@@ -76,5 +78,9 @@ where
 
     fn has_start(&self) -> bool {
         true
+    }
+
+    fn local_worker(&self) -> Option<LocalWorker> {
+        Some(self.local.clone())
     }
 }

@@ -2,7 +2,10 @@
 
 use super::MessengerMsg;
 use crate::{client::handle::StoreHandle, observe::telemetry};
-use leasehold_core::{NameSet, ReplicaId, sync::AbortOnDrop};
+use leasehold_core::{
+    NameSet, ReplicaId,
+    sync::{AbortOnDrop, spawn},
+};
 use ractor::ActorRef;
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ pub(super) fn read(
     leases: NameSet,
     me: ActorRef<MessengerMsg>,
 ) -> AbortOnDrop {
-    let task = tokio::spawn(async move {
+    let task = spawn(async move {
         let mut pauses = store.pauses(Duration::from_millis(200), Duration::from_secs(10));
         loop {
             match store.inbox_about(&replica, leases.clone()).await {

@@ -15,6 +15,7 @@ use crate::{
 use leasehold_core::{
     Candidacy, LeaseRecord, LostCause, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
     handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, wire},
+    sync::spawn_on,
     term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
@@ -91,7 +92,7 @@ impl HeldTerm {
         // From the beginning of the handoff, so that many candidates that have left together cost this time once.
         let age = self.observers.handoff.as_ref().map(|handoff| self.ctx.now().since(handoff.begun));
         let first = FIRST_CHECK.max(self.settings.noticed_within);
-        let task = self.ctx.own.spawn(async move {
+        let task = spawn_on(&self.ctx.own, async move {
             let asked = Instant::now();
             sleep(first.saturating_sub(age.unwrap_or_default())).await;
             let may_be_in = |line: Vec<Candidacy>| line.iter().any(|candidacy| candidacy.replica == to);
@@ -112,7 +113,7 @@ impl HeldTerm {
         self.check_candidate(to.clone(), message.clone());
         let Some(probes) = self.probes.clone() else { return self.send(to, &message) };
         let me = self.me.clone();
-        self.ctx.app.spawn(async move {
+        spawn_on(&self.ctx.app, async move {
             let result = probes.check(&to).await;
             me.call(HolderMsg::Reached { to, proposal: Box::new(message), result });
         });
@@ -166,7 +167,7 @@ impl HeldTerm {
         let probes = self.probes.clone().filter(|_| has_choice);
         let done = Reply::new(move |line: Option<Vec<Candidacy>>| {
             match (line.map(|line| line.into_iter().map(|c| c.replica).collect::<Vec<_>>()), probes) {
-                (Some(mut line), Some(probes)) => drop(ctx.app.clone().spawn(async move {
+                (Some(mut line), Some(probes)) => drop(spawn_on(&ctx.app.clone(), async move {
                     line.retain(|replica| *replica != ctx.replica);
                     probes.choose(&mut line).await;
                     me.call(HolderMsg::Candidates(Some(line)));

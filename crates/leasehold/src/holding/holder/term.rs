@@ -21,7 +21,7 @@ use crate::{
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Note, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
     TraceContext,
-    sync::AbortOnDrop,
+    sync::{AbortOnDrop, spawn_on},
     term_end::{Action, Event, Phase, TermEnd},
 };
 use ractor::{Actor, ActorCell, RpcReplyPort, SpawnErr};
@@ -451,7 +451,7 @@ impl HeldTerm {
         let (done, resumed) = oneshot::channel();
         notify.call(Notice::Resume { done: done.into() });
         let me = self.me.clone();
-        self.ctx.own.spawn(async move {
+        spawn_on(&self.ctx.own, async move {
             if resumed.await.is_ok() {
                 me.call(HolderMsg::Resumed);
             }

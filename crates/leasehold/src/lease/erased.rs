@@ -1,0 +1,44 @@
+//! The work of `hold` without its types, so that a hold is compiled once, and not for each closure.
+
+use crate::{
+    error::HoldError,
+    finished::Finished,
+    term::Term,
+    worker::{BoxError, WorkResult},
+};
+use leasehold_core::BoxFuture;
+use std::any::Any;
+
+pub(super) struct ErasedWork(Box<dyn FnOnce(Term) -> Running + Send>);
+
+pub(super) struct ErasedOutput(Box<dyn Any + Send>);
+
+pub(super) type ErasedHold<'a> = BoxFuture<'a, Result<Finished<ErasedOutput>, HoldError>>;
+
+type Running = BoxFuture<'static, Result<ErasedOutput, BoxError>>;
+
+impl ErasedWork {
+    pub(super) fn new<R, F, Fut>(work: F) -> Self
+    where
+        R: WorkResult<Output: Send + 'static>,
+        F: FnOnce(Term) -> Fut + Send + 'static,
+        Fut: Future<Output = R> + Send + 'static,
+    {
+        Self(Box::new(|term| Box::pin(async { erase(work(term).await) })))
+    }
+
+    pub(super) fn run(self, term: Term) -> Running {
+        (self.0)(term)
+    }
+}
+
+fn erase(result: impl WorkResult<Output: Send + 'static>) -> Result<ErasedOutput, BoxError> {
+    Ok(ErasedOutput(Box::new(result.into_result()?)))
+}
+
+/// Awaits a hold whose work returns a `T`.
+pub(super) async fn downcast<T: 'static>(hold: ErasedHold<'_>) -> Result<Finished<T>, HoldError> {
+    let Finished { output, fence, lost, release, standings } = hold.await?;
+    let output = *output.0.downcast().expect("the work has this type of output");
+    Ok(Finished { output, fence, lost, release, standings })
+}
