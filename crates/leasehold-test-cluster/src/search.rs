@@ -6,7 +6,7 @@ use crate::{
     journal::Journal,
     lock, replay,
     report::{Extent, Failure, Reporter, SEED_VARIABLE},
-    simulation,
+    simulation::{self, Test},
     subprocess::{self, Launcher},
     trial::{Outcome, Template, Trial},
     watchdog,
@@ -48,17 +48,31 @@ pub(crate) fn search_on<C: Fn(u64) -> Option<Template> + Sync>(
     prepare: impl FnOnce() -> C,
     test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
 ) -> Findings {
+    let test = &test;
+    let prepare = Box::new(|| Box::new(prepare()) as TemplateOf<'_>);
+    search_erased(seeds, goal, prepare, &|cluster| Box::pin(async move { test(&cluster).await }))
+}
+
+type TemplateOf<'a> = Box<dyn Fn(u64) -> Option<Template> + Sync + 'a>;
+
+#[track_caller]
+fn search_erased<'a>(
+    seeds: Range<u64>,
+    goal: Goal,
+    prepare: Box<dyn FnOnce() -> TemplateOf<'a> + 'a>,
+    test: &Test<'_>,
+) -> Findings {
     assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
-    let findings = subprocess::serve(&test).unwrap_or_else(|| {
+    let findings = subprocess::serve(test).unwrap_or_else(|| {
         // A mistake in this setting is named here, and not by each seed.
         watchdog::patience();
         let template_of = prepare();
         match chosen_trial() {
-            Some(trial) => run_chosen(Trial { postgres: template_of(trial.seed), ..trial }, &test),
+            Some(trial) => run_chosen(Trial { postgres: template_of(trial.seed), ..trial }, test),
             None => run_seeds(
                 seeds.map(|seed| Trial { seed, kept: None, postgres: template_of(seed) }),
                 goal,
-                &test,
+                test,
             ),
         }
     });
@@ -66,7 +80,7 @@ pub(crate) fn search_on<C: Fn(u64) -> Option<Template> + Sync>(
     findings
 }
 
-fn run_chosen(trial: Trial, test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync)) -> Findings {
+fn run_chosen(trial: Trial, test: &Test<'_>) -> Findings {
     let reporter = Reporter::new();
     let is_debugged = std::env::var_os(DEBUG_VARIABLE).is_some_and(|value| !value.is_empty() && value != "0");
     let outcome = if is_debugged && replay::is_available() {
@@ -93,11 +107,7 @@ fn run_chosen(trial: Trial, test: &(impl AsyncFn(&Cluster) -> Result<(), BoxErro
     findings
 }
 
-fn run_seeds(
-    trials: impl Iterator<Item = Trial> + Send,
-    goal: Goal,
-    test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync),
-) -> Findings {
+fn run_seeds(trials: impl Iterator<Item = Trial> + Send, goal: Goal, test: &Test<'_>) -> Findings {
     let reporter = Reporter::new();
     let launcher = if replay::is_available() { Some(Launcher::new()) } else { None };
     let run = |trial: &Trial| match &launcher {
@@ -138,12 +148,7 @@ fn run_seeds(
 }
 
 /// Runs a trial on this thread, in a process that other seeds and tests share. They all end if it hangs.
-fn run_beside_others(
-    trial: &Trial,
-    extent: Extent,
-    reporter: &Reporter,
-    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-) -> Outcome {
+fn run_beside_others(trial: &Trial, extent: Extent, reporter: &Reporter, test: &Test<'_>) -> Outcome {
     let journal = Arc::<Journal>::default();
     let on_hang = |outcome| {
         reporter.announce(&reporter.report(&Failure::new(trial.clone(), outcome, extent)));

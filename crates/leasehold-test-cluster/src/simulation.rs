@@ -13,6 +13,7 @@ use crate::{
     wiring::Wiring,
     world::{TICK, World},
 };
+use futures_util::future::LocalBoxFuture;
 use leasehold::{BoxError, extension::panic_text};
 use rand::seq::SliceRandom;
 use std::{
@@ -27,12 +28,11 @@ use tracing::subscriber::NoSubscriber;
 /// A test that takes longer hangs.
 const LONGEST_RUN: Duration = Duration::from_hours(1);
 
+/// A test without its type, so that a search is compiled once, and not for each test.
+pub(crate) type Test<'t> = dyn Fn(Cluster) -> LocalBoxFuture<'t, Result<(), BoxError>> + Sync + 't;
+
 /// Runs a trial on this thread.
-pub(crate) fn run(
-    trial: &Trial,
-    journal: &Arc<Journal>,
-    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-) -> Outcome {
+pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
     LOG.set(Log::new(journal.clone()));
     panics::record_this_thread(journal, Thread::OfRun);
     let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
@@ -60,16 +60,12 @@ pub(crate) fn run(
 }
 
 /// Gives each process one turn in each tick, in a random order, until the test ends.
-fn take_turns(
-    wiring: &Rc<Wiring>,
-    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-) -> Result<(), BoxError> {
+fn take_turns(wiring: &Rc<Wiring>, test: &Test<'_>) -> Result<(), BoxError> {
     let world = &wiring.world;
     world.enter();
     let mut client = Process::new(async {
         let replica = wiring.connect_client().await?;
-        let cluster = Cluster::new(world.clone(), replica);
-        test(&cluster).await
+        test(Cluster::new(world.clone(), replica)).await
     });
     // The clock of each later process begins at std's time, so the run must not fall behind that.
     let head_start = if replay::has_begun() { Duration::ZERO } else { Duration::from_hours(24 * 365) };

@@ -4,13 +4,12 @@
 //! runs the trial.
 
 use crate::{
-    Cluster,
     faults::name,
     findings::Findings,
     journal::{Detail, Journal},
     panics, replay,
     report::Reporter,
-    simulation,
+    simulation::{self, Test},
     trial::{Outcome, Trial},
     watchdog::{self, LOOK_EVERY},
 };
@@ -196,7 +195,7 @@ pub(crate) fn remember(findings: &Findings) {
 }
 
 /// `None` unless this is the process of a trial. There, it returns only from the earlier searches.
-pub(crate) fn serve(test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync)) -> Option<Findings> {
+pub(crate) fn serve(test: &Test<'_>) -> Option<Findings> {
     let folder = PathBuf::from(std::env::var_os(VARIABLE)?);
     // The request grows with each search, so a long test must not parse it for each.
     let Request { earlier, trial, detail } = REQUESTED.get_or_init(|| {
@@ -220,10 +219,7 @@ pub(crate) fn serve(test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Syn
 }
 
 /// Runs a trial as its own process would, but in this one.
-pub(crate) fn run_here(
-    trial: &Trial,
-    test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync),
-) -> Outcome {
+pub(crate) fn run_here(trial: &Trial, test: &Test<'_>) -> Outcome {
     on_new_thread(|| run_exactly(trial, &Arc::default(), test))
 }
 
@@ -232,11 +228,7 @@ pub(crate) fn on_new_thread(run: impl FnOnce() -> Outcome + Send) -> Outcome {
     thread::scope(|scope| scope.spawn(run).join()).expect("a trial catches its panics")
 }
 
-fn run_exactly(
-    trial: &Trial,
-    journal: &Arc<Journal>,
-    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-) -> Outcome {
+fn run_exactly(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
     panics::record_all_threads(journal);
     replay::begin(trial.seed);
     simulation::run(trial, journal, test)
