@@ -204,7 +204,9 @@ impl<P: Protocol> Proxy<P> {
                         target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?;
                 }
             }
-            let reply = self.deliver(request, form, envelope, began + self.timeout, &span).await?;
+            let reply =
+                deliver(&self.hub, self.is_idempotent, request, form, envelope, began + self.timeout, &span)
+                    .await?;
             read(&reply).map_err(Unknown)
         };
         // The future is boxed, so that the handlers of callers stay small.
@@ -212,68 +214,67 @@ impl<P: Protocol> Proxy<P> {
         report.result = Some(result.as_ref().map(drop).map_err(CallError::clone));
         result
     }
+}
 
-    async fn deliver(
-        &self,
-        request: Bytes,
-        form: Form<'_>,
-        mut envelope: Envelope,
-        deadline: Instant,
-        span: &Span,
-    ) -> Result<Bytes, CallError> {
-        let mut unknown_outcomes = 0;
-        let repeats = if self.is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
-        let key = if let Form::Keyed(header) = form { Some(&*header.key) } else { None };
-        let mut way = Way::new(&self.hub, key);
-        let reason = loop {
-            let payload = Payload::new(match form {
-                Form::Keyed(header) => {
-                    header.append_to(&request, unknown_outcomes > 0).map_err(NotDelivered)?
-                }
-                Form::Call | Form::Cast => request.clone(),
-            });
-            let found = timeout_at(deadline, way.hub().target.route_for_call()).await;
-            let route = match found {
-                Ok(Ok(route)) if Instant::now() < deadline => route,
-                Ok(Err(reason)) if way.follow(&reason, deadline).await => continue,
-                Ok(Err(reason)) => break reason,
-                _ => break way.hub().target.obstacle(),
-            };
-            let target = &way.hub().target;
-            envelope.set_timeout(deadline - Instant::now());
-            if let Some(address) = route.link.address()
-                && !span.is_disabled()
-            {
-                span.record("server.address", address.host().map(|host| host.trim_matches(['[', ']'])));
-                span.record("server.port", address.port_u16().map(i64::from));
-            }
-            let error = tokio::select! {
-                biased;
-                answer = route.link.call(&envelope, &payload) => match answer {
-                    Ok(reply) => return Ok(reply),
-                    Err(error) => error,
-                },
-                () = target.wait_for_next_term(route.fence()) => payload.abandon(Reason::LeaderLost),
-                () = sleep_until(deadline) => payload.abandon(Reason::Timeout),
-            };
-            if error.is_unknown() {
-                unknown_outcomes += 1;
-            }
-            let reason = error.reason();
-            if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
-                target.on_route_failed(&route, reason.clone());
-            } else if key.is_some() && matches!(reason, Reason::Timeout) {
-                target.on_keyed_timeout();
-            }
-            if way.follow(reason, deadline).await {
-                continue;
-            }
-            if !reason.is_transient() || unknown_outcomes > repeats {
-                break reason.clone();
-            }
+async fn deliver(
+    hub: &Arc<Hub>,
+    is_idempotent: bool,
+    request: Bytes,
+    form: Form<'_>,
+    mut envelope: Envelope,
+    deadline: Instant,
+    span: &Span,
+) -> Result<Bytes, CallError> {
+    let mut unknown_outcomes = 0;
+    let repeats = if is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
+    let key = if let Form::Keyed(header) = form { Some(&*header.key) } else { None };
+    let mut way = Way::new(hub, key);
+    let reason = loop {
+        let payload = Payload::new(match form {
+            Form::Keyed(header) => header.append_to(&request, unknown_outcomes > 0).map_err(NotDelivered)?,
+            Form::Call | Form::Cast => request.clone(),
+        });
+        let found = timeout_at(deadline, way.hub().target.route_for_call()).await;
+        let route = match found {
+            Ok(Ok(route)) if Instant::now() < deadline => route,
+            Ok(Err(reason)) if way.follow(&reason, deadline).await => continue,
+            Ok(Err(reason)) => break reason,
+            _ => break way.hub().target.obstacle(),
         };
-        Err(if unknown_outcomes > 0 { Unknown(reason) } else { CallError::without_effect(reason) })
-    }
+        let target = &way.hub().target;
+        envelope.set_timeout(deadline - Instant::now());
+        if let Some(address) = route.link.address()
+            && !span.is_disabled()
+        {
+            span.record("server.address", address.host().map(|host| host.trim_matches(['[', ']'])));
+            span.record("server.port", address.port_u16().map(i64::from));
+        }
+        let error = tokio::select! {
+            biased;
+            answer = route.link.call(&envelope, &payload) => match answer {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            },
+            () = target.wait_for_next_term(route.fence()) => payload.abandon(Reason::LeaderLost),
+            () = sleep_until(deadline) => payload.abandon(Reason::Timeout),
+        };
+        if error.is_unknown() {
+            unknown_outcomes += 1;
+        }
+        let reason = error.reason();
+        if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
+            target.on_route_failed(&route, reason.clone());
+        } else if key.is_some() && matches!(reason, Reason::Timeout) {
+            target.on_keyed_timeout();
+        }
+        if way.follow(reason, deadline).await {
+            continue;
+        }
+        if !reason.is_transient() || unknown_outcomes > repeats {
+            break reason.clone();
+        }
+    };
+    Err(if unknown_outcomes > 0 { Unknown(reason) } else { CallError::without_effect(reason) })
 }
 
 /// Reports the outcome of a call, also of one that is dropped.

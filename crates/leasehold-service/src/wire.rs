@@ -290,16 +290,18 @@ pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Rea
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
     // One check of the whole text is faster than one of each string.
     let value = str::from_utf8(json).map_or_else(|_| serde_json::from_slice(json), serde_json::from_str);
-    value.map_err(|error| {
-        // Most messages of serde quote a value, which may be a secret.
-        let text = error.to_string();
-        let hint = match text.rsplit_once(", expected ") {
-            Some((_, expected)) => format!("expected {expected:.300}"),
-            None if text.starts_with("missing field") || !error.is_data() => text,
-            None => format!("an invalid value at column {}", error.column()),
-        };
-        Reason::Malformed(format!("not a `{}`: {hint}", std::any::type_name::<T>()))
-    })
+    value.map_err(|error| malformed(std::any::type_name::<T>(), &error))
+}
+
+fn malformed(wanted: &str, error: &serde_json::Error) -> Reason {
+    // Most messages of serde quote a value, which may be a secret.
+    let text = error.to_string();
+    let hint = match text.rsplit_once(", expected ") {
+        Some((_, expected)) => format!("expected {expected:.300}"),
+        None if text.starts_with("missing field") || !error.is_data() => text,
+        None => format!("an invalid value at column {}", error.column()),
+    };
+    Reason::Malformed(format!("not a `{wanted}`: {hint}"))
 }
 
 /// Passes the messages of a stream on as they are.

@@ -7,7 +7,7 @@ use super::{
         read_state, shown_variant, unregistered_task,
     },
     refused::Accepted,
-    runner::TaskEntry,
+    runner::{CompareTask, TaskEntry},
 };
 use crate::{
     Entity, Storage, StorageError, TARGET, Task,
@@ -155,6 +155,7 @@ impl<E: Entity> Check<E> {
 
     async fn check_rows(&self, report: &mut CheckReport) -> Result<(), Fault> {
         let database = &**self.storage.database();
+        let comparer = Comparer::of(&self.tasks);
         let mut after = 0;
         loop {
             let mut listed = samples::list_rows(database, E::KIND, after, LISTED_ROWS).await?;
@@ -163,7 +164,7 @@ impl<E: Entity> Check<E> {
             for batch in listed.chunks(READ_ROWS) {
                 for row in samples::read_rows(database, E::KIND, batch).await? {
                     report.messages += 1;
-                    report.add(&row.key, compare_row(&row, &self.tasks));
+                    report.add(&row.key, comparer.compare_row(&row));
                 }
             }
             let Some(last) = last_of_full_list else { return Ok(()) };
@@ -185,48 +186,81 @@ impl CheckReport {
     }
 }
 
+/// How a type of entity compares itself with rows. It is not generic, so that a start is compiled once.
+pub(super) struct Comparer {
+    kind: &'static str,
+    state: fn(&State) -> Vec<Finding>,
+    message: fn(&WaitingRow) -> Vec<Finding>,
+    tasks: Vec<(&'static str, CompareTask)>,
+    is_plain_enum: fn() -> bool,
+}
+
+impl Comparer {
+    pub(super) fn of<E: Entity>(tasks: &[TaskEntry<E>]) -> Self {
+        Self {
+            kind: E::KIND,
+            state: compare_state::<E>,
+            message: compare_message::<E>,
+            tasks: tasks.iter().map(|task| (task.kind, task.compare)).collect(),
+            is_plain_enum: is_plain_enum::<E::Protocol>,
+        }
+    }
+
+    pub(super) fn task_kinds(&self) -> Vec<&'static str> {
+        self.tasks.iter().map(|(kind, _)| *kind).collect()
+    }
+
+    fn compare_row(&self, row: &WaitingRow) -> Vec<Finding> {
+        let Some(kind) = &row.task else { return (self.message)(row) };
+        let compare = || match self.tasks.iter().find(|(known, _)| known == kind) {
+            Some((_, compare)) => compare(row.body.as_bytes()),
+            None => Err(unregistered_task(kind)),
+        };
+        findings_of("task", &|| kind.clone(), &compare)
+    }
+}
+
 /// Compares a sample of the rows, and logs what it finds. Fails if the replica must not start.
-pub(super) async fn check_sample<E: Entity>(
+pub(super) async fn check_sample(
     database: &dyn Database,
-    tasks: &[TaskEntry<E>],
+    comparer: &Comparer,
     mismatches: &Mismatches,
 ) -> Result<(), StorageError> {
-    let compared = compare_sample(database, tasks, mismatches);
+    let compared = compare_sample(database, comparer, mismatches);
     if !mismatches.is_strict {
         let error = match timeout(SAMPLE_WITHIN, compared).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(fault)) => fault.why,
             Err(_) => "the database is slow".to_owned(),
         };
-        tracing::info!(target: TARGET, kind = E::KIND, error, "the program was not compared with what is stored");
+        tracing::info!(target: TARGET, kind = comparer.kind, error, "the program was not compared with what is stored");
         return Ok(());
     }
     let Some(first) = compared.await?.into_iter().next() else { return Ok(()) };
     Err(StorageError::Unreadable(format!(
         "the entities of the kind `{}` are not served, because they are strict, and {}. Nothing was changed. Deploy a program that reads \
          these rows, or declare a removed field; `Storage::check` finds all such rows",
-        E::KIND,
-        first.description
+        comparer.kind, first.description
     )))
 }
 
 /// Returns the findings that are a reason to refuse a start.
-async fn compare_sample<E: Entity>(
+async fn compare_sample(
     database: &dyn Database,
-    tasks: &[TaskEntry<E>],
+    comparer: &Comparer,
     mismatches: &Mismatches,
 ) -> Result<Vec<Finding>, Fault> {
     let mut reasons = Vec::new();
-    let states = sample_states(database, E::KIND).await?;
+    let states = sample_states(database, comparer.kind).await?;
     if !states.is_empty() {
-        for (_, state) in samples::read_states(database, E::KIND, &states).await? {
-            reasons.extend(compare_state::<E>(&state).into_iter().inspect(|found| mismatches.log(found)));
+        for (_, state) in samples::read_states(database, comparer.kind, &states).await? {
+            reasons.extend((comparer.state)(&state).into_iter().inspect(|found| mismatches.log(found)));
         }
     }
-    let rows = sample_rows::<E>(database).await?;
+    let rows = sample_rows(database, comparer).await?;
     if !rows.is_empty() {
-        for row in samples::read_rows(database, E::KIND, &rows).await? {
-            let findings = compare_row(&row, tasks);
+        for row in samples::read_rows(database, comparer.kind, &rows).await? {
+            let findings = comparer.compare_row(&row);
             findings.iter().for_each(|found| mismatches.log(found));
             // A message from SQL may be a mistake, which must not keep all replicas from starting.
             if row.version.is_some() {
@@ -247,12 +281,12 @@ async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<Stored
     Ok(choose(listed, |state| state.version))
 }
 
-async fn sample_rows<E: Entity>(database: &dyn Database) -> Result<Vec<WaitingRow>, Fault> {
-    let mut listed = samples::list_first_rows(database, E::KIND, LISTED_ROWS).await?;
+async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec<WaitingRow>, Fault> {
+    let mut listed = samples::list_first_rows(database, comparer.kind, LISTED_ROWS).await?;
     listed.retain(|row| row.is_wanted);
     listed.sort_by_key(|row| row.id);
     listed.dedup_by_key(|row| row.id);
-    let is_plain_enum = is_plain_enum::<E::Protocol>();
+    let is_plain_enum = (comparer.is_plain_enum)();
     let sort_of = |row: &WaitingRow| {
         let variant = match &row.task {
             Some(_) => None,
@@ -290,32 +324,25 @@ fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
         let Ok(written) = serde_json::to_vec(&entity) else { return Ok(Vec::new()) };
         Ok(dropped_of_state(version, &json, &entity, &written).findings)
     };
-    findings_of("state", || format!("version {version}"), compare)
+    findings_of("state", &|| format!("version {version}"), &compare)
 }
 
-fn compare_row<E: Entity>(row: &WaitingRow, tasks: &[TaskEntry<E>]) -> Vec<Finding> {
+fn compare_message<E: Entity>(row: &WaitingRow) -> Vec<Finding> {
     let body = row.body.as_bytes();
-    if let Some(kind) = &row.task {
-        let compare = || match tasks.iter().find(|task| task.kind == kind) {
-            Some(task) => (task.compare)(body),
-            None => Err(unregistered_task(kind)),
-        };
-        return findings_of("task", || kind.clone(), compare);
-    }
     let name = || match (shown_variant::<E>(row.version, body), row.version) {
         (Some(variant), _) => variant.to_owned(),
         (None, Some(version)) => format!("version {version}"),
         (None, None) => "from SQL".to_owned(),
     };
     let compare = || Ok(dropped_of_message::<E>(body, &read_message::<E>(row.version, body)?).findings);
-    findings_of("message", name, compare)
+    findings_of("message", &name, &compare)
 }
 
 /// A row that cannot be read has one finding. A turn would survive a panic of the user's code, so a start must too.
 fn findings_of(
     stored: &'static str,
-    name: impl FnOnce() -> String,
-    compare: impl FnOnce() -> Result<Vec<Finding>, String>,
+    name: &dyn Fn() -> String,
+    compare: &dyn Fn() -> Result<Vec<Finding>, String>,
 ) -> Vec<Finding> {
     let description = match catch_unwind(AssertUnwindSafe(compare)) {
         Ok(Ok(findings)) => return findings,

@@ -1,7 +1,7 @@
 //! Serving one kind of entity.
 
 use super::{
-    check::check_sample,
+    check::{Comparer, check_sample},
     entity::LONGEST_DELAY,
     mismatch::Mismatches,
     proxy::check_count,
@@ -10,17 +10,19 @@ use super::{
 use crate::{
     Entity, ServeError, Storage, StorageError, Task, check_name,
     database::CHECKPOINT,
-    key::{Common, Keys, receipt::KEEP_RECEIPT},
+    key::{Common, Keys, handler::Runner, receipt::KEEP_RECEIPT},
     shard::{Applicant, Kind, Services, Settings, lease_store::Scope},
 };
+use futures_util::future::BoxFuture;
 use leasehold::{
-    LeaseName, Node, ReplicaId, RosterEntry,
-    extension::Instruments,
+    LeaseName, Node, ReplicaId, RosterEntry, Term,
+    extension::{Instruments, Unfit},
     shards::{Layout, Shards, ShardsBuilder},
     store::{AttemptId, Candidacy},
 };
 use leasehold_service::{Network, NetworkError, extension};
 use std::{any::TypeId, fmt, sync::Arc, time::Duration};
+use tokio::sync::watch;
 
 /// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could overflow.
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
@@ -183,36 +185,73 @@ impl<E: Entity> Host<E> {
     /// that does not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings, tasks, is_strict } = self;
+        let comparer = Comparer::of(&tasks);
+        let clock = storage.database().clock();
+        let keep_history = settings.keep_history;
+        let make_runner = Box::new(move |mismatches| {
+            let setup = Setup { shared, clock, tasks: Some(tasks), keep_history, mismatches };
+            Box::new(RunnerOf(Arc::new(setup))) as _
+        });
+        let lead: Lead = |network, shards, unfit, make| {
+            Box::pin(extension::serve::<E::Protocol>(network, shards, unfit, make))
+        };
+        ErasedHost { storage, settings, is_strict, comparer, make_runner, lead }.serve(network, shards).await
+    }
+}
+
+/// A host without the type of its entities, so that its start is compiled once.
+struct ErasedHost {
+    storage: Storage,
+    settings: Settings,
+    is_strict: bool,
+    comparer: Comparer,
+    make_runner: Box<dyn FnOnce(Mismatches) -> Box<dyn Runner> + Send>,
+    lead: Lead,
+}
+
+/// [`extension::serve`] for the protocol of the entities.
+type Lead = fn(
+    &Network,
+    ShardsBuilder,
+    watch::Receiver<Option<Unfit>>,
+    MakeHandler,
+) -> BoxFuture<'_, Result<Shards, NetworkError>>;
+type MakeHandler =
+    Box<dyn Fn(u32, Term, extension::Outlet) -> Arc<dyn extension::KeyedHandler> + Send + Sync>;
+
+impl ErasedHost {
+    #[inline(never)]
+    fn serve(self, network: &Network, shards: ShardsBuilder) -> BoxFuture<'_, Result<Shards, ServeError>> {
+        Box::pin(self.start(network, shards))
+    }
+
+    async fn start(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
+        let Self { storage, settings, is_strict, comparer, make_runner, lead } = self;
+        let kind = settings.kind;
         storage.require_writable()?;
         extension::check(network, shards.node())?;
         let layout = check_settings(&settings, &shards)?;
-        check_tasks(&tasks).map_err(StorageError::Config)?;
+        check_tasks(&comparer.task_kinds()).map_err(StorageError::Config)?;
         let has_run = layout.check(shards.node().store()).await?;
         if let Some(time) = settings.keep_history {
             check_history(time)?;
         }
         let lease_store = storage.lease_store(shards.node().store());
-        lease_store.check(Scope::Kind(E::KIND)).await?;
+        lease_store.check(Scope::Kind(kind)).await?;
         let store = &shards.node().store_handle().clone();
         let applicant =
             Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
         applicant.check_related_groups(store, is_strict).await?;
-        let mut mismatches = Mismatches::new(E::KIND);
+        let mut mismatches = Mismatches::new(kind);
         mismatches.is_strict = is_strict;
         mismatches.metric = Some((Instruments::of(shards.node()), layout.name().clone()));
-        check_sample(&**storage.database(), &tasks, &mismatches).await?;
-        let mut announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
+        check_sample(&**storage.database(), &comparer, &mismatches).await?;
+        let mut announced = announce(&storage, kind, shards.node(), &layout).await?;
         for former in settings.former_groups() {
             announced.push(extension::successor::announce_rival(shards.node(), &former, &layout).await?);
         }
         let network_health = extension::successor::health(network, shards.node())?;
-        let runner = Box::new(RunnerOf(Arc::new(Setup {
-            shared,
-            clock: storage.database().clock(),
-            tasks: Some(tasks),
-            keep_history: settings.keep_history,
-            mismatches,
-        })));
+        let runner = make_runner(mismatches);
         let services = Services {
             node: shards.node(),
             hints: extension::Hints::of(network),
@@ -234,11 +273,11 @@ impl<E: Entity> Host<E> {
         });
         let of_shards = common.clone();
         let make = move |index, term, outlet| Keys::new(of_shards.clone(), index, term, outlet) as _;
-        let shards = extension::serve::<E::Protocol>(network, shards, unfit, make).await?;
+        let shards = lead(network, shards, unfit, Box::new(make)).await?;
 
         // The kind is assigned last, so that the former group is not retired for one that cannot be joined.
         let assigned = async {
-            lease_store.bind(Scope::Kind(E::KIND)).await?;
+            lease_store.bind(Scope::Kind(kind)).await?;
             applicant.assign(store, &network_health).await
         };
         match assigned.await {
@@ -286,11 +325,11 @@ fn check_history(time: Duration) -> Result<(), StorageError> {
     Err(StorageError::Config(format!("`keep_history` is {time:?}, but must be from 1 s to 100 years")))
 }
 
-fn check_tasks<E: Entity>(tasks: &[TaskEntry<E>]) -> Result<(), String> {
-    for (at, task) in tasks.iter().enumerate() {
-        check_name("kind of a task", task.kind)?;
-        if tasks[..at].iter().any(|other| other.kind == task.kind) {
-            return Err(format!("two types of tasks have the kind `{}`: give each its own", task.kind));
+fn check_tasks(kinds: &[&str]) -> Result<(), String> {
+    for (at, kind) in kinds.iter().enumerate() {
+        check_name("kind of a task", kind)?;
+        if kinds[..at].contains(kind) {
+            return Err(format!("two types of tasks have the kind `{kind}`: give each its own"));
         }
     }
     Ok(())

@@ -35,7 +35,7 @@ pub(super) struct Rewrite<'a> {
 pub(super) fn carry_over<'b>(
     rewrite: Rewrite<'_>,
     blanks: &'b [Blank],
-    ignores: impl Fn(&[u8], usize) -> bool,
+    ignores: &dyn Fn(&[u8], usize) -> bool,
 ) -> (Vec<u8>, Vec<&'b Blank>) {
     let [Some(stored), Some(before), Some(after)] = [rewrite.stored, rewrite.before, rewrite.after].map(root)
     else {

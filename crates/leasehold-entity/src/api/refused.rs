@@ -41,13 +41,22 @@ pub(super) fn read_row<T>(
 }
 
 fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>) -> Option<Accepted<T>> {
+    let mut value = None;
+    let (json, refused) = find_refused(row, &mut |json| read(json).map(|read| value = Some(read)).is_ok())?;
+    Some(Accepted { value: value?, json, refused })
+}
+
+/// Returns the last row that `accepts` has taken, and the fields that it lacks. It is not generic, so it is compiled once.
+fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(Bytes, Vec<Blank>)> {
     let kept = kept_fields(row);
     if kept.is_empty() {
         return None;
     }
     let mut is_refused = vec![true; kept.len()];
     let mut json = remove(row, &kept, &is_refused);
-    let mut value = read(json.as_bytes()).ok()?;
+    if !accepts(json.as_bytes()) {
+        return None;
+    }
 
     // Fields of one name mostly share their fate, so they are tried together, and then in halves.
     let mut by_name: Vec<_> = (0..kept.len()).collect();
@@ -60,8 +69,7 @@ fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>)
             is_left_out[*at] = false;
         }
         let attempt = remove(row, &kept, &is_left_out);
-        if let Ok(with_set) = read(attempt.as_bytes()) {
-            value = with_set;
+        if accepts(attempt.as_bytes()) {
             json = attempt;
             is_refused = is_left_out;
         } else if set.len() > 1 {
@@ -69,7 +77,7 @@ fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>)
         }
     }
     let refused = kept.into_iter().zip(is_refused).filter(|(_, is_refused)| *is_refused);
-    Some(Accepted { value, json: json.into(), refused: refused.map(|(field, _)| field.blank).collect() })
+    Some((json.into(), refused.map(|(field, _)| field.blank).collect()))
 }
 
 /// The blank fields that have the mark, in their order in the row.

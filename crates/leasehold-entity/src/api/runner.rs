@@ -111,8 +111,10 @@ pub(crate) struct TaskEntry<E: Entity> {
     timeout: Duration,
     code: fn(Bytes, Run<E>) -> TaskCode,
     /// Reads a stored task without running it.
-    pub(super) compare: fn(&[u8]) -> Result<Vec<Finding>, String>,
+    pub(super) compare: CompareTask,
 }
+
+pub(super) type CompareTask = fn(&[u8]) -> Result<Vec<Finding>, String>;
 
 impl<E: Entity> TaskEntry<E> {
     pub(crate) fn of<T: Task<Entity = E>>() -> Self {

@@ -56,7 +56,7 @@ pub(super) fn new_row<T: Serialize + DeserializeOwned>(
             && found.blanks.len() >= own.blanks.len() + blanks
     };
     let rewrite = Rewrite { stored: &former.stored, before: &former.written, after: &json };
-    let (json, lost) = carry_over(rewrite, &former.blanks, ignores);
+    let (json, lost) = carry_over(rewrite, &former.blanks, &ignores);
     mismatches.log_lost(what, lost);
     Ok(NewRow { json: json.into_boxed_slice().into(), is_exact: false, has_blanks: true })
 }

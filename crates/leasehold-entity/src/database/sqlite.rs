@@ -30,6 +30,7 @@ use rusqlite::{
     params,
 };
 use std::{
+    any::Any,
     collections::HashSet,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -206,8 +207,13 @@ async fn blocking<T: Send + 'static>(
     address: &str,
     work: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
+    // Without its types, so that tokio's task is compiled once, and not for each transaction.
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
     match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result.map_err(|error| fault(address, &error)),
+        Ok(result) => result
+            .downcast::<rusqlite::Result<T>>()
+            .expect("the work returns this")
+            .map_err(|error| fault(address, &error)),
         Err(error) => Err(Fault { kind: FaultKind::Unknown, why: format!("{address}: {error}") }),
     }
 }
