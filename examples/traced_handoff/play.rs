@@ -219,9 +219,9 @@ impl Replica {
     /// Starts it, and waits until it campaigns.
     async fn start(name: &'static str, args: &[&str], patience: Duration) -> Result<Self, BoxError> {
         // Spans are exported every 100 ms, so that the demo need not wait for them.
-        let process = process::start(|command| {
-            command.args(args).args(["--replica", name]).env("OTEL_BSP_SCHEDULE_DELAY", "100")
-        })?;
+        let process = Process::spawn_as_given(
+            process::command()?.args(args).args(["--replica", name]).env("OTEL_BSP_SCHEDULE_DELAY", "100"),
+        )?;
         let replica = Self { name, process, patience };
         replica.metrics().await?;
         Ok(replica)

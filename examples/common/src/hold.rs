@@ -30,6 +30,7 @@ pub const GO: &str = "go";
 
 impl Hold {
     /// A hold that the parent controls through standard input. A thread reads it, because the runtime may be blocked.
+    /// The end of that input ends this process, so that it does not outlive a parent that was killed.
     #[must_use]
     pub fn from_stdin() -> Arc<Self> {
         let hold = Arc::new(Self::default());
@@ -42,6 +43,7 @@ impl Hold {
                     _ => {}
                 }
             }
+            std::process::exit(1)
         });
         hold
     }

@@ -1,34 +1,58 @@
 //! Replicas as child processes: the demo's own program, started again with other arguments.
 
-use leasehold_testkit::{process::Process, steps::PATIENCE};
+pub use rustix::process::Signal;
+
 use percent_encoding::percent_decode_str;
 use rusqlite::{Connection, OpenFlags};
+use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, waitid};
 use serde::Serialize;
 use std::{
     fmt::Display,
     io::{self, Write},
     os::unix::process::CommandExt,
     process::{Command, Stdio},
+    time::Duration,
 };
 
-/// Starts this program again. Its input takes the commands of a [`Hold`](crate::hold::Hold), and its errors go to the terminal.
+/// How long a demo waits for a step. Only a hang takes this long.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+
+/// This program again. Its input takes the commands of a [`Hold`](crate::hold::Hold), and its errors go to the terminal.
 ///
 /// # Errors
-/// If it cannot be started.
-pub fn start(configure: impl FnOnce(&mut Command) -> &mut Command) -> io::Result<Process> {
+/// If the path of this program is unknown.
+pub fn command() -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     // In a group of its own, so that a Ctrl-C reaches only the parent.
     command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
-    Process::spawn_as_given(configure(&mut command))
+    Ok(command)
 }
 
-/// Pauses a replica that uses the store at the URL `store`.
+/// Pauses the child with this process id, which uses the store at the URL `store`. It returns when the child stands still.
 ///
 /// A process that is paused in the middle of a write to SQLite keeps the file locked, and no other one could take its lease. So
 /// the parent holds that lock while the replica stops.
-pub fn pause(replica: &Process, store: &str) {
+///
+/// # Errors
+/// If there is no such child.
+pub fn pause(replica: u32, store: &str) -> io::Result<()> {
     let _lock = lock_sqlite(store);
-    replica.pause();
+    signal(replica, Signal::STOP)?;
+    let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    waitid(WaitId::Pid(pid(replica)?), options)?;
+    Ok(())
+}
+
+/// Sends a signal to the child with this process id.
+///
+/// # Errors
+/// If there is no such process.
+pub fn signal(replica: u32, signal: Signal) -> io::Result<()> {
+    Ok(kill_process(pid(replica)?, signal)?)
+}
+
+fn pid(id: u32) -> io::Result<Pid> {
+    Pid::from_raw(id.cast_signed()).ok_or_else(|| io::ErrorKind::InvalidInput.into())
 }
 
 fn lock_sqlite(store: &str) -> Option<Connection> {
@@ -46,7 +70,7 @@ pub fn print(line: impl Display) {
 
 /// In a replica: sends one line of JSON to the parent.
 pub fn say(report: &impl Serialize) {
-    // One write, so that a replica that is killed leaves no half line. If the parent is gone, the replica is about to be killed.
+    // One write, so that a replica that is killed leaves no half line. If the parent is gone, the replica is about to end.
     let line = serde_json::to_string(report).unwrap_or_default() + "\n";
     let _ = io::stdout().write_all(line.as_bytes());
 }

@@ -9,7 +9,7 @@ use leasehold::{
         handoff::request::{self, News, Outcome, Request},
     },
 };
-use leasehold_testkit::steps::PATIENCE;
+use leasehold_examples_common::process::PATIENCE;
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -14,8 +14,7 @@ use super::{
     upstream,
 };
 use leasehold::{BoxError, Fence, SharedStore};
-use leasehold_examples_common::{clock::Stamp, store};
-use leasehold_testkit::steps::PATIENCE;
+use leasehold_examples_common::{clock::Stamp, process::PATIENCE, store};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 

@@ -5,10 +5,22 @@ use super::{
     chronicle::{Chronicle, Entry},
     report::Report,
 };
-use leasehold_examples_common::{clock::Stamp, hold, process};
-use leasehold_testkit::process::{Process, Signal};
-use std::{io, net::SocketAddr, path::PathBuf, process::ExitStatus};
-use tokio::task::JoinHandle;
+use leasehold_examples_common::{
+    clock::Stamp,
+    hold,
+    process::{self, Signal},
+};
+use std::{
+    io::{self, PipeWriter, Write},
+    net::SocketAddr,
+    path::PathBuf,
+    process::ExitStatus,
+};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::{Child, Command},
+    task::JoinHandle,
+};
 
 /// What all replicas of a run share.
 #[derive(Debug, Clone)]
@@ -27,7 +39,9 @@ pub struct Stage {
 #[derive(Debug)]
 pub struct Player {
     id: String,
-    process: Process,
+    process: Child,
+    pid: u32,
+    input: PipeWriter,
     /// Copies its reports into the chronicle, until its output ends.
     reports: JoinHandle<()>,
     chronicle: Chronicle,
@@ -39,19 +53,24 @@ impl Stage {
     /// # Errors
     /// When the process cannot be started.
     pub fn start(&self, id: &str) -> io::Result<Player> {
-        let process = process::start(|command| {
-            command
-                .args(["--replica", id, "--upstream", &self.upstream.to_string(), "--store", self.store()])
-                .args(["--ttl", &format!("{}ms", self.args.ttl.as_millis()), "--journal"])
-                .arg(self.dir.join(format!("{id}.journal")))
-        })?;
-        let (stage, who, mut lines) = (self.clone(), id.to_owned(), process.stdout());
+        let (stdin, input) = io::pipe()?;
+        let mut process = Command::from(process::command()?)
+            .args(["--replica", id, "--upstream", &self.upstream.to_string(), "--store", self.store()])
+            .args(["--ttl", &format!("{}ms", self.args.ttl.as_millis()), "--journal"])
+            .arg(self.dir.join(format!("{id}.journal")))
+            .stdin(stdin)
+            .kill_on_drop(true)
+            .spawn()?;
+        let pid = process.id().expect("nobody has waited for it");
+        let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+        let stage = self.clone();
+        let who = id.to_owned();
         let reports = tokio::spawn(async move {
-            while let Some(line) = lines.next_line().await {
+            while let Ok(Some(line)) = lines.next_line().await {
                 stage.listen(&who, &line);
             }
         });
-        Ok(Player { id: id.to_owned(), process, reports, chronicle: self.chronicle.clone() })
+        Ok(Player { id: id.to_owned(), process, pid, input, reports, chronicle: self.chronicle.clone() })
     }
 
     /// The URL of the store.
@@ -74,7 +93,7 @@ impl Player {
     /// # Errors
     /// If the process is gone.
     pub fn hold_next_commit(&mut self) -> io::Result<()> {
-        self.process.write_line(hold::ARM)
+        writeln!(self.input, "{}", hold::ARM)
     }
 
     /// Lets it go on from there.
@@ -82,7 +101,7 @@ impl Player {
     /// # Errors
     /// If the process is gone.
     pub fn release(&mut self) -> io::Result<()> {
-        self.process.write_line(hold::GO)
+        writeln!(self.input, "{}", hold::GO)
     }
 
     /// Sends SIGSTOP. A commit that it has held back is sent as soon as the process runs again.
@@ -90,7 +109,7 @@ impl Player {
     /// # Errors
     /// If the process is gone.
     pub fn pause(&mut self, store: &str) -> io::Result<()> {
-        process::pause(&self.process, store);
+        process::pause(self.pid, store)?;
         self.chronicle.note(&self.id, Report::Stopped);
         self.release()
     }
@@ -98,27 +117,32 @@ impl Player {
     /// Sends SIGCONT.
     pub fn resume(&self) {
         self.chronicle.note(&self.id, Report::Continued);
-        self.process.signal(Signal::CONT);
+        self.signal(Signal::CONT);
     }
 
     /// Sends SIGKILL, and waits for the exit.
     pub async fn kill(self) {
         // Noted first, because a successor may lead before this process is scheduled again.
         self.chronicle.note(&self.id, Report::Killed);
-        self.process.signal(Signal::KILL);
+        self.signal(Signal::KILL);
         self.exit().await;
     }
 
     /// Sends SIGTERM, and waits for the exit without a time limit. Dropping the future kills the process.
     pub async fn terminate(self) -> ExitStatus {
-        self.process.signal(Signal::TERM);
+        self.signal(Signal::TERM);
         // It is still paused if the run was cut short.
-        self.process.signal(Signal::CONT);
+        self.signal(Signal::CONT);
         self.exit().await
     }
 
+    fn signal(&self, signal: Signal) {
+        // It keeps its id until `exit`, even if it has ended.
+        let _ = process::signal(self.pid, signal);
+    }
+
     async fn exit(mut self) -> ExitStatus {
-        let status = self.process.wait().await;
+        let status = self.process.wait().await.expect("only this value waits for its child");
         let _ = self.reports.await;
         status
     }

@@ -8,7 +8,14 @@ use super::{
 };
 use axum::{
     Router,
+    body::Bytes,
+    http::{Request, header::CONTENT_TYPE},
     routing::{get, post},
+};
+use http_body_util::BodyExt;
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::TokioExecutor,
 };
 use leasehold::{BoxError, Fence, Term, store::Stale};
 use leasehold_examples_common::{clock::Stamp, hold::Hold, process::say};
@@ -33,7 +40,7 @@ pub async fn serve(feed: Feed, gate: Gate) -> io::Result<SocketAddr> {
 #[derive(Debug, Clone)]
 pub struct Upstream {
     addr: SocketAddr,
-    http: reqwest::Client,
+    http: Client<HttpConnector, String>,
     hold: Arc<Hold>,
 }
 
@@ -41,7 +48,9 @@ impl Upstream {
     /// The server at `addr`. A commit stands still at `hold` on demand.
     #[must_use]
     pub fn new(addr: SocketAddr, hold: Arc<Hold>) -> Self {
-        Self { addr, http: reqwest::Client::new(), hold }
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        Self { addr, http: Client::builder(TokioExecutor::new()).build(connector), hold }
     }
 
     /// Waits for the events after `offset`, and returns at least one.
@@ -49,8 +58,8 @@ impl Upstream {
     /// # Errors
     /// If the feed cannot be reached.
     pub async fn read_after(&self, offset: u64) -> Result<Vec<Event>, BoxError> {
-        let answer = self.http.get(format!("http://{}/events?after={offset}", self.addr)).send().await?;
-        Ok(answer.error_for_status()?.json().await?)
+        let request = Request::get(format!("http://{}/events?after={offset}", self.addr));
+        Ok(serde_json::from_slice(&self.send(request.body(String::new())?).await?)?)
     }
 
     /// Shuts out earlier terms, and returns the committed offset.
@@ -84,10 +93,20 @@ impl Upstream {
 
     async fn post(&self, term: &Term, offset: Option<u64>) -> Result<u64, BoxError> {
         let commit = Commit { from: term.replica().to_string(), fence: term.fence(), offset };
-        let answer = self.http.post(format!("http://{}/offset", self.addr)).json(&commit).send().await?;
-        answer.json::<Result<u64, Fence>>().await?.map_err(|highest| {
+        let request =
+            Request::post(format!("http://{}/offset", self.addr)).header(CONTENT_TYPE, "application/json");
+        let answer = self.send(request.body(serde_json::to_string(&commit)?)?).await?;
+        serde_json::from_slice::<Result<u64, Fence>>(&answer)?.map_err(|highest| {
             term.outranked(Stale { presented: commit.fence, highest });
             format!("the feed has met fence {highest}").into()
         })
+    }
+
+    async fn send(&self, request: Request<String>) -> Result<Bytes, BoxError> {
+        let response = self.http.request(request).await?;
+        if !response.status().is_success() {
+            return Err(format!("the feed has answered {}", response.status()).into());
+        }
+        Ok(response.into_body().collect().await?.to_bytes())
     }
 }

@@ -19,7 +19,7 @@ use leasehold_examples_common::{
     process::{self, print},
     store,
 };
-use leasehold_testkit::steps::PATIENCE;
+use leasehold_testkit::{process::Process, steps::PATIENCE};
 use rusqlite::Connection;
 use std::{
     path::{Path, PathBuf},
@@ -155,14 +155,14 @@ async fn pause_a_and_take_over(
     ttl: Duration,
     document: &Document,
 ) -> Result<(), BoxError> {
-    let mut a = process::start(|command| {
-        command.args(["--store", store, "--ttl", &humantime::format_duration(ttl).to_string()]);
-        command.args(["--lease", &document.lease, "--path"]).arg(&document.path);
-        command.args(document.fenced.then_some("--fenced"))
-    })?;
+    let mut command = process::command()?;
+    command.args(["--store", store, "--ttl", &humantime::format_duration(ttl).to_string()]);
+    command.args(["--lease", &document.lease, "--path"]).arg(&document.path);
+    command.args(document.fenced.then_some("--fenced"));
+    let mut a = Process::spawn_as_given(&mut command)?;
     let mut lines = a.stdout();
     print(lines.find("about to write", PATIENCE).await.ok_or("A did not get the lease")?);
-    process::pause(&a, store);
+    process::pause(a.id(), store)?;
     print("  A  is paused (SIGSTOP)");
 
     let work = async |term: Term| {

@@ -102,10 +102,9 @@ fn build(packages: &[&str]) -> Result<Vec<Binary>> {
     if packages.is_empty() {
         // Unit tests would compile each library a second time, for few tests.
         cargo.arg("--test=*");
-        // The files for a second build cost a sixth of the first. Whoever edits names a package.
-        if std::env::var_os("CARGO_INCREMENTAL").is_none() {
-            cargo.env("CARGO_INCREMENTAL", "0");
-        }
+    } else if std::env::var_os("CARGO_INCREMENTAL").is_none() {
+        // Whoever edits names a package.
+        cargo.env("CARGO_INCREMENTAL", "1");
     }
     let packages = if packages.is_empty() { &QUICK_PACKAGES } else { packages };
     step::announce(cargo.args(packages.iter().map(|package| format!("--package={package}"))));
