@@ -32,6 +32,7 @@ fn features() -> Result<Verdict> {
     cargo("clippy --locked --package leasehold --no-default-features --features async-trait -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features cluster -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features async-trait,cluster -- -D warnings")?;
+    cargo("test --locked --package leasehold --features async-trait,cluster --test it descendants::")?;
     // Apart, or one would hide a feature that the other lacks.
     cargo("clippy --locked --package leasehold-service --no-default-features -- -D warnings")?;
     for features in ["", " --features sqlite", " --features postgres"] {

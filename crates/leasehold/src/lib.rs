@@ -125,4 +125,4 @@ pub use presence::RosterEntry;
 pub use ractor;
 pub use stopped::Stopped;
 pub use term::{Notice, Term};
-pub use worker::{BoxError, WorkResult, Worker};
+pub use worker::{BoxError, Tree, WorkResult, Worker};

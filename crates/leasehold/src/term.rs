@@ -2,11 +2,12 @@
 //!
 //! A term is a claim and a work. `claim` has what belongs to the lease: the grant, the predecessor and the notes. `work` has what
 //! belongs to the user's code: its `children`, its `liveness`, the request to `quiesce`, and in an election, its `leadership`.
-//! `elected` ties the holds of a worker to it.
+//! `elected` ties the holds of a worker to it, and `forest` has the linked descendants of its actors.
 
 mod children;
 mod claim;
 mod elected;
+mod forest;
 mod interception;
 mod leadership;
 mod liveness;
@@ -18,6 +19,7 @@ mod work;
 
 pub(crate) use claim::{ClaimState, SemaphorePlace};
 pub(crate) use elected::{ElectedWorker, WorkerPhase};
+pub(crate) use forest::Role;
 pub(crate) use interception::Interceptor;
 pub use interception::{Gate, Intercepted};
 pub(crate) use leadership::{Leadership, WarmUpOutput};
@@ -45,13 +47,15 @@ use std::{fmt, sync::Arc, time::Duration};
 /// * [`Term::check`] fails as soon as the lease can no longer be trusted, even if nothing else has noticed that yet
 ///   (I4).
 /// * When the term is over, the worker is dropped at its next `.await`, together with what it started by
-///   [`Term::spawn`], [`Term::spawn_actor`] and [`Term::spawn_child`]. The lease is released after all of that has ended,
-///   and also after the calls of [`Term::spawn_blocking`] have returned (I6).
+///   [`Term::spawn`], [`Term::spawn_actor`] and [`Term::spawn_child`], and with the linked descendants of these actors and of
+///   the worker. The lease is released after all of that has ended, and also after the calls of [`Term::spawn_blocking`] have returned (I6).
 ///
 /// # Limits
 /// * Code that blocks its thread cannot be stopped from outside. It has to call [`Term::check`] itself.
 /// * What the worker starts in other ways outlives the term, and may write while the next holder works. Examples are
-///   `tokio::spawn`, `tokio::task::spawn_blocking` and `Actor::spawn_linked`.
+///   `tokio::spawn`, `tokio::task::spawn_blocking` and `Actor::spawn`.
+/// * A linked actor can escape if its parent ends within a second of starting it, and while it is in the `pre_start` of
+///   `spawn_linked_instant`.
 #[derive(Clone)]
 pub struct Term {
     pub(crate) claim: Arc<ClaimState>,
@@ -359,8 +363,8 @@ impl Term {
     }
 
     /// Starts an actor that belongs to the term. The actor runs on the worker's runtime. It is killed when the term
-    /// ends, and the lease is released after the actor has ended (I6). This call returns before the actor's
-    /// `pre_start` has run.
+    /// ends, and the lease is released after the actor and its linked descendants have ended (I6). This call returns before
+    /// the actor's `pre_start` has run.
     ///
     /// If the actor fails, or stops because a linked child of it has failed, the term ends as if the worker had failed. If the actor
     /// stops by itself, the term continues. So it does, with a warning, if `pre_start` fails. To handle failures yourself, use [`spawn_child`](Self::spawn_child).

@@ -1,7 +1,8 @@
 //! Workers: the code that runs while a lease is held.
 //!
 //! A worker is the renewer's child in the supervision tree. If the renewer ends for any reason, ractor ends the worker
-//! inside its lifecycle guard, with no mailbox in between (I5).
+//! inside its lifecycle guard, with no mailbox in between (I5). A worker with linked children is ended by the renewer's own
+//! guard instead, which walks its tree first.
 
 mod dependent;
 mod factory;
@@ -9,6 +10,7 @@ mod once;
 mod result;
 mod started;
 mod task;
+mod tree;
 mod watched;
 
 pub(crate) use dependent::DependentFactory;
@@ -18,10 +20,12 @@ pub(crate) use result::sealed::Sealed;
 pub use result::{BoxError, WorkResult};
 pub(crate) use started::LocalWorker;
 pub(crate) use task::{TaskFactory, Work};
+pub use tree::Tree;
+pub(crate) use tree::TreeFactory;
 
 use crate::term::Notice;
 
-/// An actor that runs while a lease is held.
+/// An actor that runs while a lease is held, and gets its [notices](Notice). Any other actor can run as a [`Tree`].
 ///
 /// The actor is spawned for each term, with its own [`Term`](crate::Term), and ends with the term. The actor can end
 /// the term by stopping itself (`myself.stop(None)`). Then the lease is released. `post_stop` does not run if the

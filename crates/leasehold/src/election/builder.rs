@@ -12,7 +12,9 @@ use crate::{
     observe::standing::Standings,
     stopped::WorstEnd,
     term::Term,
-    worker::{ActorFactory, DependentFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
+    worker::{
+        ActorFactory, DependentFactory, TaskFactory, Tree, TreeFactory, WorkResult, Worker, WorkerFactory,
+    },
 };
 use leasehold_core::{
     BoxFuture, LeaseName, NameError, TraceContext, campaign::Patience, handoff::Preference,
@@ -23,7 +25,7 @@ use tokio::sync::watch;
 
 /// An election before its start. Created by [`Node::election`].
 #[derive(Debug)]
-#[must_use = "an election campaigns only once `lead` or `lead_actor` is called"]
+#[must_use = "an election campaigns only once `lead`, `lead_actor` or `lead_tree` is called"]
 pub struct ElectionBuilder {
     pub(crate) node: Node,
     name: Result<LeaseName, NameError>,
@@ -138,6 +140,22 @@ impl ElectionBuilder {
         F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
         self.start(Arc::new(ActorFactory::new(Arc::new(make)))).await
+    }
+
+    /// Campaigns from now on, and runs any actor with its linked descendants whenever this replica leads. For each term, `make`
+    /// returns the [`Tree`].
+    ///
+    /// A handoff is done when the root's `post_start` has returned, and fails if its start fails. The term ends when the root
+    /// ends. In a handoff or a shutdown, the root is [asked to stop](Tree::stop_with). If the lease is lost, the whole tree is killed.
+    ///
+    /// # Errors
+    /// Like [`ElectionBuilder::lead`].
+    pub fn lead_tree<A, F>(self, make: F) -> impl Future<Output = Result<Election, ElectError>> + Send
+    where
+        A: Actor,
+        F: Fn(Term) -> Tree<A> + Send + Sync + 'static,
+    {
+        self.start(Arc::new(TreeFactory::new(Arc::new(make))))
     }
 
     /// Boxed, so that the actors are compiled once, and not in each crate that awaits this.

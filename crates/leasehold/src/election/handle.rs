@@ -97,8 +97,8 @@ impl Election {
         }
     }
 
-    /// The actor that [`lead_actor`](crate::ElectionBuilder::lead_actor) runs on this replica, from the end of its start
-    /// to the end of its term. `None` at other times, and if it does not take the messages of a `W`.
+    /// The actor that [`lead_actor`](crate::ElectionBuilder::lead_actor) or [`lead_tree`](crate::ElectionBuilder::lead_tree) runs on this
+    /// replica, from the end of its start to the end of its term. `None` at other times, and if it does not take the messages of a `W`.
     ///
     /// Each term has a new actor, and a message is lost if the term ends first. The crate `leasehold-service` reaches the
     /// actor on any replica, and loses no call in a handoff.

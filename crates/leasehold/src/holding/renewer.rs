@@ -1,7 +1,7 @@
 //! The renewer is responsible for a claim, and is the worker's parent.
 //!
 //! When the renewer ends, the lease is lost. Whatever ends it (a refusal, the deadline, a panic, a kill) also ends the worker,
-//! because ractor kills an actor's children inside its lifecycle guard (I5).
+//! because ractor kills an actor's children inside its lifecycle guard, and drops [`KillOnDrop`] (I5).
 //!
 //! The store client sends the renewals of all claims together. While they succeed, the renewer is not involved. It is notified when
 //! they fail, and when the term is over. In addition, it checks the clock about once per ttl: if the end of trust has passed without
@@ -148,13 +148,18 @@ impl Renewer {
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if the tree is killed.
                 spawn_on(&ctx.own, async move {
                     let not_started = join_actor(join).await;
+                    if not_started.is_some() {
+                        term.work.children.abort();
+                    } else if let Some(outcome) = term.work.children.unlinked_worker_outcome() {
+                        holder.call(RenewerNews::WorkerEnded(outcome));
+                    }
                     term.work.join().await;
                     holder.call(RenewerNews::WorkerJoined { not_started });
                 });
                 Some(notify)
             }
             Err(error) => {
-                self.guard.fill_with_none();
+                self.guard.fill(None);
                 holder.call(RenewerNews::WorkerJoined { not_started: Some(start_failure(&error)) });
                 None
             }

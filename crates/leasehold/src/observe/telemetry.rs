@@ -528,7 +528,15 @@ pub(crate) fn note_dropped(claim: &Claim, error: &dyn fmt::Display) {
 }
 
 pub(crate) fn notice_panicked(claim: &Claim) {
-    warn!(lease = %claim.name, fence = claim.fence.get(), "`Worker::notice` panicked; the worker missed a notice");
+    warn!(lease = %claim.name, fence = claim.fence.get(), "`Tree::stop_with` or `Worker::notice` panicked; the worker missed a notice");
+}
+
+pub(crate) fn descendant_interrupted(claim: &Claim, actor: &ractor::ActorCell) {
+    let actor = actor.get_name().unwrap_or_else(|| actor.get_id().to_string());
+    warn!(
+        lease = %claim.name, fence = claim.fence.get(), actor = %format_args!("{actor:.200}"),
+        "a linked actor was still stopping or draining when its term ended, and was killed"
+    );
 }
 
 pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: std::time::Duration) {

@@ -98,7 +98,7 @@ impl Actor for LockHolder {
             match factory.spawn_worker(term.clone(), me.get_cell(), &app) {
                 Ok(spawned) => spawned,
                 Err(error) => {
-                    self.kill_on_drop.fill_with_none();
+                    self.kill_on_drop.fill(None);
                     return Err(Box::new(error));
                 }
             };
@@ -110,6 +110,7 @@ impl Actor for LockHolder {
             if let Ok(Ok(worker)) = join.await {
                 let _ = worker.await;
             }
+            term.work.children.abort();
             term.work.join().await;
             let _ = end.send(true);
             let lost = give_back(prover).await;

@@ -24,7 +24,7 @@ use crate::{
     node::Node,
     presence::Share,
     term::Term,
-    worker::{WorkResult, Worker},
+    worker::{Tree, WorkResult, Worker},
 };
 use leasehold_core::{AttemptId, BoxFuture, LeaseName, NameSet, Scope, timing::MAX_TTL};
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
@@ -265,6 +265,25 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         self.start(Box::new(move |shard, election, setup| {
             let (make, shard) = (make.clone(), key(shard));
             Box::pin(election.lead_actor(move |term| make(shard.clone(), setup.apply(term))))
+        }))
+    }
+
+    /// Joins the group, and runs any actor with its linked descendants for each shard while this replica leads it, like
+    /// [`ElectionBuilder::lead_tree`].
+    ///
+    /// # Errors
+    /// Like [`lead`](Self::lead).
+    pub fn lead_tree<A, F>(self, make: F) -> impl Future<Output = Result<Shards<K>, ShardsError>> + Send
+    where
+        A: ractor::Actor,
+        F: Fn(K, Term) -> Tree<A> + Send + Sync + 'static,
+    {
+        let make = Arc::new(make);
+        let key = self.key;
+        self.start(Box::new(move |shard, election, setup| {
+            let make = make.clone();
+            let shard = key(shard);
+            Box::pin(election.lead_tree(move |term| make(shard.clone(), setup.apply(term))))
         }))
     }
 

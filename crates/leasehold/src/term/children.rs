@@ -2,7 +2,12 @@
 
 mod supervisor;
 
-use super::{elected::ElectedWorker, panic::panic_text, supervised::Supervised};
+use super::{
+    elected::ElectedWorker,
+    forest::{Forest, Kill, Role, Root},
+    panic::panic_text,
+    supervised::Supervised,
+};
 use crate::{
     observe::{
         event::WorkerOutcome,
@@ -58,6 +63,7 @@ struct Running {
     /// Who is told of the end of each child.
     on_end: HashMap<ActorId, Reply<WorkerOutcome>>,
     supervisor: Option<ActorCell>,
+    forest: Option<Arc<Forest>>,
     /// Each work that depends on this term has a receiver.
     dependents: Option<watch::Sender<()>>,
     /// Set if this work depends on another term.
@@ -157,7 +163,12 @@ impl Children {
             Some(renewer) if on_end.is_none() => renewer.clone(),
             _ => self.supervisor(&mut running)?,
         };
-        let mut actor = Supervised::new(actor, self.origin(), self.elected_worker());
+        let mut actor = Supervised::new(
+            actor,
+            self.root_in(&mut running, Role::Child),
+            self.origin(),
+            self.elected_worker(),
+        );
         if on_end.is_none() {
             let registry = registry.clone();
             actor = actor.on_failure(move |error| {
@@ -187,6 +198,37 @@ impl Children {
         Ok(actor)
     }
 
+    /// For an actor whose linked descendants end with the term.
+    pub(crate) fn root(&self, role: Role) -> Root {
+        self.root_in(&mut lock(&self.registry.running), role)
+    }
+
+    fn root_in(&self, running: &mut Running, role: Role) -> Root {
+        let new = || Forest::new(self.app.clone(), self.renewer.get().cloned(), running.is_closed);
+        Root::new(running.forest.get_or_insert_with(new).clone(), role)
+    }
+
+    fn forest(&self) -> Option<Arc<Forest>> {
+        lock(&self.registry.running).forest.clone()
+    }
+
+    /// Says whether the worker is asked to stop.
+    pub(crate) fn set_stopping(&self, is_stopping: bool) {
+        if let Some(forest) = self.forest() {
+            forest.set_stopping(is_stopping);
+        }
+    }
+
+    /// How the worker has ended, if it was not linked to the renewer.
+    pub(crate) fn unlinked_worker_outcome(&self) -> Option<WorkerOutcome> {
+        self.forest()?.worker_outcome()
+    }
+
+    /// A linked descendant that was killed while it stopped or drained.
+    pub(crate) fn interrupted_descendant(&self) -> Option<ActorCell> {
+        self.forest()?.interrupted()
+    }
+
     /// Starts the supervisor, unless it runs.
     fn supervisor(&self, running: &mut Running) -> Result<ActorCell, SpawnErr> {
         if let Some(supervisor) = &running.supervisor {
@@ -211,20 +253,31 @@ impl Children {
 
     /// Ends everything at its next `.await`, and prevents new starts.
     pub(crate) fn abort(&self) {
-        let mut running = lock(&self.registry.running);
-        running.is_closed = true;
-        running.tasks.abort_all();
-        running.actors.values().for_each(ActorCell::kill);
+        lock(&self.registry.running).close(Kill::All);
     }
 
-    /// Ends everything, and waits for it. Blocking calls cannot be ended, so this waits until they return.
+    /// Like [`abort`](Self::abort), but linked descendants that stop or drain go on. Returns whether there are any.
+    pub(crate) fn wind_down(&self) -> bool {
+        let mut running = lock(&self.registry.running);
+        running.close(Kill::Running);
+        running.forest.as_ref().is_some_and(|forest| forest.has_stopping())
+    }
+
+    /// [Winds down](Self::wind_down), and waits for everything. Blocking calls cannot be ended, so this waits until they return.
     pub(super) async fn join(&self) {
-        self.abort();
-        let closed = Running { is_closed: true, ..Running::default() };
-        let mut running = std::mem::replace(&mut *lock(&self.registry.running), closed);
+        let mut running = {
+            let mut running = lock(&self.registry.running);
+            running.close(Kill::Running);
+            let closed = Running { is_closed: true, forest: running.forest.clone(), ..Running::default() };
+            std::mem::replace(&mut *running, closed)
+        };
         while running.tasks.join_next().await.is_some() {}
         for actor in running.actors.values() {
             let _ = actor.wait(None).await;
+        }
+        if let Some(forest) = &running.forest {
+            // It is boxed, because each hold would have room for it.
+            Box::pin(forest.join()).await;
         }
         if let Some(dependents) = &running.dependents {
             dependents.closed().await;
@@ -241,6 +294,21 @@ impl Children {
     /// Takes the result of another term's [`add_dependent`](Self::add_dependent).
     pub(crate) fn keep_until_joined(&self, parent: watch::Receiver<()>) {
         lock(&self.registry.running).parent = Some(parent);
+    }
+}
+
+impl Running {
+    fn close(&mut self, which: Kill) {
+        self.is_closed = true;
+        self.tasks.abort_all();
+        if let Some(forest) = &self.forest {
+            let roots = self.actors.values().filter(|actor| Some(*actor) != self.supervisor.as_ref());
+            forest.kill(roots.cloned().collect(), which);
+        }
+        // It comes last, because its end detaches all trees below it.
+        if let Some(supervisor) = &self.supervisor {
+            supervisor.kill();
+        }
     }
 }
 

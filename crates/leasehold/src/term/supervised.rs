@@ -1,19 +1,24 @@
-//! Keeps the end of a linked child from passing for the success of its parent.
+//! Runs the hooks of a user's actor. It shows the term the actor's tree, and keeps the end of a linked child from passing for success.
 //!
 //! By default, ractor answers any end of a child by stopping the parent in order, which its own supervisor cannot tell from
 //! finished work. So an actor that stops because of a child ends here as that child has.
 
-use super::{elected::ElectedWorker, panic::panic_text};
+use super::{
+    elected::ElectedWorker,
+    forest::Root,
+    panic::{panic_message, panic_text},
+};
 use crate::{
-    observe::telemetry::Origin,
+    observe::{event::WorkerOutcome, telemetry::Origin},
     support::{reply::Callback, supervision::is_kill},
 };
 use futures_util::FutureExt;
 use leasehold_core::sync::lock;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
 use std::{
+    future::poll_fn,
     panic::AssertUnwindSafe,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, Mutex},
 };
 
@@ -22,6 +27,7 @@ type Outcome<T = ()> = Result<T, ActorProcessingErr>;
 /// A user's actor, with the same messages and state.
 pub(crate) struct Supervised<A> {
     actor: A,
+    root: Root,
     /// The origin of the spans of its start.
     start: Origin,
     /// The origin of its later spans.
@@ -41,9 +47,10 @@ enum Cause {
 }
 
 impl<A> Supervised<A> {
-    pub(crate) fn new(actor: A, origin: &Origin, elected_worker: Option<ElectedWorker>) -> Self {
+    pub(crate) fn new(actor: A, root: Root, origin: &Origin, elected_worker: Option<ElectedWorker>) -> Self {
         Self {
             actor,
+            root,
             start: origin.or_here(),
             origin: origin.clone(),
             elected_worker,
@@ -63,15 +70,31 @@ impl<A> Supervised<A> {
         Self { on_doubt: Some(Callback::new(move |()| report())), ..self }
     }
 
+    fn watch_links<F: Future>(&self, mut hook: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
+        poll_fn(move |context| {
+            let polled = hook.as_mut().poll(context);
+            self.root.on_polled();
+            polled
+        })
+    }
+
+    fn on_failed(&self, outcome: Arc<str>, report: Arc<str>) {
+        self.root.on_end(WorkerOutcome::Failed(outcome));
+        if let Some(on_failure) = &self.on_failure {
+            on_failure.call(report);
+        }
+    }
+
     async fn run_hook<F: Future<Output = Outcome>>(&self, hook: impl FnOnce() -> F) -> Outcome {
         let hook = pin!(AssertUnwindSafe(async { hook().await }).catch_unwind());
-        let ended = ElectedWorker::scope(self.elected_worker.clone(), self.origin.poll(hook)).await;
-        if let Some(report) = &self.on_failure {
-            match &ended {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => report.call(error.to_string().into()),
-                Err(panic) => report.call(panic_text("it", &**panic)),
-            }
+        let running = self.root.begin_hook();
+        let ended =
+            ElectedWorker::scope(self.elected_worker.clone(), self.origin.poll(self.watch_links(hook))).await;
+        running.finish();
+        match &ended {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => self.on_failed(error.to_string().into(), error.to_string().into()),
+            Err(panic) => self.on_failed(panic_message(&**panic).into(), panic_text("it", &**panic)),
         }
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
@@ -84,15 +107,27 @@ impl<A: Actor> Actor for Supervised<A> {
     type Arguments = A::Arguments;
 
     async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> Outcome<A::State> {
+        if !self.root.on_pre_start(me.get_cell()) {
+            return Err("its term ended first".into());
+        }
         let start = pin!(self.actor.pre_start(me, args));
-        ElectedWorker::scope(self.elected_worker.clone(), self.start.poll(start)).await
+        let running = self.root.begin_hook();
+        let state =
+            ElectedWorker::scope(self.elected_worker.clone(), self.start.poll(self.watch_links(start)))
+                .await?;
+        running.finish();
+        self.root.record();
+        Ok(state)
     }
 
     async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+        // ractor has linked the actor to the renewer only now.
+        self.root.record();
         self.start.poll(pin!(self.run_hook(move || self.actor.post_start(me, state)))).await
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+        self.root.on_post_stop();
         let cause = lock(&self.cause).take();
         self.run_hook(move || async move {
             self.actor.post_stop(me.clone(), state).await?;
@@ -107,7 +142,9 @@ impl<A: Actor> Actor for Supervised<A> {
             }
             Ok(())
         })
-        .await
+        .await?;
+        self.root.on_end(WorkerOutcome::Finished);
+        Ok(())
     }
 
     async fn handle(&self, me: ActorRef<A::Msg>, message: A::Msg, state: &mut A::State) -> Outcome {
@@ -136,6 +173,9 @@ impl<A: Actor> Actor for Supervised<A> {
                 *lock(&self.cause) = None;
             }
             return Ok(());
+        }
+        if let SupervisionEvent::ActorStarted(child) = &event {
+            self.root.on_child_started(child);
         }
         let cause = match &event {
             SupervisionEvent::ActorFailed(_, error) => Some(Cause::Failed(error.to_string())),

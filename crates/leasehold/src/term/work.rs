@@ -86,7 +86,8 @@ impl WorkState {
         lock(&self.end).unwrap_or_default()
     }
 
-    /// Ends what a worker that has ended has left behind, and waits for that.
+    /// Ends what a worker that has ended has left behind, and waits for that. Linked descendants that stop or drain go on
+    /// until somebody calls [`Children::abort`].
     pub(crate) async fn join(&self) {
         self.set_phase(WorkerPhase::Ended);
         self.children.join().await;

@@ -1,9 +1,13 @@
 //! Starts workers without exposing their types to the rest of the crate.
 
-use super::{LocalWorker, Notice, Worker, started::Startup, watched::WatchedWorker};
+use super::{
+    LocalWorker, Notice, Worker,
+    started::Startup,
+    watched::{Start, supervised_worker},
+};
 use crate::{
     support::{reply::Callback, supervision::StartTask},
-    term::{Supervised, Term},
+    term::{Role, Term},
 };
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
 use std::sync::Arc;
@@ -27,7 +31,8 @@ pub(crate) trait WorkerFactory: Send + Sync + 'static {
 }
 
 pub(crate) struct SpawnedWorker {
-    pub(crate) cell: ActorCell,
+    /// `None` if it is not the renewer's child. It then ends with the term's children.
+    pub(crate) cell: Option<ActorCell>,
     pub(crate) join: StartTask,
     pub(crate) notify: Callback<Notice>,
 }
@@ -59,20 +64,19 @@ impl<W: Worker> ActorFactory<W> {
 
 impl<W: Worker> WorkerFactory for ActorFactory<W> {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
-        if let Some(leadership) = term.work.leadership() {
-            leadership.set_actor_starting(true);
-        }
         let startup = Startup::new(&term, self.local.clone());
-        let work = term.work.clone();
-        let worker = WatchedWorker::new(term.clone(), startup.clone());
-        let children = &term.work.children;
-        let worker = Supervised::new(worker, children.origin(), children.elected_worker())
-            .on_doubt(move || work.doubt_end());
+        let worker = supervised_worker(&term, startup.clone(), Role::Worker);
         let make = self.make.clone();
         let given = term.clone();
-        let (actor, join) = start(worker, Box::new(move || make(given)), renewer, app)?;
-        let cell = actor.get_cell();
-        let notify = move |notice| startup.notify::<W>(&term, &actor, notice);
+        let on_notice = Box::new(|actor: ActorCell, notice| {
+            if let Some(message) = W::wanted_notice(notice) {
+                let _ = actor.send_message(message);
+            }
+        });
+        let (actor, join) =
+            start(worker, Start { make: Box::new(move || make(given)), on_notice }, renewer, app)?;
+        let cell = Some(actor.get_cell());
+        let notify = move |notice| startup.notify(&term, notice);
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })
     }
 

@@ -1,6 +1,6 @@
 //! Delivers notices to a worker actor, and makes the actor known once it can take messages.
 
-use super::{Notice, Worker};
+use super::Notice;
 use crate::{
     observe::telemetry::{self, Origin},
     term::Term,
@@ -10,7 +10,7 @@ use ractor::{ActorCell, ActorRef, ActorStatus, Message};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicU8, Ordering},
     },
 };
@@ -28,20 +28,33 @@ impl LocalWorker {
     }
 }
 
+/// Passes a notice to an actor. It runs code of the user.
+pub(super) type OnNotice = Box<dyn Fn(ActorCell, Notice) + Send + Sync>;
+
 /// Counts the steps of a start, which happen in either order: `post_start` returns, and `Inherited` is sent.
 pub(super) struct Startup {
     steps: AtomicU8,
     local: LocalWorker,
     /// Notices wait here until the actor is made, because only then is it known whether they are intercepted.
     early: Mutex<Option<Vec<(Notice, Span)>>>,
+    actor: OnceLock<(ActorCell, OnNotice)>,
     /// Set from a `Quiesce` until a `Resume`.
     stopping: Mutex<Option<Origin>>,
 }
 
 impl Startup {
     pub(super) fn new(term: &Term, local: LocalWorker) -> Arc<Self> {
+        if let Some(leadership) = term.work.leadership() {
+            leadership.set_actor_starting(true);
+        }
         let steps = AtomicU8::new(1 + u8::from(term.claim.inherited.is_some()));
-        Arc::new(Self { steps, local, early: Mutex::new(Some(Vec::new())), stopping: Mutex::default() })
+        Arc::new(Self {
+            steps,
+            local,
+            early: Mutex::new(Some(Vec::new())),
+            actor: OnceLock::new(),
+            stopping: Mutex::default(),
+        })
     }
 
     /// For the spans of `post_stop`, where many actors save their state.
@@ -49,15 +62,16 @@ impl Startup {
         lock(&self.stopping).take().unwrap_or_else(|| term.work.children.origin().clone())
     }
 
-    pub(super) fn notify<W: Worker>(&self, term: &Term, actor: &ActorRef<W::Msg>, notice: Notice) {
+    pub(super) fn notify(&self, term: &Term, notice: Notice) {
         if let Some(early) = &mut *lock(&self.early) {
             return early.push((notice, Span::current()));
         }
-        self.deliver::<W>(term, actor, notice);
+        self.deliver(term, notice);
     }
 
     /// The actor was made, and gets the notices that have waited for that.
-    pub(super) fn on_created<W: Worker>(&self, term: &Term, actor: &ActorRef<W::Msg>) {
+    pub(super) fn on_created(&self, term: &Term, actor: ActorCell, on_notice: OnNotice) {
+        let _ = self.actor.set((actor, on_notice));
         loop {
             // `Worker::notice` must not run under a lock that the renewer takes. Later notices queue up meanwhile.
             let mut early = lock(&self.early);
@@ -65,12 +79,13 @@ impl Startup {
             *early = Some(Vec::new());
             drop(early);
             for (notice, span) in notices {
-                span.in_scope(|| self.deliver::<W>(term, actor, notice));
+                span.in_scope(|| self.deliver(term, notice));
             }
         }
     }
 
-    fn deliver<W: Worker>(&self, term: &Term, actor: &ActorRef<W::Msg>, notice: Notice) {
+    fn deliver(&self, term: &Term, notice: Notice) {
+        let (actor, on_notice) = self.actor.get().expect("earlier notices wait");
         let is_inherited = matches!(notice, Notice::Inherited { .. });
         match notice {
             Notice::Quiesce { .. } => *lock(&self.stopping) = Some(term.work.children.origin().or_here()),
@@ -81,13 +96,11 @@ impl Startup {
             && let Some(interceptor) = term.interceptor()
         {
             interceptor.on_notice(notice);
-        } else if let Ok(msg) = catch_unwind(AssertUnwindSafe(|| W::wanted_notice(notice))) {
-            let _ = msg.map(|msg| actor.cast(msg));
-        } else {
+        } else if catch_unwind(AssertUnwindSafe(|| on_notice(actor.clone(), notice))).is_err() {
             telemetry::notice_panicked(term.claim.grant.claim());
         }
         if is_inherited {
-            self.step(term, actor.get_cell());
+            self.step(term, actor.clone());
         }
     }
 

@@ -37,7 +37,7 @@ impl WorkerFactory for TaskFactory {
             leadership.on_started.call(());
         }
         let notify = Callback::new(move |notice| term.work.quiesce.on_notice(notice));
-        Ok(SpawnedWorker { cell: actor.get_cell(), join, notify })
+        Ok(SpawnedWorker { cell: Some(actor.get_cell()), join, notify })
     }
 }
 

@@ -1,9 +1,9 @@
 //! A worker actor whose progress is observed: it makes progress with each finished message.
 
-use super::{Worker, started::Startup};
+use super::started::{OnNotice, Startup};
 use crate::{
     observe::telemetry,
-    term::{Term, panic_text},
+    term::{Role, Supervised, Term, panic_text},
 };
 use futures_util::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -24,11 +24,25 @@ pub(super) struct WatchedWorker<W> {
     startup: Arc<Startup>,
 }
 
-impl<W> WatchedWorker<W> {
-    pub(super) const fn new(term: Term, startup: Arc<Startup>) -> Self {
-        Self { worker: OnceLock::new(), term, startup }
-    }
+pub(super) struct Start<W: Actor> {
+    /// Called in `pre_start`, so that it runs on the worker's runtime, and cannot block renewals.
+    pub(super) make: Box<dyn FnOnce() -> (W, W::Arguments) + Send>,
+    pub(super) on_notice: OnNotice,
+}
 
+pub(super) fn supervised_worker<W>(
+    term: &Term,
+    startup: Arc<Startup>,
+    role: Role,
+) -> Supervised<WatchedWorker<W>> {
+    let worker = WatchedWorker { worker: OnceLock::new(), term: term.clone(), startup };
+    let work = term.work.clone();
+    let children = &term.work.children;
+    Supervised::new(worker, children.root(role), children.origin(), children.elected_worker())
+        .on_doubt(move || work.doubt_end())
+}
+
+impl<W> WatchedWorker<W> {
     fn worker(&self) -> &W {
         self.worker.get().expect("made in `pre_start`")
     }
@@ -62,22 +76,21 @@ impl<W> WatchedWorker<W> {
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
-impl<W: Worker> Actor for WatchedWorker<W> {
+impl<W: Actor> Actor for WatchedWorker<W> {
     type Msg = W::Msg;
     type State = W::State;
-    /// Called in `pre_start`, so that it runs on the worker's runtime, and cannot block renewals.
-    type Arguments = Box<dyn FnOnce() -> (W, W::Arguments) + Send>;
+    type Arguments = Start<W>;
 
     async fn pre_start(
         &self,
         me: ActorRef<W::Msg>,
-        make: Self::Arguments,
+        Start { make, on_notice }: Start<W>,
     ) -> Result<W::State, ActorProcessingErr> {
         self.term.work.begin();
         let (worker, args) =
             self.run_start_step("the closure that makes the worker", async { Ok(make()) }).await?;
         let worker = self.worker.get_or_init(|| worker);
-        self.startup.on_created::<W>(&self.term, &me);
+        self.startup.on_created(&self.term, me.get_cell(), on_notice);
         self.run_start_step("`pre_start`", worker.pre_start(me, args)).await
     }
 

@@ -5,6 +5,7 @@
 mod access;
 mod blocking;
 mod clockwork;
+mod descendants;
 mod elections;
 mod fenced;
 mod handoffs;

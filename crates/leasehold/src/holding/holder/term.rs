@@ -75,6 +75,8 @@ struct HeldWorker {
     /// Set once the process is known to stop by then.
     deadline: Option<Moment>,
     outcome: Option<WorkerOutcome>,
+    /// Whether it has finished, and linked descendants still stop. For the state machine, it ends with the last of them.
+    is_winding_down: bool,
 }
 
 /// The request to end the term.
@@ -208,6 +210,7 @@ impl HeldTerm {
                 RenewerNews::LastCall { within } => self.last_call(within),
             },
             HolderMsg::TaskPanicked { message } => self.task_panicked(message),
+            HolderMsg::Resumed if self.worker.is_winding_down => {}
             HolderMsg::Resumed => self.step(Event::Resumed),
             HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
             HolderMsg::Leave { within, by, reason, trace } => self.leave(within, by, reason, trace),
@@ -422,7 +425,9 @@ impl HeldTerm {
                 self.event(Happening::Quiescing { by: asked.by.clone(), reason: asked.reason.clone() });
             }
         }
+        self.term.work.children.set_stopping(true);
         if let Some(notify) = &self.worker.notify
+            && !self.worker.is_winding_down
             && !within.is_zero()
         {
             // A year is as good as no limit, and an `Instant` can hold it.
@@ -442,6 +447,10 @@ impl HeldTerm {
     }
 
     fn resume(&mut self) -> Option<Event> {
+        if self.worker.is_winding_down {
+            return None;
+        }
+        self.term.work.children.set_stopping(false);
         self.worker.stopping = None;
         self.worker.note = None;
         self.term.work.quiesce.halfway().send_replace(None);
@@ -461,7 +470,7 @@ impl HeldTerm {
 
     fn kill_worker(&mut self) {
         self.worker.stopping.get_or_insert_with(|| self.ctx.now());
-        if self.worker.outcome.is_none() {
+        if self.worker.outcome.is_none() || self.worker.is_winding_down {
             // The worker's time or its term is over, so the kill breaks no promise (I4).
             self.term.claim.grant.end(self.expected_cause());
         }
@@ -495,7 +504,22 @@ impl HeldTerm {
             self.record_end(cause);
             self.step(Event::Lost);
         }
-        self.step(Event::WorkerEnded);
+        let is_orderly =
+            self.worker.outcome == Some(WorkerOutcome::Finished) && self.end.phase() <= Phase::Quiescing;
+        if is_orderly && self.term.work.children.wind_down() {
+            self.wind_down();
+        } else {
+            self.step(Event::WorkerEnded);
+        }
+    }
+
+    /// Gives the linked descendants that stop or drain the rest of the worker's time, or a ttl if it was not asked to stop.
+    fn wind_down(&mut self) {
+        self.worker.is_winding_down = true;
+        self.emit_ending();
+        if self.end.phase() == Phase::Working {
+            self.step(Event::Leave { within: self.settings.timing.ttl() });
+        }
     }
 
     /// Without this task, the work of the term is incomplete, so the term ends as if the worker itself had panicked.
@@ -507,6 +531,9 @@ impl HeldTerm {
     }
 
     fn worker_joined(&mut self, not_started: Option<Arc<str>>) {
+        if std::mem::take(&mut self.worker.is_winding_down) {
+            self.step(Event::WorkerEnded);
+        }
         if let Some(reason) = not_started {
             self.worker.outcome.get_or_insert(WorkerOutcome::NotStarted(reason));
             // The worker's parent will not report its end.
@@ -555,6 +582,12 @@ impl HeldTerm {
         let cause = self.expected_cause();
         if cause == LostCause::LastCall {
             self.record_end(LostCause::LastCall);
+        }
+        if let Some(actor) = self.term.work.children.interrupted_descendant() {
+            telemetry::descendant_interrupted(self.claim(), &actor);
+            if self.worker.outcome == Some(WorkerOutcome::Finished) {
+                self.worker.outcome = Some(WorkerOutcome::Killed);
+            }
         }
         let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
         let work = if outcome == WorkerOutcome::Finished { self.term.work.end() } else { outcome.end() };

@@ -39,7 +39,7 @@ impl WorkerCell {
 /// Kills the worker when it is dropped.
 ///
 /// ractor kills an actor's children with it. But a child is linked only after its `pre_start`, and a stopping child is
-/// not killed. This guard covers both cases.
+/// not killed. This guard covers both cases, and a worker that is unlinked because it has a tree.
 pub(crate) struct KillOnDrop {
     slot: Arc<WorkerCell>,
     term: Term,
@@ -54,12 +54,8 @@ impl KillOnDrop {
         matches!(self.slot.0.get(), Some(Some(worker)) if worker.get_id() == actor.get_id())
     }
 
-    pub(crate) fn fill(&self, worker: ActorCell) {
-        let _ = self.slot.0.set(Some(worker));
-    }
-
-    pub(crate) fn fill_with_none(&self) {
-        self.slot.fill_with_none();
+    pub(crate) fn fill(&self, worker: Option<ActorCell>) {
+        let _ = self.slot.0.set(worker);
     }
 }
 

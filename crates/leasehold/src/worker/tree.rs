@@ -1,0 +1,136 @@
+//! Any actor as a worker, with the tree below it.
+
+use super::{
+    LocalWorker, SpawnedWorker, WorkerFactory,
+    started::Startup,
+    watched::{Start, supervised_worker},
+};
+use crate::{
+    support::reply::Callback,
+    term::{ElectedWorker, Notice, Role, Term, panic_text},
+};
+use futures_util::FutureExt;
+use leasehold_core::{BoxFuture, sync::lock};
+use ractor::{Actor, ActorCell, ActorName, ActorRef, SpawnErr};
+use std::{
+    fmt,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{Arc, Mutex},
+};
+use tokio::{runtime::Handle, task::JoinHandle};
+
+/// The root of a supervision tree, for [`lead_tree`](crate::ElectionBuilder::lead_tree). It can be any actor, also a `Factory`
+/// or the supervisor of another crate.
+///
+/// ```
+/// # use leasehold::{BoxError, Node, Tree, ractor::Actor};
+/// # async fn elect<Indexer: Actor<Arguments = u32> + Default>(node: Node) -> Result<(), BoxError> {
+/// // In place of `Actor::spawn(Some("indexer".into()), Indexer::default(), 8)`:
+/// let election = node.election("index").lead_tree(|_term| Tree::new(Indexer::default(), 8).named("indexer")).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "a tree is started only by `lead_tree`"]
+pub struct Tree<A: Actor> {
+    root: A,
+    args: A::Arguments,
+    name: Option<ActorName>,
+    stop: Box<dyn FnOnce(ActorRef<A::Msg>) + Send>,
+}
+
+impl<A: Actor> Tree<A> {
+    /// Takes what `Actor::spawn` takes: the actor, and the arguments of its `pre_start`.
+    pub fn new(root: A, args: A::Arguments) -> Self {
+        Self { root, args, name: None, stop: Box::new(|root| root.stop(None)) }
+    }
+
+    /// Registers the root under this name in ractor's registry, for the time of its term. Default: no name.
+    ///
+    /// The registry is shared by the whole process, so each shard needs a name of its own. If the name is taken, the start fails.
+    pub fn named(mut self, name: impl Into<ActorName>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Sets how the root is asked to stop, for example by a message or by `drain`. Default: `root.stop(None)`.
+    ///
+    /// `stop` is called at most once, and must not block. A root that has not ended when its time is over is killed.
+    pub fn stop_with(mut self, stop: impl FnOnce(ActorRef<A::Msg>) + Send + 'static) -> Self {
+        self.stop = Box::new(stop);
+        self
+    }
+}
+
+impl<A: Actor> fmt::Debug for Tree<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tree").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+type MakeTree<A> = dyn Fn(Term) -> Tree<A> + Send + Sync;
+
+/// Starts a tree for each term.
+pub(crate) struct TreeFactory<A: Actor> {
+    make: Arc<MakeTree<A>>,
+    local: LocalWorker,
+}
+
+impl<A: Actor> TreeFactory<A> {
+    pub(crate) fn new(make: Arc<MakeTree<A>>) -> Self {
+        Self { make, local: LocalWorker::default() }
+    }
+}
+
+impl<A: Actor> WorkerFactory for TreeFactory<A> {
+    /// The root is spawned by a task, because its name comes from the user's closure, which must not run in the renewer.
+    fn spawn_worker(&self, term: Term, _: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+        let startup = Startup::new(&term, self.local.clone());
+        let start: BoxFuture<'static, _> = Box::pin(start(self.make.clone(), term.clone(), startup.clone()));
+        let notify = Callback::new(move |notice| startup.notify(&term, notice));
+        Ok(SpawnedWorker { cell: None, join: app.spawn(start), notify })
+    }
+
+    fn has_start(&self) -> bool {
+        true
+    }
+
+    fn local_worker(&self) -> Option<LocalWorker> {
+        Some(self.local.clone())
+    }
+}
+
+async fn start<A: Actor>(
+    make: Arc<MakeTree<A>>,
+    term: Term,
+    startup: Arc<Startup>,
+) -> Result<JoinHandle<()>, SpawnErr> {
+    term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
+    let Tree { root, args, name, stop } = make_tree(&*make, &term).await?;
+    let stop = Mutex::new(Some(stop));
+    let work = term.work.clone();
+    let on_notice = Box::new(move |root: ActorCell, notice| {
+        if let Notice::Quiesce { .. } = notice {
+            work.quiesce.on_notice(notice);
+            let stop = lock(&stop).take();
+            if let Some(stop) = stop {
+                stop(root.into());
+            }
+        }
+    });
+    let start = Start { make: Box::new(|| (root, args)), on_notice };
+    let worker = supervised_worker(&term, startup, Role::UnlinkedWorker);
+    Ok(Actor::spawn(name, worker, start).await?.1)
+}
+
+/// Calls the closure as a part of the term's work.
+async fn make_tree<A: Actor>(make: &MakeTree<A>, term: &Term) -> Result<Tree<A>, SpawnErr> {
+    term.work.begin();
+    let children = &term.work.children;
+    let origin = children.origin().or_parent(term.start_trace().clone());
+    let made = pin!(ElectedWorker::scope(children.elected_worker(), async { make(term.clone()) }));
+    let made = term.work.liveness.watch(AssertUnwindSafe(origin.poll(made)).catch_unwind()).await;
+    made.map_err(|panic| {
+        SpawnErr::StartupFailed((*panic_text("the closure that makes the tree", &*panic)).into())
+    })
+}

@@ -1,0 +1,82 @@
+//! `lead_tree`: the start, the name and the stop of a root.
+
+use super::plain::{Plain, stop_for};
+use crate::actors::stage::{MS, SECOND, Stage, TTL, leader_on, leads, rests};
+use leasehold::{
+    Election, Node, Stopped, Tree,
+    handoff::{Ending, To, Vacated},
+    observe::WorkerOutcome,
+};
+use ractor::Actor;
+use tokio::time::sleep;
+
+pub(super) async fn elect(node: &Node, plain: &Plain, levels: u8) -> Election {
+    let plain = plain.clone();
+    node.election("l").lead_tree(move |_| Tree::new(plain.clone(), levels)).await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+#[expect(clippy::disallowed_methods, reason = "users look their actors up")]
+async fn a_root_has_its_name_in_each_term() {
+    let stage = Stage::new();
+    let nodes = [stage.node("a").await, stage.node("b").await];
+    let mut elections = Vec::new();
+    for node in &nodes {
+        let tree = |_| Tree::new(Plain::default(), 2).named("passed on");
+        elections.push(node.election("l").lead_tree(tree).await.unwrap());
+        leads(&elections[0]).await;
+    }
+    for leader in elections.iter().cycle().take(4) {
+        sleep(TTL).await;
+        assert_eq!(
+            ractor::registry::where_is("passed on"),
+            Some(leader.worker::<Plain>().unwrap().get_cell())
+        );
+        let handover = leader.hand_off(To::Anyone, TTL, "a test").await.unwrap();
+        assert!(matches!(handover.ending, Ending::Done { .. }), "{handover:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_start_fails_the_handoff() {
+    let (_rival, _) = Actor::spawn(Some("taken".into()), Plain::default(), 0).await.unwrap();
+    for cause in ["pre_start", "post_start", "closure", "taken"] {
+        let stage = Stage::new();
+        let a = stage.node("a").await;
+        let b = stage.node("b").await;
+        let leader = leader_on(&a).await;
+        let tree = move |_| {
+            assert_ne!(cause, "closure");
+            Tree::new(Plain { fails_in: Some(cause), ..Plain::default() }, 0).named(cause)
+        };
+        let successor = b.election("l").lead_tree(tree).await.unwrap();
+        sleep(SECOND).await;
+        let (handover, outcome) = tokio::join!(leader.hand_off(To::Anyone, TTL, "a test"), rests(&successor));
+        assert!(matches!(handover.unwrap().ending, Ending::Released(Vacated::NotStarted)), "{cause}");
+        let Some(WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why)) = outcome else {
+            panic!("{outcome:?}")
+        };
+        assert!(why.contains(cause), "{why}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_is_stopped_in_the_way_that_the_user_has_chosen() {
+    for (obeys, stopped, writes) in [(true, Stopped::Clean, 10), (false, Stopped::Interrupted, 0)] {
+        let node = Stage::new().node("a").await;
+        let plain = Plain::default();
+        let root = plain.clone();
+        let tree = move |_| {
+            Tree::new(root.clone(), 1).stop_with(move |root| {
+                if obeys {
+                    stop_for(&root, SECOND)
+                }
+            })
+        };
+        let election = node.election("l").lead_tree(tree).await.unwrap();
+        leads(&election).await;
+        sleep(MS).await;
+        assert_eq!(election.stop(TTL).await, stopped);
+        assert_eq!(plain.writes().len(), writes);
+    }
+}
