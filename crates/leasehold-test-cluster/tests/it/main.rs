@@ -40,6 +40,7 @@ mod sharers;
 mod stack;
 mod support;
 mod traces;
+mod trees;
 
 use std::time::Duration;
 
