@@ -72,6 +72,18 @@ async fn the_actor_of_an_election_moves_to_the_other_replica() {
 }
 
 #[tokio::test]
+async fn a_plain_tree_flushes_and_moves_to_the_other_replica() {
+    let (first, second) = succession("supervision_tree", "reading prices").await;
+    for output in [first, second] {
+        assert_eq!(
+            numbers(&output, "flushed").iter().sum::<u64>(),
+            values(&output, "reading").len() as u64,
+            "{output}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_handoff_neither_skips_nor_repeats_an_offset() {
     let (first, second) = succession("handoff", "delivering").await;
     let offsets = numbers(&(first + &second), "delivering");
