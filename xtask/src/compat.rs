@@ -10,7 +10,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use release::{LAST, OLDEST_IN_A_FLEET, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES};
+use release::{
+    LAST, OLDEST_IN_A_FLEET, Release, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS,
+};
+
+const WITHOUT_SHARERS_VARIABLE: &str = "LEASEHOLD_RELEASED_427325E";
 
 /// The step `api` of `check`, once the documentation is built.
 pub(crate) fn api() -> Result<()> {
@@ -31,14 +35,13 @@ pub(crate) fn semver() -> Result<&'static str> {
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     for (variable, release) in [
         ("LEASEHOLD_RELEASED", LAST),
+        (WITHOUT_SHARERS_VARIABLE, WITHOUT_SHARERS),
         ("LEASEHOLD_RELEASED_DD4909C", WITH_PACKS),
         ("LEASEHOLD_RELEASED_7C64444", WITHOUT_HISTORIES),
         ("LEASEHOLD_RELEASED_DCC7307", WITHOUT_MESSAGES),
         ("LEASEHOLD_RELEASED_393A635", OLDEST_IN_A_FLEET),
     ] {
-        if std::env::var_os(variable).is_none() && release.is_in_history() {
-            tests.env(variable, release.program()?);
-        }
+        provide(tests, variable, &release)?;
     }
     Ok(())
 }
@@ -54,10 +57,14 @@ pub(crate) fn released_benchmarks(build: &[&str]) -> Result<PathBuf> {
     Ok(products)
 }
 
-/// Like [`provide_releases`], for tests that need only the last one.
-pub(crate) fn provide_last_release(tests: &mut Command) -> Result<()> {
-    if std::env::var_os("LEASEHOLD_RELEASED").is_none() && LAST.is_in_history() {
-        tests.env("LEASEHOLD_RELEASED", LAST.program()?);
+/// Like [`provide_releases`], for tests that need only a writer that knows no sharers.
+pub(crate) fn provide_release_without_sharers(tests: &mut Command) -> Result<()> {
+    provide(tests, WITHOUT_SHARERS_VARIABLE, &WITHOUT_SHARERS)
+}
+
+fn provide(tests: &mut Command, variable: &str, release: &Release) -> Result<()> {
+    if std::env::var_os(variable).is_none() && release.is_in_history() {
+        tests.env(variable, release.program()?);
     }
     Ok(())
 }

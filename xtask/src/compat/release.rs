@@ -35,9 +35,15 @@ const CHANGES: (&str, &str) = (
 );
 
 pub(super) const LAST: Release = Release {
-    commit: "427325e3136540d36f13d85669c61b774f6b3d36",
+    commit: "cdfd79851e7488d351532fbaa75e90548fbbe763",
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
+};
+/// The last release that knows no shared terms, loads or invitations, and whose groups do not try to reach one that replaces them.
+pub(super) const WITHOUT_SHARERS: Release = Release {
+    commit: "427325e3136540d36f13d85669c61b774f6b3d36",
+    targets: "--bin=leasehold --example=entities --example=changes",
+    added: &[ENTITIES, CHANGES],
 };
 /// Only its replicas pack receipts on PostgreSQL, and mark the ids of their calls.
 pub(super) const WITH_PACKS: Release = Release {

@@ -5,7 +5,7 @@ use crate::{
     launch::{JOB, Running, json_lines, leasehold, output, program, with_env_of},
 };
 use leasehold_testkit::steps::blocking_eventually;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -16,6 +16,14 @@ use std::{
 const LEADS: &str = r#"trap 'echo "from $LEASEHOLD_REPLICA" >"$LEASEHOLD_NOTE_OUT"; exit 0' TERM
     echo $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR $(cat "${LEASEHOLD_NOTE_IN-/dev/null}")
     while :; do sleep 0.05; done"#;
+
+/// The latest of the features that a release has.
+#[derive(Clone, Copy)]
+enum Features {
+    Schedules,
+    GroupsAndSemaphores,
+    SharedTerms,
+}
 
 struct Host<'a> {
     name: &'static str,
@@ -148,7 +156,7 @@ fn share_a_group(first: &Host<'_>, second: &Host<'_>) {
     on_second.stop();
 }
 
-/// Members of the two programs replace each other, and are then rolled back to the election that their shards replace.
+/// Members of 0.1.7 and of this version replace each other, and are then rolled back to the election that their shards replace.
 fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
     let log = tempfile::NamedTempFile::new().unwrap();
     let start = |host: &Host<'_>, line| {
@@ -195,6 +203,45 @@ fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
     assert_eq!(fs::read_to_string(log.path()).unwrap(), expected.concat());
 }
 
+/// Members of both programs share the lease that their shards replace. Its election leads only when both have stopped.
+fn share_a_replaced_lease(first: &Host<'_>, second: &Host<'_>) {
+    let name = format!("former-of-{}", first.name);
+    let member = format!("elect {name} --shards=2 --settle=1ms --replacing-lease");
+    let mut on_first = first.start(&member, LEADS);
+    leads(&on_first, 0, "none");
+    leads(&on_first, 0, "none");
+    let mut on_second = second.start(&member, LEADS);
+    let handed_off = format!("handed-off from {}", first.name);
+    leads(&on_second, 0, &handed_off);
+    on_first.stop();
+    leads(&on_second, 0, &handed_off);
+    first.exits(75, &format!("run {name} --try -- true"));
+    on_second.stop();
+    let mut single = first.start(&format!("elect {name}"), LEADS);
+    leads(&single, 0, "released");
+    single.stop();
+}
+
+/// `second` joins the shared term of `first`, and ends it. A writer of `first` waits for that, and keeps later sharers out.
+fn share_a_term(first: &Host<'_>, second: &Host<'_>) {
+    const PRINTS_TOKEN: &str = "trap 'exit 0' TERM; echo $LEASEHOLD_FENCE; while :; do sleep 0.05; done";
+    let name = format!("repo-of-{}", first.name);
+    let share = format!("run {name} --shared");
+    let status = || json_lines(&second.exits(0, &format!("status {name} --json"))).remove(0);
+    let mut on_first = first.start(&share, PRINTS_TOKEN);
+    let token = on_first.line();
+    let mut on_second = second.start(&share, PRINTS_TOKEN);
+    on_second.expect_line(&token);
+    let mut writer = first.start(&format!("run {name}"), LEADS);
+    blocking_eventually("the writer waits", || status()["candidates"][0]["replica"] == first.name);
+    second.exits(75, &format!("{share} --try -- true"));
+    on_first.stop();
+    assert_eq!(status()["shared"]["seats"], json!([second.name]), "I29");
+    on_second.stop();
+    leads(&writer, token.parse().unwrap(), "released");
+    writer.stop();
+}
+
 /// Each holds one of two places. A waiter of `second` then gets the place of `first`.
 fn share_a_semaphore(first: &Host<'_>, second: &Host<'_>) {
     let name = format!("exports-of-{}", first.name);
@@ -238,7 +285,7 @@ fn released_program(variable: &str) -> String {
     })
 }
 
-fn upgrade_and_roll_back(variable: &str, has_groups_and_semaphores: bool, url: &str) {
+fn upgrade_and_roll_back(variable: &str, features: Features, url: &str) {
     let old = Host { name: "old", program: released_program(variable), url };
     let new = Host { name: "new", program: env!("CARGO_BIN_EXE_leasehold").to_owned(), url };
     assert_ne!(old.exits(0, "--version"), new.exits(0, "--version"));
@@ -248,19 +295,27 @@ fn upgrade_and_roll_back(variable: &str, has_groups_and_semaphores: bool, url: &
     share_an_election(&old, &new);
     share_a_schedule(&old, &new);
     share_failures(&old, &new);
-    if has_groups_and_semaphores {
-        replace_a_lease(&old, &new);
-        for (first, second) in [(&old, &new), (&new, &old)] {
-            share_a_group(first, second);
-            share_a_semaphore(first, second);
+    let both_orders = [(&old, &new), (&new, &old)];
+    match features {
+        Features::Schedules => return,
+        Features::GroupsAndSemaphores => replace_a_lease(&old, &new),
+        Features::SharedTerms => {
+            for (first, second) in both_orders {
+                share_a_term(first, second);
+                share_a_replaced_lease(first, second);
+            }
         }
+    }
+    for (first, second) in both_orders {
+        share_a_group(first, second);
+        share_a_semaphore(first, second);
     }
 }
 
 #[test]
 #[ignore = "needs Redis, and the program of a release"]
-fn extended_a_group_with_the_last_release_rests_and_balances_by_load_once_that_has_left() {
-    let program = released_program("LEASEHOLD_RELEASED");
+fn extended_a_group_with_0_1_7_rests_and_balances_by_load_once_that_has_left() {
+    let program = released_program("LEASEHOLD_RELEASED_427325E");
     let group = Group::new(12);
     let old = Host { name: "old", program, url: &group.url };
     let on_old = ["old-0", "old-1"].map(|id| group.start(old.command("elect"), id));
@@ -280,35 +335,40 @@ fn extended_a_group_with_the_last_release_rests_and_balances_by_load_once_that_h
 }
 
 macro_rules! on_each_store {
-    ($name:ident, $variable:literal, $has_groups:literal) => {
+    ($name:ident, $variable:literal, $features:ident) => {
         mod $name {
-            use crate::{fleet::upgrade_and_roll_back, launch::Store, site::patient};
+            use crate::{
+                fleet::{Features, upgrade_and_roll_back},
+                launch::Store,
+                site::patient,
+            };
             use leasehold_testkit::{postgres::Postgres, redis::Redis};
 
             #[test]
             #[ignore = "needs the program of a release"]
             fn sqlite() {
-                upgrade_and_roll_back($variable, $has_groups, &Store::new().url());
+                upgrade_and_roll_back($variable, Features::$features, &Store::new().url());
             }
 
             #[tokio::test]
             #[ignore = "needs Redis, and the program of a release"]
             async fn redis() {
                 let server = Redis::new().start().await.unwrap();
-                upgrade_and_roll_back($variable, $has_groups, &patient(&server.url()));
+                upgrade_and_roll_back($variable, Features::$features, &patient(&server.url()));
             }
 
             #[tokio::test]
             #[ignore = "needs PostgreSQL, and the program of a release"]
             async fn postgres() {
                 let server = Postgres::new().start().await.unwrap();
-                upgrade_and_roll_back($variable, $has_groups, &patient(&server.url()));
+                upgrade_and_roll_back($variable, Features::$features, &patient(&server.url()));
             }
         }
     };
 }
 
 mod extended {
-    on_each_store!(with_the_last_release, "LEASEHOLD_RELEASED", true);
-    on_each_store!(with_393a635, "LEASEHOLD_RELEASED_393A635", false);
+    on_each_store!(with_the_last_release, "LEASEHOLD_RELEASED", SharedTerms);
+    on_each_store!(with_427325e, "LEASEHOLD_RELEASED_427325E", GroupsAndSemaphores);
+    on_each_store!(with_393a635, "LEASEHOLD_RELEASED_393A635", Schedules);
 }

@@ -61,6 +61,7 @@ const WITH_HISTORIES: &str = "dd4909c";
 const WITH_BULK_SENDS: &str = "427325e";
 /// The variables in which `cargo xtask release` names a program of a release.
 const LAST: &str = "LEASEHOLD_RELEASED";
+const LAST_WITHOUT_SHARERS: &str = "LEASEHOLD_RELEASED_427325E";
 const LAST_WITH_PACKS: &str = "LEASEHOLD_RELEASED_DD4909C";
 const LAST_WITHOUT_HISTORIES: &str = "LEASEHOLD_RELEASED_7C64444";
 const LAST_WITHOUT_MESSAGES: &str = "LEASEHOLD_RELEASED_DCC7307";

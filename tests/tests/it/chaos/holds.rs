@@ -1,4 +1,5 @@
-//! Sharers, writers and holds of two names in either order run through random faults, beside a writer of the last release.
+//! Sharers, writers and holds of two names in either order run through random faults, beside a writer of release 0.1.7,
+//! which knows no shared terms.
 
 mod fleet;
 mod history;

@@ -32,7 +32,7 @@ pub(super) struct Fleet<'a> {
     /// Every other holder reaches the store through this proxy.
     proxy: Proxy,
     dice: StdRng,
-    /// The writer of the last release comes first.
+    /// The writer of release 0.1.7 comes first.
     running: Vec<Process>,
     started: usize,
     /// The holds of processes that have ended.
@@ -76,7 +76,7 @@ impl<'a> Fleet<'a> {
     /// Injects one fault, and waits until the work goes on.
     pub(super) fn meet_trouble(&mut self) {
         let trouble = Trouble::any(self.site, &mut self.dice);
-        // The command of a paused program runs on for a moment, so the last release is only killed.
+        // The command of a paused program runs on for a moment, so the writer of 0.1.7 is only killed.
         let first = usize::from(trouble != Trouble::Kill);
         let anyone = self.dice.random_range(first..=HOLDERS);
         let is_running = |hold: &Hold| hold.until > History::now();
@@ -163,11 +163,11 @@ impl<'a> Fleet<'a> {
     }
 }
 
-/// A shell that calls `leasehold run` of the last release again and again.
+/// A shell that calls `leasehold run` of release 0.1.7 again and again.
 fn released_writer(settings: &Settings) -> Command {
-    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED") else {
+    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED_427325E") else {
         eprintln!("\nunmet need: the program of a release; run `cargo xtask chaos` in a full git clone");
-        panic!("LEASEHOLD_RELEASED is not set");
+        panic!("LEASEHOLD_RELEASED_427325E is not set");
     };
     let role = Process::role(COMMAND);
     let ttl = format!("{}ms", settings.ttl.as_millis());

@@ -5,7 +5,7 @@ use leasehold_testkit::history::{Event, What, i2_fences_increase};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The caller that runs the last release.
+/// The caller that runs release 0.1.7.
 pub(super) const RELEASED: &str = "released";
 /// Work that takes so many steps after its trust has ended was not stopped. A pause or a stall adds no steps.
 pub(super) const MAX_UNTRUSTED_STEPS: u32 = 100;
@@ -43,7 +43,7 @@ pub(super) struct Traffic {
     holds: usize,
     joins: usize,
     of_two_names: usize,
-    of_the_last_release: usize,
+    of_the_release: usize,
     interrupted_sharers: usize,
 }
 
@@ -53,7 +53,7 @@ impl Traffic {
         self.holds >= 50
             && self.joins >= 10
             && self.of_two_names >= 10
-            && self.of_the_last_release >= 3
+            && self.of_the_release >= 3
             && self.interrupted_sharers >= 1
     }
 }
@@ -77,7 +77,7 @@ impl HoldHistory {
             holds: self.holds.len(),
             joins: self.terms().values().map(|holds| holds.len() - 1).sum(),
             of_two_names: count(&|hold| hold.names.len() == 2),
-            of_the_last_release: count(&|hold| hold.caller == RELEASED),
+            of_the_release: count(&|hold| hold.caller == RELEASED),
             interrupted_sharers: count(&|hold| {
                 !hold.is_finished && hold.until < now && hold.names.iter().any(|held| held.is_shared)
             }),
