@@ -76,7 +76,8 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
 
     let schedule = node.schedule("tick", leasehold::schedule::AtLeastOnce::default()).every(TTL);
     let _schedule = schedule.run(|_| async { Ok::<_, leasehold::BoxError>(()) }).await.unwrap();
-    let _shards = node.shards("feeds", 1).weight(0).lead(|_, _| async {}).await.unwrap();
+    let _shards =
+        node.shards("feeds", 1).weight(0).balance_by_load(true).lead(|_, _| async {}).await.unwrap();
     let _sharer = tokio::spawn(node.lease("repo").shared().hold(|_| pending::<()>()));
     let service = leasehold::extension::Instruments::of(&node);
     service.call_ended(&lease, None, "ok", None, TTL);
