@@ -2,6 +2,8 @@
 
 mod postgres;
 mod redis;
+mod shards;
+mod sharers;
 mod sqlite;
 
 use crate::launch::{Running, exits, on, output, succeeds};
@@ -19,6 +21,8 @@ const WITH_JOB_VERSIONS: &str = "7c64444";
 const WITH_CAUSES: &str = "dd4909c";
 /// It adds the announcement of a drain.
 const WITH_DRAINS: &str = "427325e";
+/// It adds shared terms, the loads of shards, and invitations.
+const WITH_SHARERS: &str = "cdfd798";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -99,14 +103,27 @@ fn assert_whole(url: &str, release: &str, store: &str) {
             |at| output(&mut on(url, &["slot", "nightly", "--at", at, "--ttl=60s", "--", "echo", "ran"])).1;
         assert_eq!([slot("2020-03-01T02:00Z"), slot("2020-03-02T02:00Z")], ["", "ran\n"]);
     }
-    if [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS].contains(&release) {
+    if [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS]
+        .contains(&release)
+    {
         assert_group_and_semaphore_are_whole(url, &then);
     }
-    if [WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS].contains(&release) {
+    if [WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS].contains(&release) {
         // The ledger is written again, and keeps what it had.
         done(url, &["slot", "failing", "--at=2020-03-02T02:00Z", "--attempts=2", "--ttl=60s", "--", "true"]);
         let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);
         assert_included(&now, &fixture(release, &format!("{store}.history.json")));
+    }
+    if release == WITH_SHARERS {
+        for (name, end) in [("shared-released", "released"), ("shared-expired", "expired")] {
+            let printed = next(name);
+            let (token, predecessor) = printed.trim().split_once(' ').unwrap();
+            assert!(
+                token.parse::<u64>().unwrap() > lease(&then, name)["fence"].as_u64().unwrap(),
+                "{printed}"
+            );
+            assert_eq!(predecessor, end);
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Writes the fixtures of a release into the current directory: what its program has stored, and what it says of that.
 #   write.sh PROGRAM REDIS_ADDRESS POSTGRES_ADDRESS      both servers empty, the user of the latter `postgres`
-# Only the time of the expired lease is edited, so that it is over by every clock.
+# Only the times of the expired leases are edited, so that they are over by every clock.
 set -euo pipefail
 program=$1 redis=$2 postgres=$3 dir=$(mktemp -d)
 trap 'rm -r "$dir"' EXIT
@@ -9,6 +9,8 @@ trap 'rm -r "$dir"' EXIT
 has_groups() { [[ $("$program" elect --help) == *--shards* ]]; }
 has_history() { [[ $("$program" slot --help) == *--keep-stderr* ]]; }
 has_drains() { [[ $("$program" elect --help) == *--drain* ]]; }
+has_sharers() { [[ $("$program" run --help) == *--shared* ]]; }
+has_loads() { [[ $("$program" elect --help) == *--balance-by-load* ]]; }
 has_console() { "$program" ui --help &>/dev/null; }
 
 # Waits until the status of a name has this text.
@@ -35,6 +37,10 @@ fill() {
   "$program" run expired --replica web-2 --ttl 3s -- sh -c 'kill -KILL $PPID' || true
   if "$program" slot --help &>/dev/null; then "$program" slot nightly --replica web-1 --at 2020-03-01T02:00Z -- true; fi
   if has_groups; then fill_groups; fi
+  if has_sharers; then
+    "$program" run shared-released --shared --replica web-1 -- true
+    "$program" run shared-expired --shared --replica web-1 --ttl 3s -- sh -c 'kill -KILL $PPID' || true
+  fi
   if has_history; then
     "$program" slot failing --replica web-1 --at 2020-03-01T02:00Z --attempts 2 --keep-stderr 5 -- \
       sh -c 'echo "no \"disk\" ä" >&2; exit 3' || true
@@ -99,10 +105,51 @@ if has_drains; then
   kill $(jobs -p) && wait
 fi
 
+# Two sharers, behind which a writer and a third sharer wait. Then a term with more sharers than seats. None renews within this time.
+if has_sharers; then
+  export LEASEHOLD_STORE=sqlite:$dir/sharers.db
+  for holder in 'first --shared' 'second --shared' writer 'late --shared'; do
+    "$program" run repo --ttl 1h --replica $holder -- sleep 1000 &
+    await repo "\"${holder% *}\""
+  done
+  for n in {1..17}; do "$program" run crowded --shared --ttl 1h --replica "$(printf %0200d "$n")" -- sleep 1000 & done
+  await crowded '"more":true'
+  sqlite3 "$dir/sharers.db" "SELECT collection, name, item, value FROM entry
+    WHERE name = 'repo' AND until IS NOT NULL ORDER BY 1, 2, 4" >sharers.txt
+  sqlite3 "$dir/sharers.db" "SELECT collection, name, item, value FROM entry WHERE collection = 'lease' AND name = 'crowded'" >crowded.txt
+  kill $(jobs -p) && wait
+fi
+
+# The loads of two shards, which take a minute to be published. Then the invitation of a member that leaves with both.
+if has_loads; then
+  export LEASEHOLD_STORE=sqlite:$dir/loads.db
+  "$program" elect feeds --shards 2 --balance-by-load --replica member -- \
+    sh -c 'echo $((LEASEHOLD_SHARD * 20)).5 >"$LEASEHOLD_LOAD_OUT"; exec sleep 1000' &
+  sleep 60
+  await feeds '"loads":{"0":0.5,"1":20.5}'
+  sqlite3 "$dir/loads.db" "SELECT collection, name, item, value FROM entry
+    WHERE collection IN ('lease', 'candidate') AND until IS NOT NULL ORDER BY 1, 2, 4" >loads.txt
+  kill $(jobs -p) && wait
+
+  export LEASEHOLD_STORE=sqlite:$dir/invitation.db
+  "$program" elect feeds --shards 2 --weight 100 --replica leaving -- sleep 1000 &
+  leaving=$!
+  await feeds '"shards":[0,1]'
+  # The receiver removes a message at once, so a trigger copies it.
+  sqlite3 -cmd '.timeout 30000' "$dir/invitation.db" "CREATE TABLE sent (line); CREATE TRIGGER copy AFTER INSERT ON entry
+    WHEN new.collection = 'message' BEGIN INSERT INTO sent VALUES (format('message|%s|%s|%s', new.name, new.item, new.value)); END"
+  "$program" elect feeds --shards 2 --replica invited -- sleep 1000 &
+  await feeds '"replica":"invited"'
+  sleep 3
+  kill $leaving && wait $leaving
+  sqlite3 "$dir/invitation.db" "SELECT line FROM sent WHERE line LIKE '%shards-offered%' LIMIT 1" | grep . >invitation.txt
+  kill $(jobs -p) && wait
+fi
+
 fill redis "$redis"
 redis-cli -e -u "$redis" --raw EVAL "local lines = {}
   for _, key in ipairs(redis.call('KEYS', '*')) do
-    if key == 'leasehold:{expired}:lease' then redis.call('SETRANGE', key, 17, '0') end
+    if key:find('expired}:lease', 1, true) then redis.call('SETRANGE', key, 17, '0') end
     local value = redis.pcall('GET', key)
     -- Rosters and inboxes expire.
     if redis.call('PTTL', key) == -1 then

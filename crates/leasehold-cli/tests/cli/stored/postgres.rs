@@ -22,6 +22,7 @@ fn the_schemas_of_all_releases_open_whole() {
         opens(WITH_JOB_VERSIONS),
         opens(WITH_CAUSES),
         opens(WITH_DRAINS),
+        opens(WITH_SHARERS),
         a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(&server),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),
         the_functions_of_fences_are_replaced_and_keep_their_marks(&server),

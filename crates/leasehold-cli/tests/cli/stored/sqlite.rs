@@ -8,7 +8,7 @@ use serde_json::json;
 use std::{fs::File, os::unix::fs::MetadataExt};
 use tempfile::TempDir;
 
-fn stored(release: &str) -> (TempDir, Connection, String) {
+pub(super) fn stored(release: &str) -> (TempDir, Connection, String) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("l.db");
     let db = Connection::open(&path).unwrap();
@@ -27,14 +27,16 @@ fn an_hour_from_now() -> (String, i64) {
 
 #[test]
 fn layout_2_opens_whole() {
-    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS] {
+    for release in
+        [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS]
+    {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
     }
 }
 
 /// Inserts lines of `collection|name|item|value`, as if their programs were running.
-fn insert_live(db: &Connection, lines: &str) {
+pub(super) fn insert_live(db: &Connection, lines: &str) {
     let (boot, until) = an_hour_from_now();
     for line in lines.lines() {
         let parts: Vec<_> = line.split('|').collect();
@@ -42,6 +44,14 @@ fn insert_live(db: &Connection, lines: &str) {
             "REPLACE INTO entry (collection, name, item, value, boot, until) VALUES (?, ?, ?, ?, ?, ?)";
         db.execute(insert, (parts[0], parts[1], parts[2], parts[3], &boot, until)).unwrap();
     }
+}
+
+/// The entries of a name that have not been ended, in the form and the order of the recorded lines.
+pub(super) fn live_entries(db: &Connection, name: &str) -> Vec<String> {
+    let query = "SELECT format('%s|%s|%s|%s', collection, name, item, value) FROM entry \
+                 WHERE name = ? AND until IS NOT NULL ORDER BY collection, value";
+    let mut query = db.prepare(query).unwrap();
+    query.query_map([name], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
 }
 
 #[test]
