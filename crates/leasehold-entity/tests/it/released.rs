@@ -6,7 +6,8 @@
 //! | `mail_program` | the same with messages, timers and tasks, which came with 0.1.5 |
 //! | `history_program` | the same with histories, which came with 0.1.6 |
 //! | `change_program` | the same with bulk sends and a group that replaces another, as of 0.1.7 |
-//! | `stored`, `stored_mail`, `stored_history`, `stored_change` | the recorded databases |
+//! | `fields_program` | the same with an earlier and a later state, whose blank fields are kept as of 0.1.8 |
+//! | `stored`, `stored_mail`, `stored_history`, `stored_change`, `stored_fields` | the recorded databases |
 //! | `revisions` | which tables are refused, also after a restore; installations over those of an earlier and of a later release |
 //! | `ownership`, `replication` | what an upgrade keeps: owners, rights, and a logical replication |
 //! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of later releases |
@@ -21,6 +22,7 @@ mod calls;
 mod change_program;
 #[path = "../../../leasehold-service/tests/it/formats/conversation.rs"]
 mod conversation;
+mod fields_program;
 mod fleet;
 mod fleet_change;
 mod fleet_history;
@@ -34,6 +36,7 @@ mod replication;
 mod revisions;
 mod stored;
 mod stored_change;
+mod stored_fields;
 mod stored_history;
 mod stored_mail;
 mod streams;
@@ -54,11 +57,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, and 0.1.7.
+/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, 0.1.7, and 0.1.8.
 const WITHOUT_MESSAGES: &str = "dcc7307";
 const WITH_MESSAGES: &str = "7c64444";
 const WITH_HISTORIES: &str = "dd4909c";
 const WITH_BULK_SENDS: &str = "427325e";
+const WITH_KEPT_FIELDS: &str = "cdfd798";
 /// The variables in which `cargo xtask release` names a program of a release.
 const LAST: &str = "LEASEHOLD_RELEASED";
 const LAST_WITHOUT_SHARERS: &str = "LEASEHOLD_RELEASED_427325E";
@@ -66,6 +70,7 @@ const LAST_WITH_PACKS: &str = "LEASEHOLD_RELEASED_DD4909C";
 const LAST_WITHOUT_HISTORIES: &str = "LEASEHOLD_RELEASED_7C64444";
 const LAST_WITHOUT_MESSAGES: &str = "LEASEHOLD_RELEASED_DCC7307";
 const CHANGE_ROLE: &str = "released::role_of_change_program";
+const FIELDS_ROLE: &str = "released::role_of_fields_program";
 const HISTORY_ROLE: &str = "released::role_of_history_program";
 const MAIL_ROLE: &str = "released::role_of_mail_program";
 const ROLE: &str = "released::role_of_program";
@@ -112,6 +117,14 @@ fn role_of_history_program() {
 fn role_of_change_program() {
     if is_role(CHANGE_ROLE) {
         change_program::main().unwrap();
+    }
+}
+
+#[test]
+#[ignore = "a process that other tests start"]
+fn role_of_fields_program() {
+    if is_role(FIELDS_ROLE) {
+        fields_program::main().unwrap();
     }
 }
 

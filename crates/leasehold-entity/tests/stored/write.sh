@@ -12,6 +12,7 @@ ours=crates/leasehold-entity/tests/it/released formats=crates/leasehold-service/
 trap 'rm -r "$dir"' EXIT
 mkdir -p "$here/$RELEASE"
 
+has_kept_fields() { git cat-file -e "$commit:crates/leasehold-entity/src/api/kept.rs" 2>/dev/null; }
 has_bulk_sends() { git cat-file -e "$commit:crates/leasehold-entity/src/api/bulk.rs" 2>/dev/null; }
 has_histories() { git cat-file -e "$commit:crates/leasehold-entity/src/api/history.rs" 2>/dev/null; }
 has_messages() { has_histories || git cat-file -e "$commit:crates/leasehold-entity/src/outbox.rs" 2>/dev/null; }
@@ -28,6 +29,7 @@ elif has_messages; then
   targets+=("leasehold-entity/record_calls=$formats/wire.rs,$formats/conversation.rs,$ours/program.rs,$ours/streams.rs")
 fi
 if has_bulk_sends; then targets+=("leasehold-entity/changes=$ours/change_program.rs"); fi
+if has_kept_fields; then targets+=("leasehold-entity/fields=$ours/fields_program.rs"); fi
 built=$(tests/released/build.sh "$commit" "${targets[@]}")
 
 # `@` stands for what the names of the tables begin with.
@@ -137,9 +139,21 @@ fill_journals() {
 # One group replaces another. Then, while nobody serves, one bulk send ends and another breaks off.
 fill_tallies() {
   echo 'add kept 1 first' | REPLICA=web-4 SHARDS=2 "$built/examples/changes"
-  echo 'add gone 1 first' | REPLICA=web-5 SHARDS=4 REPLACING=tallies-2 "$built/examples/changes"
+  {
+    echo 'add gone 1 first'
+    if has_kept_fields && [[ $DATABASE == sqlite:* ]]; then
+      await 1 "kind = 'tally' AND key = 'gone'" state
+      sql "SELECT name, value FROM entry WHERE name = 'tallies-2/rivals'" >"$here/$RELEASE/rivals.txt"
+    fi
+  } | REPLICA=web-5 SHARDS=4 REPLACING=tallies-2 "$built/examples/changes"
   printf '%s\n' bonus 'import 3' | REPLICA=web-6 SHARDS=4 ONLY_SENDS=1 "$built/examples/changes"
   sql "UPDATE @message SET due_at = $1 WHERE kind = 'tally'"
+}
+
+# A rollback: the earlier program keeps the blank fields of the later one, in a state and in a checkpoint.
+fill_guests() {
+  printf '%s rolled-back\n' state checkpoint | REPLICA=web-7 LATER=1 "$built/examples/fields"
+  printf '%s rolled-back\n' state checkpoint | REPLICA=web-8 "$built/examples/fields"
 }
 
 # Two replicas in turn, so that no token is a first one. Its arguments are the address, a past time and a future one.
@@ -152,6 +166,7 @@ fill() {
   if has_messages; then fill_inboxes "$2" "$3"; fi
   sql "UPDATE @receipt SET expires_at = $3; UPDATE @alarm SET due_at = CASE key WHEN 'due' THEN $2 ELSE $3 END"
   if has_bulk_sends; then fill_tallies "$2"; fi
+  if has_kept_fields; then fill_guests; fi
   # These come last, because any later replica would sweep their tombstone.
   if has_histories; then fill_journals "$2" "$3"; fi
 }

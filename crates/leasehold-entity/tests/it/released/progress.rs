@@ -1,5 +1,5 @@
-//! What came with release 0.1.6: the mark among the events of a key, which says that a task has started. The recording of 0.1.7
-//! has the same conversation, with a subscription whose request stays open.
+//! What came with release 0.1.6: the mark among the events of a key, which says that a task has started. The later recordings
+//! have the same conversation, with a subscription whose request stays open.
 //!
 //! `tests/stored/write.sh` builds this file with the libraries of a release, and runs [`main`].
 
@@ -98,8 +98,8 @@ pub(super) async fn main() {
     conversation::record::<Jobs>(&PathBuf::from(std::env::args().nth(1).unwrap())).await;
 }
 
-fn folders() -> [PathBuf; 2] {
-    ["dd4909c", "427325e"]
+fn folders() -> [PathBuf; 3] {
+    ["dd4909c", "427325e", "cdfd798"]
         .map(|release| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored").join(release))
 }
 

@@ -1,8 +1,9 @@
 //! The databases of the releases open whole, each with the leases that it kept too.
 
 use super::{
-    Replica, WITH_BULK_SENDS, WITH_HISTORIES, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    Replica, WITH_BULK_SENDS, WITH_HISTORIES, WITH_KEPT_FIELDS, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
     stored_change::assert_bulk_sends_go_on,
+    stored_fields::assert_kept_fields_are_read_and_written_alike,
     stored_history::assert_journals_go_on,
     stored_mail::{assert_another_store_is_refused, assert_mail_goes_on, pass_for_the_original},
     url_of,
@@ -96,7 +97,7 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
     };
     let app = url_of(server, "app");
 
-    if [WITH_HISTORIES, WITH_BULK_SENDS].contains(&release) {
+    if [WITH_HISTORIES, WITH_BULK_SENDS, WITH_KEPT_FIELDS].contains(&release) {
         restore();
         // A program that calls this at each start goes on working without the right to change the schema.
         Storage::install(&app).await.unwrap();
@@ -140,22 +141,42 @@ async fn postgres_schemas_with_histories_open_whole_as_they_are_and_after_an_ins
     .await;
 }
 
-async fn assert_revision_2_is_whole(cluster: &Cluster, url: &str) {
+async fn assert_revision_2_is_whole(cluster: &Cluster, url: &str, release: &str) {
     pass_for_the_original(cluster);
-    Box::pin(assert_journals_go_on(cluster, url, WITH_BULK_SENDS)).await;
+    Box::pin(assert_journals_go_on(cluster, url, release)).await;
     assert_bulk_sends_go_on(cluster, url).await;
-    assert_mail_goes_on(cluster, url, WITH_BULK_SENDS).await;
+    assert_mail_goes_on(cluster, url, release).await;
     assert_whole(cluster, url).await;
 }
 
 #[tokio::test]
 async fn a_sqlite_file_of_revision_2_opens_whole() {
     let (cluster, url) = sqlite_of(WITH_BULK_SENDS);
-    assert_revision_2_is_whole(&cluster, &url).await;
+    assert_revision_2_is_whole(&cluster, &url, WITH_BULK_SENDS).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_schemas_of_revision_2_open_whole_as_they_are_and_after_an_installation() {
-    with_each_installation(WITH_BULK_SENDS, assert_revision_2_is_whole).await;
+    with_each_installation(WITH_BULK_SENDS, async |cluster, url| {
+        assert_revision_2_is_whole(cluster, url, WITH_BULK_SENDS).await;
+    })
+    .await;
+}
+
+async fn assert_whole_with_kept_fields(cluster: &Cluster, url: &str) {
+    Box::pin(assert_revision_2_is_whole(cluster, url, WITH_KEPT_FIELDS)).await;
+    assert_kept_fields_are_read_and_written_alike(cluster, url).await;
+}
+
+#[tokio::test]
+async fn a_sqlite_file_with_kept_fields_opens_whole() {
+    let (cluster, url) = sqlite_of(WITH_KEPT_FIELDS);
+    assert_whole_with_kept_fields(&cluster, &url).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn postgres_schemas_with_kept_fields_open_whole_as_they_are_and_after_an_installation() {
+    with_each_installation(WITH_KEPT_FIELDS, assert_whole_with_kept_fields).await;
 }

@@ -13,8 +13,8 @@ use leasehold_entity::{
 use std::os::unix::fs::MetadataExt;
 use tempfile::TempDir;
 
-const BINDINGS: &str = "SELECT kind, lease, id FROM @lease_store WHERE kind NOT IN ('journal', 'tally')
-    AND lease NOT LIKE 'tallies-%' ORDER BY kind, lease";
+const BINDINGS: &str = "SELECT kind, lease, id FROM @lease_store WHERE kind IN ('cart', 'inbox')
+    OR lease IN ('consumer', 'feeder') ORDER BY kind, lease";
 
 fn inode(dir: &TempDir) -> u64 {
     dir.path().join("app.db").metadata().unwrap().ino()
