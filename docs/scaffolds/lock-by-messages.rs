@@ -18,10 +18,17 @@ request_lock(&node, actor.clone());
 let Some(Msg::Locked(_, guard)) = messages.recv().await else { panic!("not locked") };
 drop(guard);
 assert!(matches!(messages.recv().await, Some(Msg::Unlocked)));
-request_lock(&node, actor);
+request_lock(&node, actor.clone());
 let Some(Msg::Locked(term, _guard)) = messages.recv().await else { panic!("not released") };
 let _ = node.store().force_release(term.name(), term.replica(), "a test").await;
 assert!(matches!(messages.recv().await, Some(Msg::Unlocked)));
 assert!(term.check().is_err());
+request_lock(&node, actor);
+let Some(Msg::Locked(_, guard)) = messages.recv().await else { panic!("not free") };
+let obey = async {
+    assert!(matches!(messages.recv().await, Some(Msg::PleaseUnlock)));
+    drop(guard);
+};
+assert_eq!(tokio::join!(node.shutdown(std::time::Duration::from_secs(60)), obey).0, leasehold::Stopped::Clean);
 Ok(())
 }

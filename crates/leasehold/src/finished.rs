@@ -16,6 +16,9 @@ pub struct Finished<T> {
     /// last steps of the work. If these steps wrote to a resource that does not check fencing tokens, look for
     /// conflicting writes.
     pub lost: Option<LostCause>,
+    /// Whether a linked descendant of the term's actors was killed while it stopped or drained. Such actors have up to
+    /// one ttl after the work has returned.
+    pub interrupted: bool,
     /// The store's answer to the release, if a release was sent. Unless it is `Released`, the next holder may have to
     /// wait until the lease expires.
     pub release: Option<Release>,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 #[non_exhaustive]
 #[must_use = "it says whether the work was finished and every lease released"]
 pub enum Stopped {
-    /// Every worker had finished, and the store confirmed every release.
+    /// Every worker had ended in time, perhaps with an error, and the store confirmed every release.
     Clean,
     /// The store confirmed every release, but a worker did not finish in its time and was dropped. The next term is
     /// [told so](crate::Predecessor::work). Or a service stopped in time, but left calls unanswered.

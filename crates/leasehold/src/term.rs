@@ -25,7 +25,7 @@ pub use interception::{Gate, Intercepted};
 pub(crate) use leadership::{Leadership, WarmUpOutput};
 pub use notice::{Notice, Pulse};
 pub use panic::panic_text;
-pub(crate) use supervised::Supervised;
+pub(crate) use supervised::{Supervised, stop_after_events};
 pub(crate) use work::WorkState;
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
@@ -54,8 +54,8 @@ use std::{fmt, sync::Arc, time::Duration};
 /// * Code that blocks its thread cannot be stopped from outside. It has to call [`Term::check`] itself.
 /// * What the worker starts in other ways outlives the term, and may write while the next holder works. Examples are
 ///   `tokio::spawn`, `tokio::task::spawn_blocking` and `Actor::spawn`.
-/// * A linked actor can escape if its parent ends within a second of starting it, and while it is in the `pre_start` of
-///   `spawn_linked_instant`.
+/// * A linked actor can escape if its parent ends within a second of starting it, or if that parent is still in its `pre_start`.
+///   So can an actor in the `pre_start` of `spawn_linked_instant`.
 #[derive(Clone)]
 pub struct Term {
     pub(crate) claim: Arc<ClaimState>,

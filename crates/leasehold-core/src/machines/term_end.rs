@@ -68,6 +68,12 @@ impl TermEnd {
         self.state.phase()
     }
 
+    /// When the time of the handoff in progress is over.
+    #[must_use]
+    pub fn handoff_deadline(&self) -> Option<Moment> {
+        self.state.handoff().map(|handoff| handoff.until)
+    }
+
     /// The handoff in progress.
     #[must_use]
     pub fn handoff(&self) -> Option<HandoffId> {

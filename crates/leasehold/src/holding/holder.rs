@@ -37,6 +37,8 @@ pub(crate) enum HolderMsg {
     Renewer(RenewerNews),
     /// A task of the term panicked.
     TaskPanicked { message: Arc<str> },
+    /// The root of a tree has begun its `post_stop`.
+    RootStopping,
     /// The worker continues, as requested.
     Resumed,
     /// A state of the lease was observed that does not match our claim.

@@ -38,7 +38,7 @@ fn erase(result: impl WorkResult<Output: Send + 'static>) -> Result<ErasedOutput
 
 /// Awaits a hold whose work returns a `T`.
 pub(super) async fn downcast<T: 'static>(hold: ErasedHold<'_>) -> Result<Finished<T>, HoldError> {
-    let Finished { output, fence, lost, release, standings } = hold.await?;
+    let Finished { output, fence, lost, interrupted, release, standings } = hold.await?;
     let output = *output.0.downcast().expect("the work has this type of output");
-    Ok(Finished { output, fence, lost, release, standings })
+    Ok(Finished { output, fence, lost, interrupted, release, standings })
 }

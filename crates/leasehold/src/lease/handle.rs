@@ -115,12 +115,12 @@ impl EndedHold {
     ) -> Result<Finished<T>, HoldError> {
         let Some(returned) = returned else { return Err(self.into_error()) };
         let Self { report: HoldReport { name, term }, lost, standings } = self;
-        let TermReport { fence, release, .. } = *term;
+        let TermReport { fence, release, has_interrupted_actor: interrupted, .. } = *term;
         let lost = lost.map(|lost| lost.cause);
         match returned {
-            Ok(output) => Ok(Finished { output, fence, lost, release, standings }),
+            Ok(output) => Ok(Finished { output, fence, lost, interrupted, release, standings }),
             Err(error) => {
-                let held = Box::new(Finished { output: (), fence, lost, release, standings });
+                let held = Box::new(Finished { output: (), fence, lost, interrupted, release, standings });
                 Err(HoldError::Failed { name, held, error })
             }
         }

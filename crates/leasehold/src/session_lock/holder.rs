@@ -2,6 +2,7 @@
 
 use crate::{
     holding::renewer::KillOnDrop,
+    observe::telemetry,
     term::Term,
     worker::{SpawnedWorker, WorkerFactory},
 };
@@ -23,6 +24,8 @@ use tokio::{
 /// How often the grant's end of trust is updated and compared with the clock. Timers stop while the machine is suspended, but
 /// trust does not (B03).
 const TICK: Duration = Duration::from_millis(250);
+/// The time for linked actors that still stop or drain when the work has ended. A lease gives them its ttl.
+const WIND_DOWN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) enum LockHolderMsg {
@@ -110,8 +113,7 @@ impl Actor for LockHolder {
             if let Ok(Ok(worker)) = join.await {
                 let _ = worker.await;
             }
-            term.work.children.abort();
-            term.work.join().await;
+            join_children(&term).await;
             let _ = end.send(true);
             let lost = give_back(prover).await;
             let _ = report.send(Report { lost });
@@ -144,6 +146,17 @@ impl Actor for LockHolder {
         // not be kept here.
         drop(event);
         Ok(())
+    }
+}
+
+async fn join_children(term: &Term) {
+    let mut joined = pin!(term.work.join());
+    if timeout(WIND_DOWN, &mut joined).await.is_err() {
+        term.work.children.abort();
+        joined.await;
+    }
+    if let Some(actor) = term.work.children.interrupted_descendant() {
+        telemetry::descendant_interrupted(term.claim.grant.claim(), &actor);
     }
 }
 

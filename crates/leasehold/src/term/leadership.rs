@@ -22,6 +22,8 @@ pub(crate) struct Leadership {
     pub(super) assumed_in: TraceContext,
     /// Tells the election that the worker can do its work from now on.
     pub(crate) on_started: Callback<()>,
+    /// Tells the holder that the root of a tree has begun to stop.
+    pub(crate) on_root_stopping: OnceLock<Callback<()>>,
     pub(crate) interceptor: OnceLock<Interceptor>,
     /// The last report of the worker.
     pub(super) load: Mutex<Option<f64>>,
@@ -42,6 +44,7 @@ impl Leadership {
             on_need,
             assumed_in,
             on_started,
+            on_root_stopping: OnceLock::new(),
             interceptor: OnceLock::new(),
             load: Mutex::new(None),
             warmed: Mutex::new(warmed),

@@ -172,6 +172,9 @@ impl<A: Actor> Actor for Supervised<A> {
             if me.get_status() != ActorStatus::Draining {
                 *lock(&self.cause) = None;
             }
+            if let SupervisionEvent::ActorTerminated(..) = event {
+                me.stop(None);
+            }
             return Ok(());
         }
         if let SupervisionEvent::ActorStarted(child) = &event {
@@ -192,18 +195,27 @@ impl<A: Actor> Actor for Supervised<A> {
                 *known = Some(cause);
             }
             drop(known);
-            send_probe(cell)?;
+            send_probe(cell, SupervisionEvent::ActorStarted)?;
         }
         Ok(())
     }
 }
 
+/// Stops a supervised actor ahead of its messages, but after its events. A plain stop that comes while it handles the end of a
+/// child would pass for its own answer to that.
+pub(crate) fn stop_after_events(actor: &ActorCell) {
+    let sent = send_probe(actor.clone(), |probe| SupervisionEvent::ActorTerminated(probe, None, None));
+    if sent.is_err() || actor.get_status() >= ActorStatus::Draining {
+        actor.stop(None);
+    }
+}
+
 /// Sends an actor an event that it gets only if it goes on. ractor cannot be asked whether a stop is pending, but a stop overtakes
 /// all events, and an actor that drains gets no new child.
-fn send_probe(to: ActorCell) -> Outcome {
+fn send_probe(to: ActorCell, event: fn(ActorCell) -> SupervisionEvent) -> Outcome {
     let probe = ActorRuntime::spawn_instant(None, StopProbe, ())?.0;
     probe.link(to.clone());
-    probe.notify_supervisor(SupervisionEvent::ActorStarted(probe.get_cell()));
+    probe.notify_supervisor(event(probe.get_cell()));
     probe.unlink(to);
     probe.kill();
     Ok(())

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     support::reply::Callback,
-    term::{ElectedWorker, Notice, Role, Term, panic_text},
+    term::{ElectedWorker, Notice, Role, Term, panic_text, stop_after_events},
 };
 use futures_util::FutureExt;
 use leasehold_core::{BoxFuture, sync::lock};
@@ -42,7 +42,7 @@ pub struct Tree<A: Actor> {
 impl<A: Actor> Tree<A> {
     /// Takes what `Actor::spawn` takes: the actor, and the arguments of its `pre_start`.
     pub fn new(root: A, args: A::Arguments) -> Self {
-        Self { root, args, name: None, stop: Box::new(|root| root.stop(None)) }
+        Self { root, args, name: None, stop: Box::new(|root| stop_after_events(&root)) }
     }
 
     /// Registers the root under this name in ractor's registry, for the time of its term. Default: no name.
@@ -119,7 +119,7 @@ async fn start<A: Actor>(
         }
     });
     let start = Start { make: Box::new(|| (root, args)), on_notice };
-    let worker = supervised_worker(&term, startup, Role::UnlinkedWorker);
+    let worker = supervised_worker(&term, startup, Role::Tree);
     Ok(Actor::spawn(name, worker, start).await?.1)
 }
 

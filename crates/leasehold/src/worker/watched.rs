@@ -22,6 +22,7 @@ pub(super) struct WatchedWorker<W> {
     worker: OnceLock<W>,
     term: Term,
     startup: Arc<Startup>,
+    role: Role,
 }
 
 pub(super) struct Start<W: Actor> {
@@ -35,7 +36,7 @@ pub(super) fn supervised_worker<W>(
     startup: Arc<Startup>,
     role: Role,
 ) -> Supervised<WatchedWorker<W>> {
-    let worker = WatchedWorker { worker: OnceLock::new(), term: term.clone(), startup };
+    let worker = WatchedWorker { worker: OnceLock::new(), term: term.clone(), startup, role };
     let work = term.work.clone();
     let children = &term.work.children;
     Supervised::new(worker, children.root(role), children.origin(), children.elected_worker())
@@ -104,6 +105,12 @@ impl<W: Actor> Actor for WatchedWorker<W> {
     }
 
     async fn post_stop(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
+        if self.role == Role::Tree
+            && let Some(leadership) = self.term.work.leadership()
+            && let Some(report) = leadership.on_root_stopping.get()
+        {
+            report.call(());
+        }
         let origin = self.startup.stop_origin(&self.term);
         self.term.work.liveness.watch(origin.poll(Box::pin(self.worker().post_stop(me, state)))).await
     }

@@ -22,6 +22,8 @@ pub(crate) struct TermReport {
     pub(crate) worker: WorkerOutcome,
     /// Whether work was cut off: the worker was killed, or calls to it were left unanswered.
     pub(crate) is_interrupted: bool,
+    /// Whether a linked actor was killed while it stopped or drained.
+    pub(crate) has_interrupted_actor: bool,
     pub(crate) cause: LostCause,
     pub(crate) release: Option<Release>,
     pub(crate) lasted: Duration,

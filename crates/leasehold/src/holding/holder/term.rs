@@ -103,6 +103,12 @@ impl HeldTerm {
         term.work.children.traced_by(ctx.traces.linked_to(term.start_trace().clone()));
         let holder = me.clone();
         term.work.children.on_failure(move |message| holder.call(HolderMsg::TaskPanicked { message }));
+        if let Some(leadership) = term.work.leadership() {
+            let holder = me.clone();
+            let _ = leadership
+                .on_root_stopping
+                .set(Callback::new(move |()| holder.call(HolderMsg::RootStopping)));
+        }
         Self {
             me,
             acquired_at,
@@ -210,6 +216,7 @@ impl HeldTerm {
                 RenewerNews::LastCall { within } => self.last_call(within),
             },
             HolderMsg::TaskPanicked { message } => self.task_panicked(message),
+            HolderMsg::RootStopping => self.limit_own_stop(),
             HolderMsg::Resumed if self.worker.is_winding_down => {}
             HolderMsg::Resumed => self.step(Event::Resumed),
             HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
@@ -513,12 +520,21 @@ impl HeldTerm {
         }
     }
 
-    /// Gives the linked descendants that stop or drain the rest of the worker's time, or a ttl if it was not asked to stop.
+    /// Gives the linked descendants that stop or drain the rest of the worker's time.
     fn wind_down(&mut self) {
         self.worker.is_winding_down = true;
         self.emit_ending();
+        self.limit_own_stop();
+    }
+
+    /// Work that stops without being asked has one ttl for that, unless a handoff or the process ends earlier.
+    fn limit_own_stop(&mut self) {
         if self.end.phase() == Phase::Working {
-            self.step(Event::Leave { within: self.settings.timing.ttl() });
+            let now = self.ctx.now();
+            let deadlines = [self.end.handoff_deadline(), self.worker.deadline];
+            let end =
+                deadlines.into_iter().flatten().fold(now.after(self.settings.timing.ttl()), Moment::min);
+            self.step(Event::Leave { within: end.since(now) });
         }
     }
 
@@ -530,7 +546,22 @@ impl HeldTerm {
         }
     }
 
+    /// A tree that was cut off counts as killed, even if its root had finished, or had not yet started.
+    fn judge_tree(&mut self, has_started: bool) {
+        let children = &self.term.work.children;
+        if let Some(actor) = children.interrupted_descendant() {
+            telemetry::descendant_interrupted(self.claim(), &actor);
+            if has_started && matches!(self.worker.outcome, None | Some(WorkerOutcome::Finished)) {
+                self.worker.outcome = Some(WorkerOutcome::Killed);
+            }
+        }
+        if self.end.phase() == Phase::Joining && children.unlinked_worker_outcome().is_some() {
+            self.worker.outcome.get_or_insert(WorkerOutcome::Killed);
+        }
+    }
+
     fn worker_joined(&mut self, not_started: Option<Arc<str>>) {
+        self.judge_tree(not_started.is_none());
         if std::mem::take(&mut self.worker.is_winding_down) {
             self.step(Event::WorkerEnded);
         }
@@ -582,12 +613,6 @@ impl HeldTerm {
         let cause = self.expected_cause();
         if cause == LostCause::LastCall {
             self.record_end(LostCause::LastCall);
-        }
-        if let Some(actor) = self.term.work.children.interrupted_descendant() {
-            telemetry::descendant_interrupted(self.claim(), &actor);
-            if self.worker.outcome == Some(WorkerOutcome::Finished) {
-                self.worker.outcome = Some(WorkerOutcome::Killed);
-            }
         }
         let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
         let work = if outcome == WorkerOutcome::Finished { self.term.work.end() } else { outcome.end() };
@@ -659,6 +684,7 @@ impl HeldTerm {
             fence: self.claim().fence,
             is_interrupted: worker == WorkerOutcome::Killed
                 || self.term.work.leadership().is_some_and(Leadership::is_interrupted),
+            has_interrupted_actor: self.term.work.children.interrupted_descendant().is_some(),
             worker,
             cause: self.cause.clone().unwrap_or(LostCause::Released),
             release: self.release.take().and_then(|release| release.answer),

@@ -13,8 +13,8 @@ use std::sync::{
 pub(crate) enum Role {
     /// A worker that begins as the renewer's child.
     Worker,
-    /// A worker that has no supervisor.
-    UnlinkedWorker,
+    /// The worker of `lead_tree`, which has no supervisor.
+    Tree,
     /// An actor that the worker has started in its term.
     Child,
 }
@@ -50,7 +50,7 @@ impl Root {
         if self.role != Role::Child {
             state.worker = Some(actor.clone());
         }
-        if self.role == Role::UnlinkedWorker {
+        if self.role == Role::Tree {
             state.worker_outcome = Some(WorkerOutcome::Killed);
         }
         let _ = self.actor.set(actor);

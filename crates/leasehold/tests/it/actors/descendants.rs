@@ -273,3 +273,17 @@ async fn an_actor_that_the_user_has_taken_out_of_the_tree_is_spared() {
         assert_eq!([scene.middle.get_status(), scene.leaf.get_status()], [ActorStatus::Running; 2]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_says_whether_it_has_cut_a_descendant_off() {
+    let node = Stage::new().node("a").await;
+    for (length, interrupted) in [(SECOND, false), (LONG, true)] {
+        let held = node.lease("l").hold(async move |term: Term| {
+            let plain = Plain::default();
+            term.spawn_actor(plain.clone(), 1).unwrap();
+            let [_, child] = plain.started().await;
+            drain_for(&child, length);
+        });
+        assert_eq!(held.await.unwrap().interrupted, interrupted);
+    }
+}

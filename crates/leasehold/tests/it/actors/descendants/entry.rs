@@ -1,14 +1,17 @@
 //! `lead_tree`: the start, the name and the stop of a root.
 
-use super::plain::{Plain, stop_for};
-use crate::actors::stage::{MS, SECOND, Stage, TTL, leader_on, leads, rests};
+use super::{
+    LONG,
+    plain::{Order, Plain, drain_for, stop_for},
+};
+use crate::actors::stage::{MS, SECOND, Stage, TTL, assert_at, leader_on, leads, rests};
 use leasehold::{
     Election, Node, Stopped, Tree,
     handoff::{Ending, To, Vacated},
     observe::WorkerOutcome,
 };
 use ractor::Actor;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 pub(super) async fn elect(node: &Node, plain: &Plain, levels: u8) -> Election {
     let plain = plain.clone();
@@ -79,4 +82,50 @@ async fn a_root_is_stopped_in_the_way_that_the_user_has_chosen() {
         assert_eq!(election.stop(TTL).await, stopped);
         assert_eq!(plain.writes().len(), writes);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_that_hangs_in_a_stop_of_its_own_is_killed_after_a_ttl() {
+    let node = Stage::new().node("a").await;
+    let plain = Plain::default();
+    let election = elect(&node, &plain, 0).await;
+    let [root] = plain.started().await;
+    let begun = Instant::now();
+    stop_for(&root, LONG);
+    assert_eq!(rests(&election).await, Some(WorkerOutcome::Killed));
+    assert_at(Instant::now(), begun + TTL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_that_stops_during_the_search_for_a_successor_keeps_the_deadline_of_the_shutdown() {
+    let stage = Stage::new();
+    let a = stage.node("a").await;
+    let b = stage.node("b").await;
+    let plain = Plain::default();
+    let _leader = elect(&a, &plain, 1).await;
+    let [root, child] = plain.started().await;
+    let _successor = b.election("l").warm_up(|| sleep(LONG)).lead(|_| sleep(LONG)).await.unwrap();
+    sleep(SECOND).await;
+    drain_for(&child, LONG);
+    root.send_after(200 * MS, || Order::Stop);
+    assert_eq!(a.shutdown(4 * SECOND).await, Stopped::Interrupted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_that_cuts_a_start_off_is_interrupted() {
+    let node = Stage::new().node("a").await;
+    let _election = elect(&node, &Plain { start_takes: LONG, ..Plain::default() }, 0).await;
+    sleep(SECOND).await;
+    assert_eq!(node.shutdown(TTL).await, Stopped::Interrupted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_is_clean_although_the_root_was_handling_the_end_of_a_child() {
+    let node = Stage::new().node("a").await;
+    let plain = Plain { backoff: Some(SECOND), ..Plain::default() };
+    let election = elect(&node, &plain, 1).await;
+    let [_, child] = plain.started().await;
+    child.kill();
+    sleep(MS).await;
+    assert_eq!(election.stop(TTL).await, Stopped::Clean);
 }

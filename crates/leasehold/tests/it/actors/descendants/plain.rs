@@ -3,7 +3,7 @@
 use crate::actors::{stage::MS, threads::Gate};
 use leasehold::{BoxError, Notice, Worker};
 use leasehold_testkit::steps::within;
-use ractor::{Actor, ActorRef, RpcReplyPort};
+use ractor::{Actor, ActorRef, RpcReplyPort, SupervisionEvent};
 use std::time::Duration;
 use tokio::{
     sync::watch,
@@ -17,6 +17,9 @@ pub(super) const STEP: Duration = MS.saturating_mul(100);
 pub(super) struct Plain {
     pub(super) journal: watch::Sender<Journal>,
     pub(super) awaits_children: bool,
+    pub(super) start_takes: Duration,
+    /// If set, it goes on after the failure of a child, and this pause.
+    pub(super) backoff: Option<Duration>,
     pub(super) fails_in: Option<&'static str>,
 }
 
@@ -92,6 +95,7 @@ impl Actor for Plain {
         if levels > 0 {
             spawn_below(self.clone(), me, levels - 1).await?;
         }
+        self.write(self.start_takes).await;
         self.pass("pre_start")?;
         Ok(Duration::ZERO)
     }
@@ -115,6 +119,21 @@ impl Actor for Plain {
             Order::Fail => return Err("planned".into()),
             Order::Panic => panic!("planned"),
             Order::Nothing => {}
+        }
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        me: ActorRef<Order>,
+        event: SupervisionEvent,
+        _: &mut Duration,
+    ) -> Result<(), BoxError> {
+        if let SupervisionEvent::ActorFailed(..) | SupervisionEvent::ActorTerminated(..) = event {
+            match self.backoff {
+                Some(pause) => sleep(pause).await,
+                None => me.stop(None),
+            }
         }
         Ok(())
     }
