@@ -7,7 +7,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --release --package leasehold-cli
+RUN CARGO_PROFILE_RELEASE_LTO=true cargo build --locked --release --package leasehold-cli
 RUN cargo run --locked --package xtask -- notices > THIRD-PARTY-NOTICES
 
 # Crontabs and health checks need a shell.

@@ -31,7 +31,7 @@ jobs:
           fi
       - name: Check the release, and package the crates
         run: cargo xtask release
-      - run: cargo build --locked --release --package leasehold-cli
+      - run: CARGO_PROFILE_RELEASE_LTO=true cargo build --locked --release --package leasehold-cli
       - run: cargo xtask notices > target/release/THIRD-PARTY-NOTICES
       - name: Collect the files
         run: |
