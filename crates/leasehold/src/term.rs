@@ -25,7 +25,7 @@ pub use interception::{Gate, Intercepted};
 pub(crate) use leadership::{Leadership, WarmUpOutput};
 pub use notice::{Notice, Pulse};
 pub use panic::panic_text;
-pub(crate) use supervised::{Supervised, stop_after_events};
+pub(crate) use supervised::Supervised;
 pub(crate) use work::WorkState;
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};

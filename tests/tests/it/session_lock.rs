@@ -1,7 +1,7 @@
 //! Work under the lock of a PostgreSQL session, and how it ends (B17, B18, B46).
 
 use leasehold::{
-    Term,
+    BoxError, Term,
     session_lock::{self, Config, Locked, NotLocked, SessionHoldError, SessionLock, SessionLost, WantedLock},
 };
 use leasehold_testkit::{
@@ -11,6 +11,7 @@ use leasehold_testkit::{
     steps::{ok, within},
 };
 use leasehold_tests::with_long_timeouts;
+use ractor::{Actor, ActorRef};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -33,6 +34,7 @@ fn work_under_the_lock_of_a_session() {
     let mut server = runtime.block_on(Postgres::new().start()).unwrap();
     let cases = named![Case:
         work_that_ends_gives_the_lock_back_after_all_that_it_spawned_has_ended,
+        the_lock_is_given_back_after_a_linked_actor_has_flushed,
         a_panic_and_a_dropped_future_give_the_lock_back,
         work_that_blocks_its_thread_keeps_the_lock_of_a_caller_who_has_gone,
         the_end_of_the_session_drops_the_work_and_its_tasks,
@@ -163,4 +165,42 @@ mod real_deadline {
         proxy.reset();
         server.until(LOCKS, "0").await;
     }
+}
+
+/// Its `post_stop` runs its argument.
+struct Flusher;
+
+impl Actor for Flusher {
+    type Msg = ();
+    type State = leasehold::store::BoxFuture<'static, ()>;
+    type Arguments = Self::State;
+
+    async fn pre_start(&self, _: ActorRef<()>, flush: Self::State) -> Result<Self::State, BoxError> {
+        Ok(flush)
+    }
+
+    async fn post_stop(&self, _: ActorRef<()>, flush: &mut Self::State) -> Result<(), BoxError> {
+        flush.await;
+        Ok(())
+    }
+}
+
+#[tokio::main]
+async fn the_lock_is_given_back_after_a_linked_actor_has_flushed(server: &mut PostgresServer) {
+    let url = server.url();
+    let lock = take(&url).await.unwrap();
+    let (report, mut was_locked) = oneshot::channel();
+    let held = session_lock::hold(lock, move |term| async move {
+        let parent = term.spawn_actor(Flusher, Box::pin(async {})).unwrap();
+        let (begin, begun) = oneshot::channel();
+        let flush = Box::pin(async move {
+            begin.send(()).unwrap();
+            term.ended().await;
+            report.send(take(&url).await.is_err()).unwrap();
+        });
+        parent.spawn_linked(None, Flusher, flush).await.unwrap().0.stop(None);
+        begun.await.unwrap();
+    });
+    assert!(within(held).await.is_ok());
+    assert_eq!(was_locked.try_recv(), Ok(true), "I6");
 }

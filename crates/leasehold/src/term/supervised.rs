@@ -19,7 +19,10 @@ use std::{
     future::poll_fn,
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 type Outcome<T = ()> = Result<T, ActorProcessingErr>;
@@ -35,6 +38,8 @@ pub(crate) struct Supervised<A> {
     elected_worker: Option<ElectedWorker>,
     /// The end of a child that the actor has just handled, until it is known to go on.
     cause: Mutex<Option<Cause>>,
+    /// Whether the term had stopped the actor before it heard of that end.
+    was_stopped_before: AtomicBool,
     on_failure: Option<Callback<Arc<str>>>,
     on_doubt: Option<Callback<()>>,
 }
@@ -55,6 +60,7 @@ impl<A> Supervised<A> {
             origin: origin.clone(),
             elected_worker,
             cause: Mutex::new(None),
+            was_stopped_before: AtomicBool::new(false),
             on_failure: None,
             on_doubt: None,
         }
@@ -127,8 +133,15 @@ impl<A: Actor> Actor for Supervised<A> {
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+        let mut cause = lock(&self.cause).take();
+        if cause.is_some()
+            && self.root.is_stopped_by_term()
+            && !self.was_stopped_before.load(Ordering::Relaxed)
+        {
+            // The term's stop has overtaken the probe, so the actor may well have recovered.
+            cause = Some(Cause::Unexplained);
+        }
         self.root.on_post_stop();
-        let cause = lock(&self.cause).take();
         self.run_hook(move || async move {
             self.actor.post_stop(me.clone(), state).await?;
             match cause {
@@ -172,9 +185,6 @@ impl<A: Actor> Actor for Supervised<A> {
             if me.get_status() != ActorStatus::Draining {
                 *lock(&self.cause) = None;
             }
-            if let SupervisionEvent::ActorTerminated(..) = event {
-                me.stop(None);
-            }
             return Ok(());
         }
         if let SupervisionEvent::ActorStarted(child) = &event {
@@ -186,6 +196,9 @@ impl<A: Actor> Actor for Supervised<A> {
             SupervisionEvent::ActorTerminated(_, _, Some(reason)) => is_kill(reason).then_some(Cause::Killed),
             _ => None,
         };
+        if cause.is_some() {
+            self.was_stopped_before.store(self.root.is_stopped_by_term(), Ordering::Relaxed);
+        }
         let cell = me.get_cell();
         self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await?;
         if let Some(cause) = cause {
@@ -195,27 +208,18 @@ impl<A: Actor> Actor for Supervised<A> {
                 *known = Some(cause);
             }
             drop(known);
-            send_probe(cell, SupervisionEvent::ActorStarted)?;
+            send_probe(cell)?;
         }
         Ok(())
     }
 }
 
-/// Stops a supervised actor ahead of its messages, but after its events. A plain stop that comes while it handles the end of a
-/// child would pass for its own answer to that.
-pub(crate) fn stop_after_events(actor: &ActorCell) {
-    let sent = send_probe(actor.clone(), |probe| SupervisionEvent::ActorTerminated(probe, None, None));
-    if sent.is_err() || actor.get_status() >= ActorStatus::Draining {
-        actor.stop(None);
-    }
-}
-
 /// Sends an actor an event that it gets only if it goes on. ractor cannot be asked whether a stop is pending, but a stop overtakes
 /// all events, and an actor that drains gets no new child.
-fn send_probe(to: ActorCell, event: fn(ActorCell) -> SupervisionEvent) -> Outcome {
+fn send_probe(to: ActorCell) -> Outcome {
     let probe = ActorRuntime::spawn_instant(None, StopProbe, ())?.0;
     probe.link(to.clone());
-    probe.notify_supervisor(event(probe.get_cell()));
+    probe.notify_supervisor(SupervisionEvent::ActorStarted(probe.get_cell()));
     probe.unlink(to);
     probe.kill();
     Ok(())

@@ -7,11 +7,11 @@ use super::{
 };
 use crate::{
     support::reply::Callback,
-    term::{ElectedWorker, Notice, Role, Term, panic_text, stop_after_events},
+    term::{ElectedWorker, Notice, Role, Term, panic_text},
 };
 use futures_util::FutureExt;
 use leasehold_core::{BoxFuture, sync::lock};
-use ractor::{Actor, ActorCell, ActorName, ActorRef, SpawnErr};
+use ractor::{Actor, ActorCell, ActorName, ActorRef, ActorStatus, SpawnErr};
 use std::{
     fmt,
     panic::AssertUnwindSafe,
@@ -42,7 +42,7 @@ pub struct Tree<A: Actor> {
 impl<A: Actor> Tree<A> {
     /// Takes what `Actor::spawn` takes: the actor, and the arguments of its `pre_start`.
     pub fn new(root: A, args: A::Arguments) -> Self {
-        Self { root, args, name: None, stop: Box::new(|root| stop_after_events(&root)) }
+        Self { root, args, name: None, stop: Box::new(|root| root.stop(None)) }
     }
 
     /// Registers the root under this name in ractor's registry, for the time of its term. Default: no name.
@@ -113,7 +113,9 @@ async fn start<A: Actor>(
         if let Notice::Quiesce { .. } = notice {
             work.quiesce.on_notice(notice);
             let stop = lock(&stop).take();
-            if let Some(stop) = stop {
+            if let Some(stop) = stop
+                && root.get_status() < ActorStatus::Stopping
+            {
                 stop(root.into());
             }
         }

@@ -77,6 +77,8 @@ struct HeldWorker {
     outcome: Option<WorkerOutcome>,
     /// Whether it has finished, and linked descendants still stop. For the state machine, it ends with the last of them.
     is_winding_down: bool,
+    /// Whether it was asked to continue, and has not confirmed that. Its time to stop still runs.
+    is_resuming: bool,
 }
 
 /// The request to end the term.
@@ -218,7 +220,10 @@ impl HeldTerm {
             HolderMsg::TaskPanicked { message } => self.task_panicked(message),
             HolderMsg::RootStopping => self.limit_own_stop(),
             HolderMsg::Resumed if self.worker.is_winding_down => {}
-            HolderMsg::Resumed => self.step(Event::Resumed),
+            HolderMsg::Resumed => {
+                self.worker.is_resuming = false;
+                self.step(Event::Resumed);
+            }
             HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
             HolderMsg::Leave { within, by, reason, trace } => self.leave(within, by, reason, trace),
             HolderMsg::StopsWithin(within) => {
@@ -464,6 +469,7 @@ impl HeldTerm {
         self.term.work.set_phase(WorkerPhase::Working);
         // The worker has not started, so it was never asked to end.
         let Some(notify) = &self.worker.notify else { return Some(Event::Resumed) };
+        self.worker.is_resuming = true;
         let (done, resumed) = oneshot::channel();
         notify.call(Notice::Resume { done: done.into() });
         let me = self.me.clone();
@@ -529,7 +535,7 @@ impl HeldTerm {
 
     /// Work that stops without being asked has one ttl for that, unless a handoff or the process ends earlier.
     fn limit_own_stop(&mut self) {
-        if self.end.phase() == Phase::Working {
+        if self.end.phase() == Phase::Working && !self.worker.is_resuming {
             let now = self.ctx.now();
             let deadlines = [self.end.handoff_deadline(), self.worker.deadline];
             let end =

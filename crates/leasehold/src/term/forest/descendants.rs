@@ -133,7 +133,10 @@ impl Descendants {
                 continue;
             }
             descendant.is_killed = true;
-            kill_and_refuse_children(&actor);
+            for child in kill_and_refuse_children(&actor) {
+                pending.push_back(child.clone());
+                self.insert(Descendant { actor: child, parent: actor.clone(), is_killed: false });
+            }
             pending.extend(self.unlink_below(&actor));
             if was_stopping {
                 self.interrupted.get_or_insert(actor);
@@ -154,8 +157,12 @@ impl Descendants {
 }
 
 /// A kill takes effect only at the next `.await`. Until then, the actor could link a child that nobody would see.
-fn kill_and_refuse_children(actor: &ActorCell) {
+///
+/// Returns its children of just before and after the kill, because it may end and detach them at once.
+fn kill_and_refuse_children(actor: &ActorCell) -> Vec<ActorCell> {
+    let mut children = actor.get_children();
     actor.kill();
+    children.extend(actor.get_children());
     #[expect(
         clippy::disallowed_methods,
         reason = "an actor that drains gets no new child, and the kill overtakes the drain"
@@ -163,6 +170,7 @@ fn kill_and_refuse_children(actor: &ActorCell) {
     let _ = actor.drain();
     // This changes nothing, but takes ractor's lock of all links, and so waits for a link that has begun.
     actor.unlink(actor.clone());
+    children
 }
 
 fn is_stopping(actor: &ActorCell) -> bool {

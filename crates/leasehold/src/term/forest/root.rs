@@ -98,6 +98,11 @@ impl Root {
         }
     }
 
+    /// Whether the term has stopped it, which it does only with the root of `lead_tree`.
+    pub(crate) fn is_stopped_by_term(&self) -> bool {
+        self.role == Role::Tree && lock(&self.forest.state).is_stopping
+    }
+
     pub(crate) fn on_post_stop(&self) {
         self.record();
         if self.role != Role::Child {

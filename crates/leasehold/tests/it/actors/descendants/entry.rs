@@ -124,8 +124,43 @@ async fn a_stop_is_clean_although_the_root_was_handling_the_end_of_a_child() {
     let node = Stage::new().node("a").await;
     let plain = Plain { backoff: Some(SECOND), ..Plain::default() };
     let election = elect(&node, &plain, 1).await;
-    let [_, child] = plain.started().await;
-    child.kill();
+    let [root, _] = plain.started().await;
+    for _ in 0..20 {
+        ractor::call!(root, Order::Spawn).unwrap();
+    }
+    root.get_children().iter().for_each(ractor::ActorCell::kill);
     sleep(MS).await;
     assert_eq!(election.stop(TTL).await, Stopped::Clean);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_that_stops_by_itself_is_not_asked_to() {
+    let node = Stage::new().node("a").await;
+    let plain = Plain::default();
+    let root = plain.clone();
+    let tree = move |_| Tree::new(root.clone(), 0).stop_with(|root| root.kill());
+    let election = node.election("l").lead_tree(tree).await.unwrap();
+    let [root] = plain.started().await;
+    stop_for(&root, SECOND);
+    assert_eq!(rests(&election).await, Some(WorkerOutcome::Finished));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_keeps_its_time_to_stop_if_the_successor_withdraws() {
+    let stage = Stage::new();
+    let a = stage.node("a").await;
+    let b = stage.node("b").await;
+    let plain = Plain::default();
+    let leader = elect(&a, &plain, 0).await;
+    let [root] = plain.started().await;
+    let successor = elect(&b, &Plain::default(), 0).await;
+    sleep(SECOND).await;
+    root.cast(Order::SetFlush(2 * TTL)).unwrap();
+    root.cast(Order::Write(3 * SECOND)).unwrap();
+    let withdrawal = async {
+        sleep(SECOND).await;
+        successor.stop(SECOND).await
+    };
+    let _ = tokio::join!(leader.hand_off(To::Anyone, 6 * TTL, "a test"), withdrawal);
+    assert_eq!(plain.writes().len(), 30 + 200);
 }
