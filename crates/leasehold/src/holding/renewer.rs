@@ -153,7 +153,8 @@ impl Renewer {
                     } else if let Some(outcome) = term.work.children.unlinked_worker_outcome() {
                         holder.call(RenewerNews::WorkerEnded(outcome));
                     }
-                    term.work.join().await;
+                    // It is boxed, because this task would have room for it during the whole term.
+                    Box::pin(term.work.join()).await;
                     holder.call(RenewerNews::WorkerJoined { not_started });
                 });
                 Some(notify)
