@@ -12,7 +12,7 @@ use std::{
 
 const IDLE: u64 = u64::MAX;
 
-/// Observes a worker. This costs two readings of the clock each time that the worker runs, and nothing while it waits.
+/// Observes a worker. This costs one reading of the clock each time that the worker runs, and nothing while it waits.
 pub(crate) struct Liveness {
     clock: Arc<dyn Clock>,
     /// When the present unit of work began: a message of an actor, or a whole future. In nanoseconds on `clock`, like the others.
@@ -36,11 +36,14 @@ impl Liveness {
 
     /// Runs one unit of work, and observes it.
     pub(crate) async fn watch<F: Future>(&self, unit: F) -> F::Output {
-        let now = || self.clock.now().as_nanos();
         let mut unit = pin!(unit);
-        self.working_since.store(now(), Ordering::Relaxed);
+        let mut is_first_poll = true;
         let done = poll_fn(|context| {
-            self.running_since.store(now(), Ordering::Relaxed);
+            let now = self.clock.now().as_nanos();
+            if std::mem::take(&mut is_first_poll) {
+                self.working_since.store(now, Ordering::Relaxed);
+            }
+            self.running_since.store(now, Ordering::Relaxed);
             let polled = unit.as_mut().poll(context);
             self.running_since.store(IDLE, Ordering::Relaxed);
             polled
