@@ -72,7 +72,7 @@ async fn a_root_is_stopped_in_the_way_that_the_user_has_chosen() {
         let tree = move |_| {
             Tree::new(root.clone(), 1).stop_with(move |root| {
                 if obeys {
-                    stop_for(&root, SECOND)
+                    stop_for(&root, SECOND);
                 }
             })
         };
