@@ -5,9 +5,10 @@ use super::{
     plain::{Order, Plain},
 };
 use crate::actors::{
-    stage::{SECOND, Stage},
+    stage::{SECOND, Stage, leads},
     threads::{Gate, OtherRuntime, frozen},
 };
+use leasehold::Position;
 use ractor::ActorStatus;
 use tokio::time::sleep;
 
@@ -18,14 +19,17 @@ async fn the_release_waits_for_a_grandchild_that_blocks() {
         let app = OtherRuntime::new(3);
         let (node, mut events) = app.node(&stage).await;
         let plain = Plain::default();
-        let _election = elect(&node, &plain, 2).await;
+        let election = elect(&node, &plain, 2).await;
+        frozen(leads(&election)).await;
         let [root, _, leaf] = frozen(plain.started()).await;
         let gate = Gate::default();
         leaf.cast(Order::Block(gate.clone())).unwrap();
         gate.reached().await;
 
         root.cast(end).unwrap();
-        frozen(root.wait(None)).await.unwrap();
+        frozen(election.position().wait_for(|position| !matches!(position, Position::Leading(_))))
+            .await
+            .unwrap();
         events.next("overrun").await;
         assert_eq!(stage.holder("l").await.as_deref(), Some("a"), "I6");
         gate.open();
