@@ -39,7 +39,7 @@ const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from
 const LONGEST_START_DELAY: Duration = Duration::from_secs(10);
 
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
-#[must_use = "a replica joins the group only once `lead` or `lead_actor` is called"]
+#[must_use = "a replica joins the group only once `lead`, `lead_actor` or `lead_tree` is called"]
 pub struct ShardsBuilder<K = u32> {
     untyped: UntypedBuilder,
     key: fn(&str) -> K,
