@@ -2,7 +2,7 @@
 
 use super::{
     LONG,
-    plain::{Order, Plain},
+    plain::{Order, Plain, block_at},
 };
 use crate::actors::{
     stage::{MS, SECOND, Stage, TTL, leads},
@@ -59,7 +59,7 @@ impl Worker for Clerk {
     ) -> Result<(), BoxError> {
         match job.msg {
             Order::Write(length) => self.plain.write(length).await,
-            Order::Block(gate) => gate.block(),
+            Order::Block(gate) => block_at(&gate).await,
             _ => unreachable!("no test sends it"),
         }
         Ok(())

@@ -79,6 +79,12 @@ pub(super) fn drain_for(actor: &ActorRef<Order>, length: Duration) {
     let _ = actor.drain();
 }
 
+/// It yields first, because tokio keeps the task that was woken last on this thread. That may be the actor's parent.
+pub(super) async fn block_at(gate: &Gate) {
+    tokio::task::yield_now().await;
+    gate.block();
+}
+
 pub(super) fn stop_for(actor: &ActorRef<Order>, length: Duration) {
     actor.cast(Order::SetFlush(length)).unwrap();
     actor.cast(Order::Stop).unwrap();
@@ -110,9 +116,9 @@ impl Actor for Plain {
             Order::Write(length) => self.write(length).await,
             Order::SetFlush(length) => *flush = length,
             Order::Spawn(reply) => drop(reply.send(spawn_below(self.clone(), me, 0).await?)),
-            Order::Block(gate) => gate.block(),
+            Order::Block(gate) => block_at(&gate).await,
             Order::BlockAndSpawn(gate) => {
-                gate.block();
+                block_at(&gate).await;
                 drain_for(&spawn_below(self.clone(), me, 0).await?, Duration::MAX);
             }
             Order::Stop => me.stop(Some("done".into())),
