@@ -6,6 +6,7 @@ use crate::{
         watcher::WatcherMsg,
     },
     observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, telemetry::Traces},
+    stop_plan::StopPlan,
     stopped::WorstEnd,
     support::alarm::Alarm,
 };
@@ -49,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(crate) root: ActorCell,
     /// Set by a shutdown. Each hold has a receiver until it has ended.
-    pub(crate) stop_holds: watch::Sender<Option<HoldsStop>>,
+    pub(crate) stop_holds: watch::Sender<Option<StopPlan>>,
     pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) watcher: ActorRef<WatcherMsg>,
     pub(crate) messenger: ActorRef<MessengerMsg>,
@@ -108,13 +109,6 @@ impl Context {
     pub(crate) fn set_alarm(&self, alarm: &mut Alarm, at: Moment) {
         alarm.set_on(&self.own, at, self.until(at));
     }
-}
-
-/// The time that a shutdown gives the work of holds to finish.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct HoldsStop {
-    pub(crate) since: Instant,
-    pub(crate) within: Duration,
 }
 
 /// Lets other crates finish their work at the end of a shutdown.

@@ -4,7 +4,7 @@
 //! Campaigning ── won ──► Leading ── term over ──► Resting ── rested ──► Campaigning
 //! ```
 //!
-//! This file has the actor and that cycle. `handoffs` has its answers to requests for a handoff, and its own reasons for one.
+//! This file has the actor and that cycle. `lifecycle` decides when it ends. `handoffs` has its answers to requests for a handoff, and its own reasons for one.
 
 mod builder;
 mod candidate;
@@ -12,20 +12,22 @@ mod flapping;
 mod handle;
 mod handoffs;
 mod leader;
+mod lifecycle;
 mod pacer;
 mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
-pub(crate) use handle::stop_for_shutdown;
 pub use handle::{Election, Position};
 pub use leader::Leader;
+pub(crate) use lifecycle::Involvement;
 pub(crate) use pacer::Pacer;
-pub(crate) use succession::{Readiness, WarmUp};
+pub(crate) use succession::WarmUp;
 
 use crate::{
     acquisition::{AcquireOptions, Win},
     client::{messenger::MessengerMsg, watcher::Following},
     context::Context,
+    departure::Departure,
     handoff::Asker,
     health::Health,
     holding::holder::{HolderArgs, HolderMsg, LeaseHolder, Settings, TermNews, TermReport},
@@ -43,15 +45,16 @@ use candidate::{CampaignMsg, Candidate};
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leasehold_core::{
-    Candidacy, EndReason, Fence, LeaseRecord, Message, Moment, ReplicaId, TraceContext,
+    Candidacy, EndReason, Fence, LeaseRecord, Message, ReplicaId,
     backoff::Backoff,
     driver::link::backoff,
-    handoff::{Ask, Ending, Otherwise, Preference, To},
+    handoff::{Ask, Ending, Preference, successor::Readiness},
 };
+use lifecycle::{Lifecycle, Next};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 use succession::{Succession, SuccessionMsg};
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 // Large variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
@@ -74,44 +77,22 @@ pub(crate) enum ElectionMsg {
     ReadRoster,
     /// The candidates in order of rank; `None` if they could not be read.
     Roster(Option<Vec<Candidacy>>),
-    /// End the present term, and then the election.
-    Stop(Box<Stop>),
-    /// A stop has waited long enough for a takeover.
-    ResumeStop,
-    /// A stop that is under way looks for no successor any longer.
-    EndSearch(Box<Stop>),
     /// A handoff waits for this candidate no longer.
-    CandidateLeft(ReplicaId),
-    /// End the election now, unless this replica leads, or has come so far in a handoff.
+    CandidateGone {
+        candidate: ReplicaId,
+        why: Arc<str>,
+    },
+    /// End the present term, and campaign again.
+    StepDown(Box<Departure>),
+    /// End the present term, and then the election.
+    Leave(Box<Departure>),
+    /// End the election now, unless this replica has come so far. Only this actor knows whether a leader relies on it.
     Withdraw {
-        unless: Readiness,
+        unless: Involvement,
+        why: &'static str,
     },
-    /// End the election as soon as this replica neither leads nor is ready to. A `Stop` for the same deadline follows in time.
-    Retire {
-        within: Duration,
-    },
-}
-
-#[derive(Debug)]
-pub(crate) struct Stop {
-    /// How long the worker may take to finish.
-    within: Duration,
-    by: Arc<str>,
-    reason: Arc<str>,
-    trace: TraceContext,
-}
-
-/// A stop that waits for the end of a takeover.
-struct DeferredStop {
-    stop: Stop,
-    since: Moment,
-    _alarm: Alarm,
-}
-
-impl DeferredStop {
-    fn time_left(&self, now: Moment) -> Duration {
-        self.stop.within.saturating_sub(now.since(self.since))
-    }
+    /// A time of the lifecycle may have passed.
+    Wake,
 }
 
 impl From<CampaignMsg> for ElectionMsg {
@@ -165,11 +146,10 @@ pub(crate) struct Electing {
     early_followers: Vec<Message>,
     // Identifies this election among the messenger's readers.
     id: u64,
-    stopping: bool,
-    deferred_stop: Option<Box<DeferredStop>>,
-    is_retiring: bool,
+    lifecycle: Lifecycle,
+    lifecycle_alarm: Alarm<Instant>,
     // Whether this replica was asked to step down and let others lead.
-    stepped_down: bool,
+    has_stepped_down: bool,
     // Grows while terms end quickly, so that a worker that fails on every replica does not cause a hot loop.
     rest: Backoff,
     rest_alarm: Alarm,
@@ -181,8 +161,6 @@ enum Phase {
     Resting,
 }
 
-/// The longest time that a stop waits for a takeover. It also waits no longer than a quarter of its own time.
-const TAKEOVER_WITHIN: Duration = Duration::from_secs(2);
 /// The first pause after a worker that ended quickly.
 const SHORTEST_REST: Duration = Duration::from_secs(1);
 /// The longest pause after workers that ended quickly.
@@ -204,6 +182,7 @@ impl Actor for ElectionActor {
         // Random, so that two replicas do not rest in step.
         let rest = backoff(SHORTEST_REST, LONGEST_REST);
         let rest_alarm = alarm(&me, || ElectionMsg::Begin);
+        let lifecycle_alarm = alarm(&me, || ElectionMsg::Wake);
         let succession = Box::new(Succession::new(&args, me));
         Ok(Electing {
             _ring: handoffs::keep_ring(&args),
@@ -216,10 +195,9 @@ impl Actor for ElectionActor {
             following: None,
             early_followers: Vec::new(),
             id: seed::fresh(),
-            stopping: false,
-            deferred_stop: None,
-            is_retiring: false,
-            stepped_down: false,
+            lifecycle: Lifecycle::Running,
+            lifecycle_alarm,
+            has_stepped_down: false,
             rest,
             rest_alarm,
         })
@@ -228,11 +206,12 @@ impl Actor for ElectionActor {
     async fn post_start(
         &self,
         me: ActorRef<ElectionMsg>,
-        s: &mut Electing,
+        election: &mut Electing,
     ) -> Result<(), ActorProcessingErr> {
-        let (name, id) = (s.args.options.name.clone(), s.id);
+        let name = election.args.options.name.clone();
+        let id = election.id;
         let reader = Callback::new(move |message| drop(me.cast(ElectionMsg::Message(Box::new(message)))));
-        let _ = s.args.ctx.messenger.cast(MessengerMsg::Subscribe { name, id, reader });
+        let _ = election.args.ctx.messenger.cast(MessengerMsg::Subscribe { name, id, reader });
         Ok(())
     }
 
@@ -240,86 +219,66 @@ impl Actor for ElectionActor {
         &self,
         me: ActorRef<ElectionMsg>,
         msg: ElectionMsg,
-        s: &mut Electing,
+        election: &mut Electing,
     ) -> Result<(), ActorProcessingErr> {
         match msg {
             ElectionMsg::Begin => {
-                if matches!(s.phase, Phase::Resting) && !s.stopping {
-                    s.campaign(&me);
+                if matches!(election.phase, Phase::Resting) {
+                    election.campaign(&me);
                 }
             }
             ElectionMsg::Campaign(msg) => {
                 // This comes first, because the following request belongs to the handoff.
-                if s.observe(&msg) {
-                    s.accept_invitation(&me).await?;
+                if election.observe(&msg) {
+                    election.accept_invitation(&me).await?;
                 }
-                s.on_campaign_msg(&me, *msg).await?;
+                election.on_campaign_msg(&me, *msg).await?;
             }
             ElectionMsg::Term(TermNews::Started(fence)) => {
-                s.succession.on_started(fence);
-                s.apply_stay();
+                election.succession.on_started(fence);
+                election.apply_stay();
             }
-            ElectionMsg::Term(TermNews::NotStarted(why)) => s.succession.on_not_started(why),
-            ElectionMsg::Term(TermNews::Ending(fence)) => {
-                s.publish_leader(None, Some(fence));
-                if matches!(s.phase, Phase::Leading(_)) {
-                    s.args.position.send_if_modified(|position| {
-                        let ending = Position::Ending(fence);
-                        *position != ending && {
-                            *position = ending;
-                            true
-                        }
-                    });
-                }
-            }
-            ElectionMsg::Term(TermNews::Ended(report)) => s.on_term_ended(&me, Some(report)),
-            ElectionMsg::ReadRoster => s.read_roster(&me),
-            ElectionMsg::Roster(roster) => s.on_roster(roster),
+            ElectionMsg::Term(TermNews::NotStarted(why)) => election.succession.on_not_started(why),
+            ElectionMsg::Term(TermNews::Ending(fence)) => election.on_term_ending(fence),
+            ElectionMsg::Term(TermNews::Ended(report)) => election.on_term_ended(&me, Some(report)),
+            ElectionMsg::ReadRoster => election.read_roster(&me),
+            ElectionMsg::Roster(roster) => election.on_roster(roster),
             ElectionMsg::Message(message) => {
-                if s.on_message(*message) {
-                    s.accept_invitation(&me).await?;
+                if election.on_message(*message) {
+                    election.accept_invitation(&me).await?;
                 }
             }
             ElectionMsg::Succession(msg) => {
-                if s.succession.on(msg) {
-                    s.accept_invitation(&me).await?;
+                if election.succession.on(msg) {
+                    election.accept_invitation(&me).await?;
                 }
             }
-            ElectionMsg::HandOff { ask, asker } => s.on_local_request(*ask, asker),
+            ElectionMsg::HandOff { ask, asker } => election.on_local_request(*ask, asker),
             ElectionMsg::HolderEnded(ended) => {
                 // A holder reports before it ends. If it did not, it was killed or panicked, and its worker was killed too
                 // but not joined. The lease expires, and this replica must not campaign before that.
-                if matches!(&s.phase, Phase::Leading(holder) if holder.get_id() == ended) {
-                    s.on_term_ended(&me, None);
+                if matches!(&election.phase, Phase::Leading(holder) if holder.get_id() == ended) {
+                    election.on_term_ended(&me, None);
                 }
             }
-            ElectionMsg::Stop(stop) => s.on_stop(&me, *stop),
-            ElectionMsg::ResumeStop => s.resume_stop(&me),
-            ElectionMsg::EndSearch(stop) => {
-                if let Phase::Leading(holder) = &s.phase {
-                    let Stop { within, by, reason, trace } = *stop;
-                    let _ = holder.cast(HolderMsg::Leave { within, by, reason, trace });
-                }
+            ElectionMsg::CandidateGone { candidate, why } => {
+                election.tell_holder(HolderMsg::CandidateGone { candidate, why })
             }
-            ElectionMsg::CandidateLeft(candidate) => {
-                if let Phase::Leading(holder) = &s.phase {
-                    let _ = holder.cast(HolderMsg::CandidateLeft(candidate));
-                }
+            ElectionMsg::StepDown(departure) => {
+                election.has_stepped_down |= matches!(election.phase, Phase::Leading(_));
+                election.tell_holder(HolderMsg::Leave(departure));
             }
-            ElectionMsg::Withdraw { unless } => s.withdraw(&me, unless, "it takes no shards"),
-            ElectionMsg::Retire { within } => {
-                s.is_retiring = true;
-                if let Phase::Leading(holder) = &s.phase {
-                    let _ = holder.cast(HolderMsg::StopsWithin(within));
-                }
+            ElectionMsg::Leave(departure) => {
+                election.lifecycle.leave(departure);
+                election.pass_on_departure();
             }
+            ElectionMsg::Withdraw { unless, why } => {
+                election.lifecycle.withdraw(election.involvement(), unless);
+                election.follow_lifecycle(&me, why);
+            }
+            ElectionMsg::Wake => election.lifecycle_alarm.clear(),
         }
-        if !s.succession.is_taking_over() {
-            s.resume_stop(&me);
-        }
-        if s.is_retiring {
-            s.withdraw(&me, Readiness::Ready, "this replica is shutting down");
-        }
+        election.follow_lifecycle(&me, "this replica is shutting down");
         Ok(())
     }
 
@@ -337,67 +296,55 @@ impl Actor for ElectionActor {
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<ElectionMsg>, s: &mut Electing) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<ElectionMsg>,
+        election: &mut Electing,
+    ) -> Result<(), ActorProcessingErr> {
         // Drops the candidate now, because ractor may keep the state alive for longer.
-        s.phase = Phase::Resting;
-        s.publish_stopped();
-        let (lease, ctx) = (&s.args.options.name, &s.args.ctx);
+        election.phase = Phase::Resting;
+        election.publish_stopped();
+        let lease = &election.args.options.name;
+        let ctx = &election.args.ctx;
         ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
         Ok(())
     }
 }
 
 impl Electing {
-    /// A takeover that is given up may leave a term without a worker. No process knows of that term, so subscribers would get a gap.
-    /// A shard is retired before its stop instead.
-    fn on_stop(&mut self, me: &ActorRef<ElectionMsg>, stop: Stop) {
-        let is_acquiring = matches!(self.phase, Phase::Campaigning(_)) && self.succession.is_taking_over();
-        if !is_acquiring || self.args.is_shard() {
-            return self.stop(me, stop);
-        }
-        let ctx = &self.args.ctx;
-        let now = ctx.now();
-        if self.deferred_stop.as_ref().is_none_or(|other| stop.within < other.time_left(now)) {
-            let mut alarm = alarm(me, || ElectionMsg::ResumeStop);
-            ctx.set_alarm(&mut alarm, now.after(TAKEOVER_WITHIN.min(stop.within / 4)));
-            self.deferred_stop = Some(Box::new(DeferredStop { stop, since: now, _alarm: alarm }));
+    fn involvement(&self) -> Involvement {
+        match (&self.phase, self.succession.readiness()) {
+            (Phase::Leading(_), _) => Involvement::Leading,
+            (_, Some(Readiness::Ready)) => Involvement::Ready,
+            (_, Some(Readiness::WarmingUp)) => Involvement::WarmingUp,
+            (_, None) => Involvement::None,
         }
     }
 
-    fn resume_stop(&mut self, me: &ActorRef<ElectionMsg>) {
-        if let Some(deferred) = self.deferred_stop.take() {
-            let within = deferred.time_left(self.args.ctx.now());
-            self.stop(me, Stop { within, ..deferred.stop });
-        }
-    }
-
-    fn stop(&mut self, me: &ActorRef<ElectionMsg>, stop: Stop) {
-        let Stop { within, by, reason, trace } = stop;
-        self.stopping = true;
-        self.succession.on(SuccessionMsg::Unwilling("this replica is shutting down".into()));
-        match &self.phase {
-            Phase::Leading(_) => {
-                let otherwise = Otherwise::Leave;
-                let (to, stay) = (To::Anyone, Duration::ZERO);
-                let ask = Ask { to, within, otherwise, stay, by, reason, trace };
-                self.hand_off(ask, Asker::nobody());
-            }
-            Phase::Campaigning(_) | Phase::Resting => {
+    /// If the election ends, a leader that has asked this replica is told `why`.
+    fn follow_lifecycle(&mut self, me: &ActorRef<ElectionMsg>, why: &str) {
+        let now = Instant::now();
+        match self.lifecycle.advance(self.involvement(), now) {
+            Next::Continue => {}
+            Next::WakeAt(at) => self.lifecycle_alarm.set_by(at, at - now),
+            Next::Stop => {
+                self.succession.on(SuccessionMsg::Unwilling(why.into()));
                 self.phase = Phase::Resting;
                 me.stop(None);
             }
         }
     }
 
-    /// Only this actor knows whether a leader relies on it, so the group cannot decide that.
-    fn withdraw(&mut self, me: &ActorRef<ElectionMsg>, unless: Readiness, why: &str) {
-        if matches!(self.phase, Phase::Leading(_)) || self.succession.readiness() >= Some(unless) {
-            return;
+    fn pass_on_departure(&self) {
+        if let Some(departure) = self.lifecycle.departure() {
+            self.tell_holder(HolderMsg::Leave(Box::new(departure.clone())));
         }
-        self.stopping = true;
-        self.succession.on(SuccessionMsg::Unwilling(why.into()));
-        self.phase = Phase::Resting;
-        me.stop(None);
+    }
+
+    fn tell_holder(&self, msg: HolderMsg) {
+        if let Phase::Leading(holder) = &self.phase {
+            let _ = holder.cast(msg);
+        }
     }
 
     /// A failure stays visible.
@@ -434,6 +381,14 @@ impl Electing {
         self.publish_leader_of(record);
         if let Some(claim) = record.claim() {
             self.record_change(claim.fence, record.predecessor.end_reason());
+            let is_own = match &self.phase {
+                Phase::Campaigning(candidate) => candidate.has_made(claim.attempt),
+                Phase::Leading(_) => true,
+                Phase::Resting => false,
+            };
+            if !is_own {
+                self.succession.on_superseded(claim.fence);
+            }
         }
         self.succession.on_record(record.clone())
     }
@@ -472,11 +427,11 @@ impl Electing {
         match &self.phase {
             Phase::Campaigning(_) => self.on_campaign_msg(me, CampaignMsg::Invited(trace)).await?,
             // A new campaign begins with a request.
-            Phase::Resting if !self.stopping => {
+            Phase::Resting => {
                 self.args.options.trace = trace;
                 self.campaign(me);
             }
-            Phase::Resting | Phase::Leading(_) => {}
+            Phase::Leading(_) => {}
         }
         Ok(())
     }
@@ -514,12 +469,17 @@ impl Electing {
             remaining: win.remaining,
             owner: Callback::new(move |news| drop(owner.cast(ElectionMsg::Term(news)))),
         };
-        let holder = LeaseHolder { factory: self.args.factory.clone(), health: self.args.health.clone() };
+        let holder = LeaseHolder {
+            factory: self.args.factory.clone(),
+            health: self.args.health.clone(),
+            has_warm_up: self.args.warm_up.is_some(),
+        };
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
         self.start_preference_checks(me);
         self.start_health_checks(me, term.claim);
         self.replay_follow_requests();
+        self.pass_on_departure();
         // Assumed until the term's report arrives, because the holder may be killed before it can report.
         self.args.last_end.add(Stopped::Unconfirmed);
         self.publish_leader(Some(Leader { replica: self.args.ctx.replica.clone(), fence }), Some(fence));
@@ -527,20 +487,30 @@ impl Electing {
         Ok(())
     }
 
+    fn on_term_ending(&self, fence: Fence) {
+        self.publish_leader(None, Some(fence));
+        let ending = Position::Ending(fence);
+        if matches!(self.phase, Phase::Leading(_)) && *self.args.position.borrow() != ending {
+            self.args.position.send_replace(ending);
+        }
+    }
+
     fn on_term_ended(&mut self, me: &ActorRef<ElectionMsg>, report: Option<Box<TermReport>>) {
         if !matches!(self.phase, Phase::Leading(_)) {
             return;
         }
         self.phase = Phase::Resting;
-        (self.preference_check, self.health_check) = (None, None);
+        self.preference_check = None;
+        self.health_check = None;
         self.succession.on_not_started("its term ended first".into());
         self.args.last_end.forget();
         self.args.last_end.add(report.as_deref().map_or(Stopped::Unconfirmed, TermReport::stopped));
-        if self.stopping {
-            return me.stop(None);
+        self.lifecycle.on_term_ended();
+        if matches!(self.lifecycle, Lifecycle::Stopped) {
+            return;
         }
         let report = report.as_deref();
-        let outcome = report.map(|r| r.worker.clone());
+        let outcome = report.map(|report| report.worker.clone());
         self.args.position.send_replace(Position::Resting { last: outcome });
         let rest = self.rest_after(report);
         // After a shorter rest, the next campaign learns of the leader soon enough.
@@ -557,7 +527,7 @@ impl Electing {
         let ttl = self.args.settings.timing.ttl();
         // At most [`SHORTEST_REST`], however long the lease is.
         let spread = (ttl / 10).min(SHORTEST_REST);
-        let stepped_down = std::mem::take(&mut self.stepped_down);
+        let has_stepped_down = std::mem::take(&mut self.has_stepped_down);
         let Some(report) = report else { return ttl };
         if report.lasted > ttl.max(Duration::from_secs(10)) {
             self.rest.reset();
@@ -567,9 +537,9 @@ impl Electing {
             _ if matches!(report.handed, Some(Ending::Done { .. })) => Duration::ZERO,
             // The handoff failed after the worker had ended. Campaign again at once, because there may be no
             // other candidate.
-            _ if report.handed.is_some() && !stepped_down => self.rest.jitter(spread),
+            _ if report.handed.is_some() && !has_stepped_down => self.rest.jitter(spread),
             // Give the others time to lead.
-            _ if stepped_down => ttl,
+            _ if has_stepped_down => ttl,
             // The lease was lost. Campaign again at once, with some jitter, even if the worker noticed the
             // loss first and gave up.
             _ if !report.cause.is_voluntary() => self.rest.jitter(spread),
@@ -619,7 +589,8 @@ impl Electing {
 
 impl Drop for Electing {
     fn drop(&mut self) {
-        let (name, id) = (self.args.options.name.clone(), self.id);
+        let name = self.args.options.name.clone();
+        let id = self.id;
         let _ = self.args.ctx.messenger.cast(MessengerMsg::Unsubscribe { name, id });
         // Also runs if the actor was killed, so that `position` never stays at `Leading`.
         self.publish_stopped();
@@ -627,7 +598,7 @@ impl Drop for Electing {
 }
 
 /// An alarm that sends the election this message.
-fn alarm(election: &ActorRef<ElectionMsg>, msg: fn() -> ElectionMsg) -> Alarm {
+fn alarm<T: Copy + Ord>(election: &ActorRef<ElectionMsg>, msg: fn() -> ElectionMsg) -> Alarm<T> {
     let election = election.clone();
     Alarm::calling(move || drop(election.cast(msg())))
 }

@@ -40,6 +40,13 @@ pub fn intercept(term: &Term, gate: Arc<dyn Gate>) -> mpsc::UnboundedReceiver<In
     receiver
 }
 
+/// Says whether an elected worker takes calls, or still has some to answer. For so long, a shutdown does not refuse its holds.
+pub fn set_serving(term: &Term, is_serving: bool) {
+    if let Some(worker) = term.work.children.elected_worker() {
+        worker.set_serving(is_serving);
+    }
+}
+
 /// Says that the term ends with work unfinished, so that its stop is [`Interrupted`](crate::Stopped::Interrupted). A task of
 /// the term can still call this when it is dropped.
 pub fn interrupted(term: &Term) {

@@ -184,7 +184,7 @@ impl Health {
         store_latency: impl Fn() -> Duration,
         hand_off: impl Fn(Box<Ask>, Asker),
     ) {
-        let (mut pause, mut slow) = (backoff(RETRY.0, RETRY.1), Vec::new());
+        let mut pause = backoff(RETRY.0, RETRY.1);
         let mut latency_before = Duration::ZERO;
         let reason = || self.refusal().filter(|_| *self.0.has_successor.borrow());
         loop {
@@ -198,12 +198,10 @@ impl Health {
             let Some(reason) = reason() else { continue };
             // One late renewal must not give a silent candidate minutes, in which no other is asked.
             let latency = store_latency().min(std::mem::replace(&mut latency_before, store_latency()));
-            // A candidate that was too slow among others gets all the time when it is asked alone.
-            let to = slow.pop().map_or(To::Anyone, To::Replica);
-            // A long search, or one for a single replica, says nothing about the candidates of now.
-            let next = Instant::now() + if to == To::Anyone { pause.next_delay() } else { Duration::ZERO };
+            // A long search says nothing about the candidates of now.
+            let next = Instant::now() + pause.next_delay();
             let ask = Box::new(Ask {
-                to,
+                to: To::Anyone,
                 within: HANDOFF_TIMEOUT.max(latency * HANDOFF_REQUESTS),
                 otherwise: Otherwise::LeadOn,
                 stay: Duration::ZERO,
@@ -220,7 +218,6 @@ impl Health {
             let mut is_chosen = false;
             loop {
                 match timeout(RETRY.0, steps.recv()).await {
-                    Ok(Some(Progress::Step { step: Step::Silent(replica), .. })) => slow.push(replica),
                     Ok(Some(Progress::Step { step, .. })) => is_chosen |= step == Step::Quiescing,
                     Ok(_) => break,
                     // A worker that is slow to end must not hold up the other leases.

@@ -47,6 +47,7 @@ use inbox::{Inbox, Msg};
 use leasehold_core::{LeaseName, Moment, campaign::Patience};
 use nesting::Nesting;
 use several::{Outcome, Several};
+use shutdown::Owner;
 use std::{sync::Arc, time::Duration};
 use task::HoldTask;
 use tokio::sync::oneshot;
@@ -70,8 +71,7 @@ pub struct Lease {
     others: Vec<(LeaseName, Access)>,
     options: LeaseOptions,
     wait: Wait,
-    /// The worker that has set the lease up.
-    elected_worker: Option<ElectedWorker>,
+    owner: Owner,
     obeys_shutdown: bool,
 }
 
@@ -104,7 +104,7 @@ impl Lease {
 
     fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
         Self {
-            elected_worker: ElectedWorker::current(node.context().root.get_id()),
+            owner: Owner { worker: ElectedWorker::current(node.context().root.get_id()), term: None },
             node,
             wanted,
             access: Access::Exclusive,
@@ -139,6 +139,16 @@ impl Lease {
     /// Like [`shared`](Self::shared), but it joins a live shared term whoever waits.
     pub(crate) const fn shared_at_once(mut self) -> Self {
         self.access = Access::SharedAtOnce;
+        self
+    }
+
+    /// Says that the work of `term` needs this hold, also to finish. The node's [shutdown](Node::shutdown) then neither refuses nor
+    /// stops the hold while that term is trusted, until nine tenths of the time of the workers are over. It has no other effect.
+    ///
+    /// Use it in a linked child of a worker, for a last flush, or in a scheduled job. End a loop of such holds by
+    /// [`Term::is_quiescing`], and not by [`HoldError::Stopped`], which comes late.
+    pub fn for_term(mut self, term: &Term) -> Self {
+        self.owner.term = Some(term.grant().clone());
         self
     }
 
@@ -356,7 +366,7 @@ impl Lease {
             begun,
             is_quiet,
         };
-        let Some(inbox) = Inbox::open(ctx, self.elected_worker, self.obeys_shutdown) else {
+        let Some(inbox) = Inbox::open(ctx, self.owner, self.obeys_shutdown) else {
             return Err(HoldError::Stopped { name: wanted.name }.with_begun(false));
         };
         let mut ticket = None;

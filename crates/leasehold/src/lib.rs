@@ -69,6 +69,7 @@ mod client;
 mod compat;
 mod connect;
 mod context;
+mod departure;
 mod election;
 mod error;
 #[doc(hidden)]
@@ -91,6 +92,7 @@ pub mod schedule;
 pub mod session_lock;
 pub mod shards;
 pub mod shutdown;
+mod stop_plan;
 mod stopped;
 mod support;
 mod term;

@@ -1,17 +1,23 @@
 //! The node: one replica on one store, and the root of its supervision tree.
 
 mod builder;
-mod members;
+mod children;
+mod guardian;
 mod root;
 mod stop;
 
 pub use builder::NodeBuilder;
 
 use crate::{
-    client::handle::StoreHandle, context::Context, error::StartError, queue::Queues, stopped::Stopped,
+    client::handle::StoreHandle,
+    context::Context,
+    error::StartError,
+    queue::Queues,
+    stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
+    stopped::Stopped,
 };
+use children::{Child, Children, Reservation};
 use leasehold_core::{ReplicaId, SharedStore};
-use members::{Member, Members, Place};
 use ractor::{Actor, ActorRef};
 use root::RootMsg;
 use std::{
@@ -36,7 +42,7 @@ pub struct Node {
 struct Inner {
     ctx: Context,
     root: ActorRef<RootMsg>,
-    members: Members,
+    children: Children,
     queues: Queues,
 }
 
@@ -102,23 +108,24 @@ impl Node {
     where
         A: Actor,
     {
-        self.launch(&self.inner.ctx.app, actor, args, |_, place| drop(place)).await
+        self.launch(&self.inner.ctx.app, actor, args, |_, reservation| drop(reservation)).await
     }
 
     /// Starts an actor that a shutdown must stop and join. A shutdown that begins meanwhile waits for the start and then
     /// stops the actor, even if the caller is gone.
-    pub(crate) async fn spawn_member<A>(
+    pub(crate) async fn spawn_child<A>(
         &self,
         actor: A,
         args: A::Arguments,
-        stop: impl Fn(&ActorRef<A::Msg>, Duration) + Send + Sync + 'static,
+        stop: impl Fn(&ActorRef<A::Msg>, StopPlan) + Send + Sync + 'static,
     ) -> Result<ActorRef<A::Msg>, StartError>
     where
         A: Actor,
     {
-        self.launch(&self.inner.ctx.own, actor, args, |actor: &ActorRef<A::Msg>, place| {
-            let (cell, actor) = (actor.get_cell(), actor.clone());
-            place.fill(Member { cell, stop: Arc::new(move |within| stop(&actor, within)) });
+        self.launch(&self.inner.ctx.own, actor, args, |actor: &ActorRef<A::Msg>, reservation| {
+            let cell = actor.get_cell();
+            let actor = actor.clone();
+            reservation.fill(Child { cell, stop: Arc::new(move |plan| stop(&actor, plan)) });
         })
         .await
     }
@@ -128,18 +135,18 @@ impl Node {
         runtime: &Handle,
         actor: A,
         args: A::Arguments,
-        register: impl FnOnce(&ActorRef<A::Msg>, Place) + Send + 'static,
+        register: impl FnOnce(&ActorRef<A::Msg>, Reservation) + Send + 'static,
     ) -> Result<ActorRef<A::Msg>, StartError>
     where
         A: Actor,
     {
-        let Some(place) = self.inner.members.place() else { return Err(StartError::Stopped) };
+        let Some(reservation) = self.inner.children.reserve() else { return Err(StartError::Stopped) };
         let root = self.inner.root.get_cell();
         let (sender, receiver) = oneshot::channel();
         runtime.spawn(async move {
             let spawned = Actor::spawn_linked(None, actor, args, root).await;
             if let Ok((actor, _)) = &spawned {
-                register(actor, place);
+                register(actor, reservation);
             }
             let _ = sender.send(spawned.map(|(actor, _)| StopUnlessTaken::new(actor)));
         });
@@ -175,21 +182,22 @@ impl Node {
         tokio::select! {
             why = failed => why,
             () = self.stopped() => {
-                let is_unasked = self.inner.members.close();
+                let is_unasked = self.inner.children.close();
                 is_unasked.then(|| "the node has ended, because one of its actors or its supervisor did".to_owned())
             }
         }
     }
 
-    /// Ends the node in order: asks the workers to stop and waits for them, releases the leases, withdraws the
+    /// Ends the node in order: lets successors warm up, stops the workers, hands the leases over, withdraws the
     /// candidacies, and waits for the last requests to the store. This takes at most `within`. What has not ended by
     /// then is killed, and its leases expire. The elections and leases of this node end with it.
     ///
-    /// **Time.** A quarter of `within`, at most 2 s, is reserved for waiting and releasing. The workers have the rest
-    /// to finish.
+    /// **Time.** A quarter of `within`, at most 2 s, is reserved for waiting and releasing. The search for a successor may take half
+    /// of the rest, so with 10 s, a worker has between 4 and 8 s to finish.
+    /// [Stopping](https://docs.rs/crate/leasehold/latest/source/docs/guide/stopping.md) has the whole timeline.
     ///
     /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. For the holds of an elected worker, both
-    /// happen only when that worker is asked to stop, so that it can go on until its successor is ready.
+    /// happen only when that worker is asked to stop, and has answered its calls. [`Lease::for_term`](crate::Lease::for_term) delays them further.
     ///
     /// **Releases.** If the store does not confirm a release, the release is repeated while time is left and the
     /// error may be temporary. So a shutdown may take all of its time if the store cannot be reached.
@@ -233,23 +241,24 @@ impl<M: ractor::Message> Drop for StopUnlessTaken<M> {
 
 impl Inner {
     fn parts(&self) -> stop::Parts {
-        let first = self.members.close();
-        stop::Parts { ctx: self.ctx.clone(), root: self.root.clone(), members: self.members.clone(), first }
+        let first = self.children.close();
+        stop::Parts { ctx: self.ctx.clone(), root: self.root.clone(), children: self.children.clone(), first }
     }
-}
 
-/// How long a dropped node may take to shut down.
-const DROP_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
-impl Drop for Inner {
-    fn drop(&mut self) {
+    fn shut_down_in_background(&self, trigger: &str) {
         if self.root.get_status() < ractor::ActorStatus::Stopping {
             let parts = self.parts();
             if parts.first {
-                self.ctx.set_shutdown_trigger("its last handle was dropped");
+                self.ctx.set_shutdown_trigger(trigger);
             }
-            drop(self.ctx.own.spawn(stop::stop(parts, DROP_SHUTDOWN_TIMEOUT)));
+            drop(self.ctx.own.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
         }
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.shut_down_in_background("its last handle was dropped");
     }
 }
 

@@ -27,6 +27,6 @@ mod window;
 
 pub(crate) use arbiter::Demand;
 pub(crate) use choice::{Access, LeaseChoice};
-pub(crate) use id::{is_exclusive_waiter, new_attempt};
+pub(crate) use id::{is_attempt_of, is_exclusive_waiter, new_attempt};
 pub(crate) use runner::{Caller, Offer, Queues};
 pub(crate) use ticket::Ticket;

@@ -32,7 +32,7 @@
 //! | a replica joins | it gets its share once it has taken part for the settle time, whoever joins later. As few shards as possible move by handoff, at most 8 at a time from each replica |
 //! | a replica leaves or restarts, or a weight or the partitions change | all moves for balance wait for the settle time |
 //! | a replica gets weight 0 | it hands over at once. It keeps the shards that no other replica takes, and takes no vacant one |
-//! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a quarter of its time. If a move fails, the worker goes on, and another member is asked. A worker is stopped without a successor only after half of the time, or when its moves to all members that take shards have failed |
+//! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a sixth of its time. Each then [stops like an election](crate::Election::stop), whose candidates are the members that take shards |
 //! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |
 //! | a standby is gone too | with a crash witness, others take over at once. Otherwise it takes up to 1⅓ ttls, and up to three on a store without a clock |
 //! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 20 s, and displaces no other |
@@ -65,9 +65,7 @@
 
 mod assignment;
 mod builder;
-mod candidate;
 mod change_log;
-mod departure;
 mod error;
 mod expiries;
 mod group;
@@ -75,9 +73,11 @@ mod handle;
 mod invitation;
 mod layout;
 pub(crate) mod loads;
+mod local_shard;
 mod marker;
 mod membership;
 mod message;
+mod moves;
 mod quarantine;
 mod reconciler;
 mod requests;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!              hand over           one is ready
-//!  ┌─► Leading ──────────► Choosing ───┐
+//!  ┌─► Leading ──────────► Searching ──┐
 //!  │      │ leave              │ none   │   time is over, or the worker ended
 //!  │      └────────────────────┴────────┴─► Quiescing ──► Joining ─┐ joined
 //!  └──── Resuming ◄──── the successor withdrew ┘                   ▼
@@ -17,21 +17,24 @@
 //!
 //! [`Action::Release`] never comes before [`Event::WorkerJoined`] (I6). Renewals continue until then.
 //!
-//! This file has the steps of every end, and `term_end/handoff.rs` those that a handoff adds.
+//! This file has the steps of every end. `term_end/search.rs` and `term_end/handoff.rs` have those that a handoff adds.
 
 mod event;
 mod handoff;
+mod search;
 mod state;
 
 pub use event::{Action, Event};
+#[doc(hidden)]
+pub use search::SearchLimits;
 pub use state::Phase;
 
 use crate::{
     Fence, LeaseName, Moment, Release, ReplicaId,
-    machines::handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
+    machines::handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
 };
 use state::{Committing, Handoff, Start, State};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The end of one term. See the [module](self).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -46,6 +49,21 @@ struct Term {
     lease: LeaseName,
     fence: Fence,
     plan: Plan,
+}
+
+impl Term {
+    /// Other messages are late, from another replica, or about another term.
+    fn expects(&self, state: &State, from: &ReplicaId, message: &HandoffMessage) -> bool {
+        let id = match state {
+            State::Searching(search) => match search.proposal_to(from) {
+                Some(at) => Some(search.proposals[at].id),
+                None => search.is_looking_for(from).then_some(search.handoff.id),
+            },
+            state if state.partner() == Some(from) => state.handoff().map(|handoff| handoff.proposal),
+            _ => None,
+        };
+        id == Some(message.handoff) && message.lease == self.lease && message.fence == self.fence
+    }
 }
 
 /// One step of the machine, which collects its actions.
@@ -92,9 +110,7 @@ impl TermEnd {
 
     /// Handles one event and returns what to do next. Once the term is over, it only refuses handoffs.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Action> {
-        let state = std::mem::replace(&mut self.state, State::Over);
-        let mut transition = Transition { term: &self.term, now, todo: Vec::new() };
-        let state = match event {
+        self.apply(now, |transition, state| match event {
             Event::Wake => state,
             Event::Leave { within } => transition.leave(state, within),
             Event::HandOff { id, ask } => transition.hand_off(state, id, ask),
@@ -108,7 +124,54 @@ impl TermEnd {
             Event::RenewerEnded => transition.on_renewer_ended(state),
             Event::Released(answer) => transition.on_released(state, &answer),
             Event::Observed(holder) => transition.on_observed(state, holder),
-        };
+        })
+    }
+
+    /// Ends the term within the time of `ask`, and hands over to any candidate that is ready within `limits`. A search that is under way
+    /// goes on, with the candidates of a new [`Action::ReadCandidates`]. Of several calls, the shortest times count.
+    #[doc(hidden)]
+    pub fn depart(&mut self, now: Moment, id: HandoffId, ask: Ask, limits: SearchLimits) -> Vec<Action> {
+        self.apply(now, |transition, state| transition.depart(state, id, ask, limits))
+    }
+
+    /// This candidate will not take over, and may be unable to say so. A successor that is chosen stays the successor.
+    #[doc(hidden)]
+    pub fn candidate_gone(&mut self, now: Moment, candidate: &ReplicaId, why: Arc<str>) -> Vec<Action> {
+        self.apply(now, |transition, state| transition.on_candidate_gone(state, candidate, why))
+    }
+
+    /// The worker has begun to stop. If nobody has asked it to, it has `within` for that, unless a handoff ends earlier.
+    #[doc(hidden)]
+    pub fn worker_stopping(&mut self, now: Moment, within: Duration) -> Vec<Action> {
+        let within = self.handoff_deadline().map_or(within, |until| within.min(until.since(now)));
+        self.apply(now, |transition, state| match state {
+            State::Leading | State::Searching(_) => transition.leave(state, within),
+            state => state,
+        })
+    }
+
+    /// The open proposals: their candidates, and the ids in their messages.
+    #[doc(hidden)]
+    pub fn proposals(&self) -> impl Iterator<Item = (&ReplicaId, HandoffId)> {
+        let proposals = if let State::Searching(search) = &self.state { &search.proposals[..] } else { &[] };
+        proposals.iter().map(|proposal| (&proposal.to, proposal.id))
+    }
+
+    /// Whether this message belongs to the handoff in progress.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expects(&self, from: &ReplicaId, message: &HandoffMessage) -> bool {
+        self.term.expects(&self.state, from, message)
+    }
+
+    fn apply(
+        &mut self,
+        now: Moment,
+        change: impl FnOnce(&mut Transition<'_>, State) -> State,
+    ) -> Vec<Action> {
+        let state = std::mem::replace(&mut self.state, State::Over);
+        let mut transition = Transition { term: &self.term, now, todo: Vec::new() };
+        let state = change(&mut transition, state);
         self.state = transition.handle_deadlines(state);
         transition.todo
     }
@@ -123,7 +186,7 @@ impl Transition<'_> {
                 break;
             }
             state = match state {
-                State::Choosing(choosing) => self.on_choosing_deadline(choosing),
+                State::Searching(search) => self.on_search_deadline(search),
                 // The worker neither finished nor resumed in time. Without this, the lease would be held forever without
                 // work.
                 State::Quiescing { handoff, .. } => self.kill(handoff),
@@ -149,9 +212,9 @@ impl Transition<'_> {
         match state {
             State::Leading => self.quiesce(end, None),
             // There is no time to ask more candidates.
-            State::Choosing(choosing) => {
-                let mut handoff = choosing.handoff;
-                self.dismiss_successor(&mut handoff);
+            State::Searching(search) => {
+                let end = if search.is_departure { search.handoff.until } else { end };
+                let handoff = self.end_search(*search);
                 self.quiesce(end, Some(handoff))
             }
             State::Resuming { until, handoff } => self.quiesce(end.min(until), Some(handoff)),
@@ -239,12 +302,7 @@ impl Transition<'_> {
     fn stop_working(&mut self, state: State) -> Result<Option<Box<Handoff>>, State> {
         match state {
             State::Leading => Ok(None),
-            State::Choosing(choosing) => {
-                let mut handoff = choosing.handoff;
-                // A candidate may still become ready. It learns the outcome from the record.
-                self.dismiss_successor(&mut handoff);
-                Ok(Some(handoff))
-            }
+            State::Searching(search) => Ok(Some(self.end_search(*search))),
             State::Quiescing { handoff, .. } => Ok(handoff),
             State::Resuming { handoff, .. } => Ok(Some(handoff)),
             state => Err(state),
@@ -346,10 +404,17 @@ impl Transition<'_> {
         self.todo.push(Action::ReportStep(step));
     }
 
-    /// Sends a message of the handoff. `remaining` is how long this side continues with it.
-    fn send(&mut self, handoff: &Handoff, to: &ReplicaId, remaining: Duration, kind: MessageKind) {
+    /// Sends a message about the proposal `id`. `remaining` is how long this side continues with it.
+    fn send(
+        &mut self,
+        handoff: &Handoff,
+        id: HandoffId,
+        to: &ReplicaId,
+        remaining: Duration,
+        kind: MessageKind,
+    ) {
         let message = HandoffMessage {
-            handoff: handoff.id,
+            handoff: id,
             lease: self.term.lease.clone(),
             fence: self.term.fence,
             remaining,
@@ -359,10 +424,10 @@ impl Transition<'_> {
         self.todo.push(Action::Send { to: to.clone(), message });
     }
 
-    /// Tells the chosen or asked candidate that it will not take over.
+    /// Tells the chosen candidate that it will not take over.
     fn dismiss_successor(&mut self, handoff: &mut Handoff) {
         if let Some(successor) = handoff.successor.take() {
-            self.send(handoff, &successor, Duration::ZERO, MessageKind::Abort);
+            self.send(handoff, handoff.proposal, &successor, Duration::ZERO, MessageKind::Abort);
         }
     }
 

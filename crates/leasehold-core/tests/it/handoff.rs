@@ -2,6 +2,7 @@
 
 mod model;
 mod preference;
+mod search;
 mod successor;
 mod term_end;
 mod wire;

@@ -380,7 +380,9 @@ impl Control {
                     *is_quiescing = true;
                     actor.stop(None);
                 }
-                return;
+                // Calls that are overdue may still be answered.
+                line.wait_until_drained().await;
+                return extension::set_serving(&self.term, false);
             }
             Some(Notice::Resume { done }) => {
                 if *is_quiescing {
@@ -396,6 +398,7 @@ impl Control {
             _ => {}
         }
         is_draining.send_replace(false);
+        extension::set_serving(&self.term, true);
         line.open(actor.clone());
         self.admission.opened_at.get_or_init(Instant::now);
         self.opened.notify_waiters();

@@ -1,11 +1,11 @@
 //! Setting up an election.
 
 use super::{
-    Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp,
-    handle::{Observations, stop},
+    Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp, handle::Observations,
 };
 use crate::{
     acquisition::AcquireOptions,
+    departure::{Departure, Successors},
     error::{ConfigError, StartError},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
@@ -16,9 +16,7 @@ use crate::{
         ActorFactory, DependentFactory, TaskFactory, Tree, TreeFactory, WorkResult, Worker, WorkerFactory,
     },
 };
-use leasehold_core::{
-    BoxFuture, LeaseName, NameError, TraceContext, campaign::Patience, handoff::Preference,
-};
+use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
 use ractor::{Actor, ActorCell};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -89,8 +87,8 @@ impl ElectionBuilder {
     }
 
     /// Prepares this replica to take over, for example by filling caches or opening connections. It runs when a leader
-    /// asks this replica to take over. The leader continues to lead meanwhile. If the warm-up takes longer than 2 s, the
-    /// leader asks the next candidate, if there is one.
+    /// asks this replica to take over. The leader continues to lead meanwhile. If the warm-up takes more than a third of the
+    /// time for the search, the leader asks the next candidate as well, and hands over to the first that is ready.
     ///
     /// If the warm-up returns an error or panics, this replica does not take over. If the handoff is cancelled, the
     /// future is dropped.
@@ -216,8 +214,10 @@ impl ElectionBuilder {
             None => {
                 let ctx = args.ctx.clone();
                 self.node
-                    .spawn_member(ElectionActor, args, move |actor, within| {
-                        stop(actor, within, "its node", &ctx.shutdown_reason(), TraceContext::NONE);
+                    .spawn_child(ElectionActor, args, move |actor, plan| {
+                        let departure =
+                            Departure::new(plan, Successors::Candidates, "its node", &ctx.shutdown_reason());
+                        let _ = actor.cast(ElectionMsg::Leave(Box::new(departure)));
                     })
                     .await?
             }

@@ -10,6 +10,7 @@ use crate::{
     },
     context::Context,
     health::{Health, NEW_FOR, Witnesses},
+    queue,
     support::{alarm::Alarm, reply::Callback},
 };
 use leasehold_core::{
@@ -48,7 +49,12 @@ pub(super) struct Candidate {
     rank: Rank,
     alarm: Alarm,
     /// The request of an unfit replica, while the others have their head start.
-    held_back: Option<Box<(StoreClientMsg, Alarm)>>,
+    held_back: Option<Box<HeldBack>>,
+}
+
+struct HeldBack {
+    request: StoreClientMsg,
+    _alarm: Alarm,
 }
 
 impl Candidate {
@@ -97,6 +103,11 @@ impl Candidate {
             Some(_) => {}
         }
         result
+    }
+
+    /// Whether this attempt is one of this campaign. Another election may have the same replica id.
+    pub(super) fn has_made(&self, attempt: AttemptId) -> bool {
+        queue::is_attempt_of(attempt, self.acquisition.id)
     }
 
     /// Later requests begin traces of their own.
@@ -175,7 +186,7 @@ impl Candidate {
         let mut alarm = Alarm::calling(move || me.call(CampaignMsg::Waited));
         // The others ask one after the other, and an unfit replica may be ahead of them in line.
         ctx.set_alarm(&mut alarm, ctx.now().after(HEAD_START.max(ctx.stride() * 4)));
-        self.held_back = Some(Box::new((request, alarm)));
+        self.held_back = Some(Box::new(HeldBack { request, _alarm: alarm }));
     }
 
     /// A replica that has joined others gives way too, until one of them has reached it.
@@ -189,7 +200,7 @@ impl Candidate {
 
     fn send_held_back(&mut self) {
         if let Some(held_back) = self.held_back.take() {
-            self.send(held_back.0);
+            self.send(held_back.request);
         }
     }
 

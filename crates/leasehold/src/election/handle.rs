@@ -1,22 +1,28 @@
 //! The handle of a running election.
 
-use super::{ElectionMsg, Leader, Stop, SuccessionMsg};
+use super::{ElectionMsg, Leader, SuccessionMsg};
 use crate::{
+    departure::{Departure, Successors},
     handoff::{Asker, HandOffError, Handover, Progress},
     node::Node,
     observe::{event::WorkerOutcome, standing::Standings},
+    stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
     stopped::{Stopped, WorstEnd},
     support::reply::Callback,
     worker::LocalWorker,
 };
 use leasehold_core::{
-    Fence, LeaseName, TraceContext,
+    Fence, LeaseName,
     campaign::Defeat,
     handoff::{Ask, HandoffId, Otherwise, To},
+    timing::MAX_TTL,
 };
 use ractor::ActorRef;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, timeout_at},
+};
 
 /// What an election is doing.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,7 +55,7 @@ pub struct Election {
     seen: Observations,
     longest_end: Duration,
     last_end: WorstEnd,
-    stopped: bool,
+    is_stopping: bool,
     pub(super) worker: Option<LocalWorker>,
 }
 
@@ -61,9 +67,6 @@ pub(super) struct Observations {
     pub(super) leader: watch::Receiver<Option<Leader>>,
 }
 
-/// How long the worker of a dropped election may take to finish.
-const DROPPED_WITHIN: Duration = Duration::from_secs(5);
-
 impl Election {
     pub(super) fn new(
         node: &Node,
@@ -74,7 +77,7 @@ impl Election {
         last_end: WorstEnd,
     ) -> Self {
         let node = node.clone();
-        Self { node, name, actor, seen, longest_end, last_end, stopped: false, worker: None }
+        Self { node, name, actor, seen, longest_end, last_end, is_stopping: false, worker: None }
     }
 
     pub(crate) const fn actor(&self) -> &ActorRef<ElectionMsg> {
@@ -142,17 +145,7 @@ impl Election {
     /// At most half of `within` is used to find a successor. The worker has the rest to finish, and is then dropped.
     /// The lease is released after the worker has ended.
     pub fn step_down(&self, within: Duration, reason: &str) {
-        let ask = self.ask(To::Anyone, within, Otherwise::Leave, reason);
-        let _ = self.actor.cast(ElectionMsg::HandOff { ask: Box::new(ask), asker: Asker::nobody() });
-    }
-
-    /// Begins the end that a following [`stop`](Self::stop) joins, so that it asks no candidate. A successor that is ready stays.
-    pub(crate) fn leave(&self, within: Duration, reason: &str) {
-        // A leader that is to hand over to itself asks nobody.
-        let ask = self.ask(To::Replica(self.node.replica().clone()), within, Otherwise::Leave, reason);
-        let stop = Stop { within, by: ask.by.clone(), reason: ask.reason.clone(), trace: TraceContext::NONE };
-        let _ = self.actor.cast(ElectionMsg::HandOff { ask: Box::new(ask), asker: Asker::nobody() });
-        let _ = self.actor.cast(ElectionMsg::EndSearch(Box::new(stop)));
+        let _ = self.actor.cast(ElectionMsg::StepDown(self.departure(within, reason)));
     }
 
     /// Hands leadership over to another candidate, together with the note that the worker leaves.
@@ -178,7 +171,7 @@ impl Election {
         }
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let progress = Callback::new(move |progress| drop(sender.send(progress)));
-        let ask = Box::new(self.ask(to, within, Otherwise::LeadOn, reason));
+        let ask = Box::new(self.ask(to, within, reason));
         let _ =
             self.actor.cast(ElectionMsg::HandOff { ask, asker: Asker { id: HandoffId::random(), progress } });
         loop {
@@ -202,16 +195,26 @@ impl Election {
         let _ = self.actor.cast(ElectionMsg::Succession(SuccessionMsg::Willing));
     }
 
-    fn ask(&self, to: To, within: Duration, otherwise: Otherwise, reason: &str) -> Ask {
+    fn ask(&self, to: To, within: Duration, reason: &str) -> Ask {
         let trace = self.node.context().traces.here();
         let by = self.node.replica().as_str().into();
         // The election itself decides on `stay`.
-        Ask { to, within, otherwise, stay: Duration::ZERO, by, reason: reason.into(), trace }
+        Ask {
+            to,
+            within,
+            otherwise: Otherwise::LeadOn,
+            stay: Duration::ZERO,
+            by,
+            reason: reason.into(),
+            trace,
+        }
     }
 
-    /// Ends the election. The worker is asked to stop. It has `within` to finish, and is then dropped. The lease is
-    /// released after the worker has ended. A request to acquire the lease is given up; if it succeeds later, the
-    /// lease is released in the background.
+    /// Ends the election. A leader hands over first: the search for a successor may take half of `within`, while the worker goes on.
+    /// The worker has the rest to finish, and is then dropped. `within` counts for at most a day.
+    ///
+    /// A candidate that has told a leader that it is ready still takes over, if that happens in the first half, and hands the lease
+    /// on. Any other request to acquire the lease is given up; if it succeeds later, the lease is released in the background.
     ///
     /// This takes at most `within` plus the times to wait for the worker and to release the lease. The result is
     /// [`Stopped::Unconfirmed`] if the store did not confirm the release, and [`Stopped::Killed`] if the worker has
@@ -219,18 +222,31 @@ impl Election {
     ///
     /// If you drop the future, the election still ends.
     pub async fn stop(mut self, within: Duration) -> Stopped {
-        self.stopped = true;
-        self.ask_to_stop(within, "stopped by its owner");
-        let bound = within.saturating_add(self.longest_end);
-        match self.actor.get_cell().wait(Some(bound)).await {
+        self.is_stopping = true;
+        let departure = self.departure(within, "stopped by its owner");
+        let deadline = self.latest_end(&departure.plan);
+        let _ = self.actor.cast(ElectionMsg::Leave(departure));
+        match timeout_at(deadline, self.actor.wait(None)).await {
+            Ok(_) => self.last_end(),
             Err(_) => Stopped::Killed,
-            Ok(()) => self.last_end.get(),
         }
     }
 
-    fn ask_to_stop(&self, within: Duration, reason: &str) {
-        let trace = self.node.context().traces.here();
-        stop(&self.actor, within, self.node.replica().as_str(), reason, trace);
+    fn departure(&self, within: Duration, reason: &str) -> Box<Departure> {
+        let plan = StopPlan::new(Instant::now(), within);
+        let departure = Departure::new(plan, Successors::Candidates, self.node.replica().as_str(), reason);
+        Box::new(Departure { trace: self.node.context().traces.here(), ..departure })
+    }
+
+    /// When an election that leaves by this plan has ended, unless its worker blocks its thread.
+    pub(crate) fn latest_end(&self, plan: &StopPlan) -> Instant {
+        // None of the four steps may take more than a day.
+        plan.work_until + self.longest_end.min(MAX_TTL * 4)
+    }
+
+    /// The result of an election that has ended.
+    pub(crate) fn last_end(&self) -> Stopped {
+        self.last_end.get()
     }
 }
 
@@ -240,24 +256,10 @@ impl Drop for Election {
             .context()
             .failures
             .send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
-        if !self.stopped {
-            self.ask_to_stop(DROPPED_WITHIN, "its handle was dropped");
+        if !self.is_stopping {
+            let _ = self
+                .actor
+                .cast(ElectionMsg::Leave(self.departure(DEFAULT_STOP_TIMEOUT, "its handle was dropped")));
         }
     }
-}
-
-/// Stops an election when its node shuts down.
-pub(crate) fn stop_for_shutdown(actor: &ActorRef<ElectionMsg>, within: Duration) {
-    stop(actor, within, "its node", "the node is shutting down", TraceContext::NONE);
-}
-
-pub(crate) fn stop(
-    actor: &ActorRef<ElectionMsg>,
-    within: Duration,
-    by: &str,
-    reason: &str,
-    trace: TraceContext,
-) {
-    let stop = Stop { within, by: by.into(), reason: reason.into(), trace };
-    let _ = actor.cast(ElectionMsg::Stop(Box::new(stop)));
 }

@@ -42,17 +42,14 @@ pub(super) struct PreferenceCheck {
 
 impl Electing {
     /// A handoff was requested within this process.
-    pub(super) fn on_local_request(&mut self, ask: Ask, asker: Asker) {
-        let stay =
-            if ask.otherwise == Otherwise::LeadOn { self.stay_after_handoff() } else { Duration::ZERO };
-        self.hand_off(Ask { stay, ..ask }, asker);
+    pub(super) fn on_local_request(&self, ask: Ask, asker: Asker) {
+        self.hand_off(Ask { stay: self.stay_after_handoff(), ..ask }, asker);
     }
 
-    pub(super) fn hand_off(&mut self, ask: Ask, asker: Asker) {
+    fn hand_off(&self, ask: Ask, asker: Asker) {
         let Phase::Leading(holder) = &self.phase else {
             return asker.progress.call(Progress::Refused(Refusal::Over));
         };
-        self.stepped_down |= ask.otherwise == Otherwise::Leave;
         let _ = holder.cast(HolderMsg::HandOff { ask: Box::new(ask), asker });
     }
 
@@ -93,20 +90,20 @@ impl Electing {
                 Phase::Campaigning(_) | Phase::Resting => self.succession.on_message(from, message),
             },
             _ => {
-                if let Phase::Leading(holder) = &self.phase {
-                    let _ = holder.cast(HolderMsg::Message { from, message: Box::new(message) });
-                }
+                self.tell_holder(HolderMsg::Message { from, message: Box::new(message) });
                 false
             }
         }
     }
 
     /// A handoff was requested by message. Its steps are reported by message too.
-    fn on_remote_request(&mut self, message: &Message, request: Request) {
+    fn on_remote_request(&self, message: &Message, request: Request) {
         let Request { id, lease: _, to, within, reason, trace } = request;
-        let (by, reply) = (message.from.as_str().into(), self.reply_to(message));
+        let by = message.from.as_str().into();
+        let reply = self.reply_to(message);
         let asker = Asker { id, progress: Callback::new(move |progress| reply(news(Some(id), progress))) };
-        let (otherwise, stay) = (Otherwise::LeadOn, self.stay_after_handoff());
+        let otherwise = Otherwise::LeadOn;
+        let stay = self.stay_after_handoff();
         self.hand_off(Ask { to, within, otherwise, stay, by, reason, trace }, asker);
     }
 
@@ -132,8 +129,10 @@ impl Electing {
 
     /// Returns a function that replies to the sender of a message.
     fn reply_to(&self, message: &Message) -> impl Fn(News) + Send + Sync + 'static {
-        let (ctx, to) = (self.args.ctx.clone(), message.from.clone());
-        let (lease, trace) = (message.lease.clone(), message.trace.clone());
+        let ctx = self.args.ctx.clone();
+        let to = message.from.clone();
+        let lease = message.lease.clone();
+        let trace = message.trace.clone();
         move |news| {
             let message = request::encode_news(&news, &lease, &ctx.replica, &trace);
             let _ = ctx.messenger.cast(MessengerMsg::Send { to: to.clone(), message });
@@ -143,7 +142,8 @@ impl Electing {
     pub(super) fn start_preference_checks(&mut self, me: &ActorRef<ElectionMsg>) {
         let now = self.args.ctx.now();
         self.preference_check = self.args.preference.map(|preference| {
-            let (every, mut alarm) = (preference.read_every(), alarm(me, || ElectionMsg::ReadRoster));
+            let every = preference.read_every();
+            let mut alarm = alarm(me, || ElectionMsg::ReadRoster);
             let preferring = Preferring::begin(preference, self.args.priority, now);
             self.args.ctx.set_alarm(&mut alarm, now.after(every));
             PreferenceCheck { preferring, every, alarm }
@@ -161,7 +161,8 @@ impl Electing {
 
     pub(super) fn read_roster(&self, me: &ActorRef<ElectionMsg>) {
         if self.preference_check.is_some() {
-            let (me, name) = (me.clone(), self.args.options.name.clone());
+            let me = me.clone();
+            let name = self.args.options.name.clone();
             let done = Reply::new(move |roster| drop(me.cast(ElectionMsg::Roster(roster))));
             let _ = self.args.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
         }
@@ -174,7 +175,7 @@ impl Electing {
             .set_alarm(&mut preference_check.alarm, self.args.ctx.now().after(preference_check.every));
         let Some(roster) = roster else { return };
         let preferred = preference_check.preferring.preferred(self.args.ctx.now(), &roster);
-        if let Some(preferred) = preferred.filter(|_| matches!(self.phase, Phase::Leading(_))) {
+        if let Some(preferred) = preferred {
             let ask = Ask {
                 reason: format!("{preferred} has a higher priority").into(),
                 to: To::Replica(preferred),
@@ -208,12 +209,15 @@ pub(super) fn keep_ring(args: &ElectionArgs) -> Option<JoinSet<()>> {
         return None;
     }
     let ring = args.health.witnesses()?.ring();
-    let (ctx, name, leader) = (args.ctx.clone(), args.options.name.clone(), args.leader.subscribe());
+    let ctx = args.ctx.clone();
+    let name = args.options.name.clone();
+    let leader = args.leader.subscribe();
     let mut task = JoinSet::new();
     task.spawn(async move {
         loop {
             if let Ok(line) = ctx.store.candidates(&name).await {
-                let (leader, line) = (leader.borrow(), line.iter().map(|candidate| &candidate.replica));
+                let leader = leader.borrow();
+                let line = line.iter().map(|candidate| &candidate.replica);
                 ring.set(&ctx.replica, line.chain(leader.as_ref().map(|leader| &leader.replica)));
             }
             sleep(RING_EVERY.max(ctx.store.capabilities().wake_up * 4)).await;

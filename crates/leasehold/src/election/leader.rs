@@ -21,7 +21,8 @@ impl Node {
     /// # Errors
     /// [`NameError`] for an invalid name.
     pub fn leaders(&self, name: impl AsRef<str>) -> Result<watch::Receiver<Option<Leader>>, NameError> {
-        let (ctx, name) = (self.context(), LeaseName::new(name.as_ref())?);
+        let ctx = self.context();
+        let name = LeaseName::new(name.as_ref())?;
         let (sender, leaders) = watch::channel(None);
         let known = sender.clone();
         let following = Following::begin(&ctx.watcher, &name, move |record| {

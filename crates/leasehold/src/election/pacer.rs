@@ -36,15 +36,22 @@ struct State {
 
 impl Pacer {
     pub(crate) fn new(store_client: ActorRef<StoreClientMsg>) -> Self {
-        let (window, fastest, order, waiting, in_flight) = Default::default();
-        Self(Arc::new(Mutex::new(State { store_client, window, fastest, order, waiting, in_flight })))
+        Self(Arc::new(Mutex::new(State {
+            store_client,
+            window: INITIAL,
+            fastest: Duration::MAX,
+            order: VecDeque::new(),
+            waiting: HashMap::new(),
+            in_flight: HashMap::new(),
+        })))
     }
 
     /// Sends the request when it is the turn of this candidate.
     pub(super) fn send(&self, candidate: AttemptId, request: StoreClientMsg) {
         let mut state = lock(&self.0);
         if state.in_flight.is_empty() {
-            (state.window, state.fastest) = (INITIAL, Duration::MAX);
+            state.window = INITIAL;
+            state.fastest = Duration::MAX;
         }
         state.order.push_back(candidate);
         state.waiting.insert(candidate, request);

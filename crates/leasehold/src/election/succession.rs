@@ -18,7 +18,7 @@ use leasehold_core::{
     Fence, LeaseName, LeaseRecord, Moment, ReplicaId, TraceContext,
     handoff::{
         HandoffId, HandoffMessage, MessageKind, Step, Successor,
-        successor::{Action, Event},
+        successor::{Action, Event, Readiness},
         wire,
     },
     sync::{AbortOnDrop, spawn_on},
@@ -64,12 +64,16 @@ pub(crate) enum SuccessionMsg {
     Unwilling(Arc<str>),
 }
 
-/// How far a candidate has come in a handoff.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Readiness {
-    WarmingUp,
-    /// The leader may have stopped its worker already.
-    Ready,
+/// A warm-up that runs.
+struct Warming {
+    _task: AbortOnDrop,
+    span: PendingSpan,
+}
+
+/// The leader that last asked this replica to take over.
+struct Proposer {
+    replica: ReplicaId,
+    asked_at: Moment,
 }
 
 pub(super) struct Succession {
@@ -78,18 +82,13 @@ pub(super) struct Succession {
     name: LeaseName,
     machine: Successor,
     warm_up: Option<WarmUp>,
-    warming: Option<AbortOnDrop>,
+    warming: Option<Warming>,
     warmed: Option<WarmUpOutput>,
-    /// The last handoff for which this replica has said that it is ready.
-    ready_for: Option<HandoffId>,
-    /// The last handoff in which this replica has asked for the lease.
-    acquiring_for: Option<HandoffId>,
     health: Health,
     /// Whether the worker has a start that can take time, or fail.
     has_start: bool,
     alarm: Alarm,
-    /// The leader that last asked this replica to take over, and when.
-    asked: Option<(ReplicaId, Moment)>,
+    proposer: Option<Proposer>,
     stay: Duration,
     /// Set while this replica holds the lease, and its worker has not started yet.
     starting: Option<PendingSpan>,
@@ -106,7 +105,8 @@ pub(super) type AskAtOnce = bool;
 
 impl Succession {
     pub(super) fn new(args: &ElectionArgs, me: ActorRef<ElectionMsg>) -> Self {
-        let (ctx, name) = (args.ctx.clone(), args.options.name.clone());
+        let ctx = args.ctx.clone();
+        let name = args.options.name.clone();
         Self {
             machine: Successor::new(ctx.replica.clone(), name.clone()),
             alarm: alarm(&me, || ElectionMsg::Succession(SuccessionMsg::Wake)),
@@ -116,11 +116,9 @@ impl Succession {
             warm_up: args.warm_up.clone(),
             warming: None,
             warmed: None,
-            ready_for: None,
-            acquiring_for: None,
             health: args.health.clone(),
             has_start: args.factory.has_start(),
-            asked: None,
+            proposer: None,
             stay: Duration::ZERO,
             starting: None,
             trace: TraceContext::NONE,
@@ -132,22 +130,37 @@ impl Succession {
     pub(super) fn on(&mut self, msg: SuccessionMsg) -> AskAtOnce {
         let event = match msg {
             SuccessionMsg::Wake => Event::Wake,
-            SuccessionMsg::WarmUpEnded { handoff, warm: Ok(warmed) } => {
-                self.warmed = Some(warmed).filter(|_| self.machine.handoff() == Some(handoff));
-                Event::WarmedUp(handoff)
-            }
-            SuccessionMsg::WarmUpEnded { handoff, warm: Err(why) } => Event::Unfit { handoff, why },
+            SuccessionMsg::WarmUpEnded { handoff, warm } => return self.on_warm_up_ended(handoff, warm),
             SuccessionMsg::Willing => Event::Willing,
             SuccessionMsg::Unwilling(why) => Event::Unwilling { why },
         };
         self.step(event)
     }
 
+    fn on_warm_up_ended(&mut self, handoff: HandoffId, warm: Result<WarmUpOutput, Arc<str>>) -> AskAtOnce {
+        if self.machine.handoff() != Some(handoff) {
+            return false;
+        }
+        // The term may have begun without it.
+        let Some(warming) = self.warming.take() else { return false };
+        match warm {
+            Ok(warmed) => {
+                warming.span.end("warm", None);
+                self.warmed = Some(warmed);
+                self.step(Event::WarmedUp(handoff))
+            }
+            Err(why) => {
+                warming.span.end("unfit", Some(&Failure::new("unfit", &why)));
+                self.step(Event::Unfit { handoff, why })
+            }
+        }
+    }
+
     pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) -> AskAtOnce {
         if matches!(message.kind, MessageKind::Propose { .. })
             && self.machine.handoff() != Some(message.handoff)
         {
-            self.asked = Some((from.clone(), self.ctx.now()));
+            self.proposer = Some(Proposer { replica: from.clone(), asked_at: self.ctx.now() });
         }
         self.step(Event::Message { from, message })
     }
@@ -158,13 +171,13 @@ impl Succession {
 
     /// `None` unless this replica takes part in a handoff.
     pub(super) fn readiness(&self) -> Option<Readiness> {
-        let is_ready = self.ready_for == Some(self.machine.handoff()?);
-        Some(if is_ready { Readiness::Ready } else { Readiness::WarmingUp })
+        self.machine.readiness()
     }
 
-    /// Whether a leader has released the lease for this replica, whose worker has not started yet.
-    pub(super) fn is_taking_over(&self) -> bool {
-        self.acquiring_for.is_some() && self.acquiring_for == self.machine.handoff()
+    /// Another election has won the term under this fence.
+    pub(super) fn on_superseded(&mut self, fence: Fence) {
+        let todo = self.machine.superseded(fence);
+        self.perform(todo);
     }
 
     /// Takes the result of the warm-up, for a term that begins now.
@@ -174,6 +187,7 @@ impl Succession {
 
     /// A term begins. Returns the trace of the takeover, if a handoff has led to it.
     pub(super) fn on_acquired(&mut self, claim: &ClaimState, has_warmed_up: bool) -> TraceContext {
+        self.cancel_warm_up();
         let fence = claim.grant.fence();
         let traces = &self.ctx.traces;
         let assumed_in = self.assuming.as_ref().map(|assuming| traces.of(assuming)).unwrap_or_default();
@@ -217,7 +231,9 @@ impl Succession {
         if self.trace == TraceContext::NONE {
             return TraceContext::NONE;
         }
-        let (traces, trace, name) = (&self.ctx.traces, &self.trace, &self.name);
+        let traces = &self.ctx.traces;
+        let trace = &self.trace;
+        let name = &self.name;
         traces.of(self.assuming.get_or_insert_with(|| traces.assume(name, &self.ctx.replica, trace)))
     }
 
@@ -250,10 +266,7 @@ impl Succession {
                         self.is_trace_outdated |= self.assuming.take().is_some();
                         self.emit(handoff, Step::StoodDown);
                     }
-                    Action::Acquire => {
-                        self.acquiring_for = self.machine.handoff();
-                        request = true;
-                    }
+                    Action::Acquire => request = true,
                     Action::Stay { at_least } => self.stay = at_least,
                     Action::Send { to, message } => self.send(to, message),
                     Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
@@ -269,8 +282,7 @@ impl Succession {
         self.cancel_warm_up();
         let Some(WarmUp(warm_up)) = self.warm_up.clone() else { return false };
         let me = self.me.clone();
-        let outcome = self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, &self.trace);
-        let span = outcome.clone();
+        let span = self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, &self.trace);
         let work = async move {
             let warming = AssertUnwindSafe(async { warm_up().await }).catch_unwind();
             let warm: Result<_, Arc<str>> = match timeout(within, warming).await {
@@ -279,28 +291,24 @@ impl Succession {
                 Ok(Err(panic)) => Err(panic_text("the warm-up", &*panic)),
                 Err(_) => Err("the warm-up took too long".into()),
             };
-            match &warm {
-                Ok(_) => outcome.end("warm", None),
-                Err(why) => outcome.end("unfit", Some(&Failure::new("unfit", why))),
-            }
             let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
         };
-        let task = spawn_on(&self.ctx.app, work.instrument(span));
-        self.warming = Some(task.into());
+        let task = spawn_on(&self.ctx.app, work.instrument(span.clone()));
+        self.warming = Some(Warming { _task: task.into(), span });
         true
     }
 
     fn cancel_warm_up(&mut self) {
         self.warmed = None;
-        self.warming = None;
+        // Another candidate may only have been quicker. The leader's span says whether this one was late.
+        if let Some(warming) = self.warming.take() {
+            warming.span.end("stood-down", None);
+        }
     }
 
     fn send(&mut self, to: ReplicaId, mut message: HandoffMessage) {
         match &message.kind {
-            MessageKind::Ready => {
-                self.ready_for = Some(message.handoff);
-                self.emit(message.handoff, Step::WarmedUp);
-            }
+            MessageKind::Ready => self.emit(message.handoff, Step::WarmedUp),
             MessageKind::Decline { why } | MessageKind::NotStarted { why, .. } => {
                 let why = why.clone();
                 self.emit(message.handoff, |from| Step::Declining(from, why));
@@ -318,9 +326,9 @@ impl Succession {
     }
 
     fn emit(&self, id: HandoffId, step: impl FnOnce(ReplicaId) -> Step) {
-        let Some((from, at)) = &self.asked else { return };
-        let elapsed = self.ctx.now().since(*at);
-        let what = Happening::Handoff { id, step: step(from.clone()), elapsed, gap: None };
+        let Some(proposer) = &self.proposer else { return };
+        let elapsed = self.ctx.now().since(proposer.asked_at);
+        let what = Happening::Handoff { id, step: step(proposer.replica.clone()), elapsed, gap: None };
         self.ctx.events.emit(&self.name, None, what);
     }
 }

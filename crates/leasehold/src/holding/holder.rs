@@ -4,18 +4,22 @@
 //! It never waits for I/O: it sends requests to the store client, and receives the answers as messages. It releases the lease
 //! only after the worker and every task of the term have been joined (I6).
 
+mod cold_start;
 mod handoff;
 mod observers;
+mod proposals;
 mod report;
 mod settings;
 mod spans;
 mod term;
+mod worker;
 
 pub(crate) use report::{TermNews, TermReport};
 pub(crate) use settings::{HolderArgs, Settings};
 pub(crate) use term::HeldTerm;
 
 use crate::{
+    departure::Departure,
     handoff::Asker,
     health::Health,
     holding::renewer::RenewerNews,
@@ -23,12 +27,12 @@ use crate::{
     worker::WorkerFactory,
 };
 use leasehold_core::{
-    LeaseRecord, Release, ReplicaId, StoreError, TraceContext,
-    handoff::{Ask, HandoffMessage},
+    LeaseRecord, Release, ReplicaId, StoreError,
+    handoff::{Ask, HandoffId, HandoffMessage},
     term_end::Phase,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 // Large, rare variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
@@ -43,18 +47,16 @@ pub(crate) enum HolderMsg {
     Resumed,
     /// A state of the lease was observed that does not match our claim.
     LeaseChanged(Option<Box<LeaseRecord>>),
-    /// End the term: quiesce the worker, join it, release the lease.
-    Leave { within: Duration, by: Arc<str>, reason: Arc<str>, trace: TraceContext },
-    /// The process stops within this time, so a handoff that has begun earlier must not promise the worker more.
-    StopsWithin(Duration),
-    /// Hand the lease over.
+    /// End the term in time, with a successor if there is one.
+    Leave(Box<Departure>),
+    /// Hand the lease over, or else go on leading.
     HandOff { ask: Box<Ask>, asker: Asker },
     /// A message of a handoff arrived.
     Message { from: ReplicaId, message: Box<HandoffMessage> },
-    /// Whether the candidate for which this proposal is meant can be called.
-    Reached { to: ReplicaId, proposal: Box<HandoffMessage>, result: Result<(), Arc<str>> },
+    /// Whether the candidate of this proposal campaigns, and can be called.
+    Checked { candidate: ReplicaId, proposal: HandoffId, result: Result<(), Arc<str>> },
     /// This replica will not take over, and may be unable to say so.
-    CandidateLeft(ReplicaId),
+    CandidateGone { candidate: ReplicaId, why: Arc<str> },
     /// Another process wants to follow every handoff of this term.
     Followed { who: ReplicaId, asker: Asker },
     /// The candidates; `None` if they could not be read.
@@ -73,6 +75,7 @@ impl ractor::Message for HolderMsg {}
 pub(crate) struct LeaseHolder {
     pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) health: Health,
+    pub(crate) has_warm_up: bool,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -89,6 +92,7 @@ impl Actor for LeaseHolder {
         let me = Callback::new(move |msg| drop(me.cast(msg)));
         let mut term = HeldTerm::new(me.clone(), Alarm::calling(move || me.call(HolderMsg::Wake)), args);
         term.health = Some(self.health.clone());
+        term.observers.warns_of_cold_start = self.has_warm_up;
         term.watch();
         Ok(term)
     }
@@ -122,7 +126,7 @@ impl Actor for LeaseHolder {
     ) -> Result<(), ActorProcessingErr> {
         if ended_child(event).is_some() {
             // The renewer is the only child.
-            term.renewer_ended();
+            term.on_renewer_ended();
             stop_if_over(&me, term);
         }
         Ok(())

@@ -171,7 +171,9 @@ impl Renewer {
 impl RenewerState {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`RenewerMsg::Guard`].
     pub(crate) fn new(me: Callback<RenewerMsg>, alarm: Alarm, args: RenewerArgs) -> Self {
-        let (renewer, ctx, claim) = (me.clone(), args.ctx.clone(), args.term.claim.grant.claim().clone());
+        let renewer = me.clone();
+        let ctx = args.ctx.clone();
+        let claim = args.term.claim.grant.claim().clone();
         args.term.claim.on_outranked(move |stale| {
             // Not in the renewer, because this counts even after the term was lost.
             ctx.on_outranked(&claim, stale);
@@ -218,8 +220,10 @@ impl RenewerState {
     /// Lets the store client renew the claim from now on.
     fn keep(&self, tenure: Tenure, begun: Vec<Action>) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, term, holder, standings, timing, max_silence, sent, .. } = &self.args;
-        let (me, holder, standings, events) =
-            (self.me.clone(), holder.clone(), standings.clone(), ctx.events.clone());
+        let me = self.me.clone();
+        let holder = holder.clone();
+        let standings = standings.clone();
+        let events = ctx.events.clone();
         let fence = term.claim.grant.fence();
         let news = Callback::new(move |news| match news {
             // The holder reports this standing, so that observers see it in order with the other events of the term.
@@ -244,7 +248,8 @@ impl RenewerState {
     /// of the margin is left to it, and the other half for clocks of different rates.
     fn guard(&mut self) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, term, timing, .. } = &self.args;
-        let (now, end) = (ctx.now(), term.claim.grant.trusted_until().after(timing.margin() / 2));
+        let now = ctx.now();
+        let end = term.claim.grant.trusted_until().after(timing.margin() / 2);
         term.claim.check_in(now);
         // If the grant has ended, there is nothing to enforce. The holder is still joining the worker, and the claim is renewed
         // until then.
@@ -274,7 +279,8 @@ impl RenewerState {
                 }
                 Action::LastCall { within } => holder.call(RenewerNews::LastCall { within }),
                 Action::Anomaly(anomaly) => {
-                    let (asked, remaining) = (anomaly.asked, anomaly.remaining);
+                    let asked = anomaly.asked;
+                    let remaining = anomaly.remaining;
                     let happening = Happening::ClockAnomaly { asked, remaining };
                     ctx.events.emit_of(claim, happening, false);
                 }

@@ -13,7 +13,7 @@ use crate::{
     support::alarm::Alarm,
     worker::WorkerFactory,
 };
-use leasehold_core::{Moment, TraceContext};
+use leasehold_core::Moment;
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -101,8 +101,7 @@ impl Holding {
     fn on_message(&mut self, msg: Msg) {
         match msg {
             Msg::Stop { within, by, reason } => {
-                let trace = TraceContext::NONE;
-                self.holder.on(HolderMsg::Leave { within, by: by.into(), reason: reason.into(), trace });
+                self.holder.stop(within, by.into(), reason.into());
             }
             Msg::ToHolder(msg) => self.holder.on(msg),
             Msg::ToRenewer(msg) => self.tell_renewer(msg),
@@ -136,6 +135,6 @@ impl Holding {
 
     fn end_renewer(&mut self) {
         self.renewer = Renewer::None;
-        self.holder.renewer_ended();
+        self.holder.on_renewer_ended();
     }
 }

@@ -1,6 +1,6 @@
 //! What wakes the task of a hold.
 
-use super::shutdown::ShutdownWatch;
+use super::shutdown::{Owner, ShutdownWatch};
 use crate::{
     client::store_client::Acquired,
     context::Context,
@@ -13,7 +13,6 @@ use crate::{
         mailbox::{Mailbox, Sender},
         reply::{Callback, Reply},
     },
-    term::ElectedWorker,
 };
 use leasehold_core::{Candidacy, Moment};
 use ractor::ActorStatus;
@@ -64,11 +63,11 @@ pub(super) struct Inbox {
 
 impl Inbox {
     /// `None` if the node has ended, or its shutdown refuses the hold.
-    pub(super) fn open(ctx: &Context, worker: Option<ElectedWorker>, obeys_shutdown: bool) -> Option<Self> {
+    pub(super) fn open(ctx: &Context, owner: Owner, obeys_shutdown: bool) -> Option<Self> {
         let inbox = Self {
             ctx: ctx.clone(),
             mailbox: Mailbox::new(),
-            shutdown: ShutdownWatch::open(ctx, worker)?,
+            shutdown: ShutdownWatch::open(ctx, owner)?,
             obeys_shutdown,
         };
         inbox.is_node_alive().then_some(inbox)

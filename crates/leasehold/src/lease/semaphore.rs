@@ -50,6 +50,11 @@ impl Semaphore {
         self
     }
 
+    /// Like [`Lease::for_term`]: a shutdown lets the work of `term` have this place.
+    pub fn for_term(self, term: &Term) -> Self {
+        Self { lease: self.lease.for_term(term) }
+    }
+
     /// Asks once for each place, until one is granted. If all are held, the result is [`HoldError::NotAcquired`].
     pub const fn try_once(self) -> Self {
         self.wait(Duration::ZERO)

@@ -91,7 +91,7 @@ impl Several {
         };
         state.liveness.expect_poll();
         let running = term.run(work, |error| error.0.to_string().into());
-        let running = ElectedWorker::scope(self.lease.elected_worker.clone(), running);
+        let running = ElectedWorker::scope(self.lease.owner.worker.clone(), running);
         let returned = spawn_owned(&self.lease.node.context().app, running).await.flatten();
         let ended = self.join().await;
         // The report of the term has the message of a panic.
@@ -145,12 +145,12 @@ impl Several {
     async fn try_round(&mut self) -> Result<ScopedTerm, Option<HoldError>> {
         let ctx = self.lease.node.context();
         let work =
-            Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), self.lease.elected_worker.clone()));
+            Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), self.lease.owner.worker.clone()));
         let mut all = ScopedTerm::without_claims(ctx.clone(), work.clone());
         for (name, access) in &self.names {
             let lease = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
-            let elected_worker = self.lease.elected_worker.clone();
-            let lease = Lease { access: *access, wait: self.next_wait(), elected_worker, ..lease };
+            let owner = self.lease.owner.clone();
+            let lease = Lease { access: *access, wait: self.next_wait(), owner, ..lease };
             let (sender, mut term) = oneshot::channel();
             let mut hold = lease.begin(WorkSite::Caller(sender), Some(work.clone()), self.is_quiet)?;
             let next = tokio::select! {

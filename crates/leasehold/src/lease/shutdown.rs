@@ -1,47 +1,83 @@
-//! When the shutdown of its node reaches a hold: at once, or together with the elected worker that has made it.
+//! When the shutdown of its node reaches a hold: at once, or when the work for which it is made no longer needs it.
 
-use crate::{
-    context::{Context, HoldsStop},
-    term::ElectedWorker,
-};
+use crate::{context::Context, stop_plan::StopPlan, term::ElectedWorker};
+use leasehold_core::Grant;
 use std::{future::pending, time::Duration};
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
+
+/// A grant has no event for its end. Only a hold that outlives its term in a shutdown waits for this.
+const TERM_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The work for which a hold is made.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Owner {
+    /// The worker that has set the lease up.
+    pub(super) worker: Option<ElectedWorker>,
+    /// The term that the caller has named.
+    pub(super) term: Option<Grant>,
+}
+
+impl Owner {
+    fn has_term(&self) -> bool {
+        self.term.as_ref().is_some_and(|term| term.check().is_ok())
+    }
+
+    fn may_hold(&self) -> bool {
+        self.has_term() || self.worker.as_ref().is_some_and(ElectedWorker::may_hold)
+    }
+
+    async fn wait_until_refused(&self) {
+        while self.has_term() {
+            sleep(TERM_POLL_INTERVAL).await;
+        }
+        if let Some(worker) = &self.worker {
+            worker.wait_until_refused().await;
+        }
+    }
+}
 
 /// A shutdown waits until this is dropped.
 pub(super) struct ShutdownWatch {
-    stop: watch::Receiver<Option<HoldsStop>>,
+    shutdown: watch::Receiver<Option<StopPlan>>,
     /// Whether a shutdown has begun that has not reached the hold yet.
     is_pending: bool,
-    pub(super) worker: Option<ElectedWorker>,
+    pub(super) owner: Owner,
 }
 
 impl ShutdownWatch {
-    /// `None` if a shutdown refuses the hold. A worker that is asked to stop is refused too, because its loop may end only by that error.
-    pub(super) fn open(ctx: &Context, worker: Option<ElectedWorker>) -> Option<Self> {
-        let mut stop = ctx.stop_holds.subscribe();
-        let is_pending = stop.borrow_and_update().is_some();
-        let is_open = !is_pending || worker.as_ref().is_some_and(ElectedWorker::is_working);
-        is_open.then_some(Self { stop, is_pending, worker })
+    /// `None` if a shutdown refuses the hold.
+    pub(super) fn open(ctx: &Context, owner: Owner) -> Option<Self> {
+        let mut shutdown = ctx.stop_holds.subscribe();
+        let plan = *shutdown.borrow_and_update();
+        let is_open = plan.is_none_or(|plan| owner.may_hold() && Instant::now() < plan.hold_until);
+        is_open.then_some(Self { shutdown, is_pending: plan.is_some(), owner })
     }
 
     /// Resolves when a shutdown reaches the hold, with the time that its work has to finish. Cancel safe.
     pub(super) async fn next(&mut self) -> Duration {
-        if !self.is_pending && self.stop.changed().await.is_err() {
+        if !self.is_pending && self.shutdown.changed().await.is_err() {
             return pending().await;
         }
         self.is_pending = true;
-        if let Some(worker) = &self.worker {
-            // It is boxed, because each idle hold would have room for it.
-            Box::pin(worker.wait_for_stop()).await;
-        }
+        // It is boxed, because each idle hold would have room for it.
+        let plan = Box::pin(self.wait_for_owner()).await;
         self.is_pending = false;
-        self.time_left()
+        let of_worker = self.owner.worker.as_ref().and_then(ElectedWorker::deadline);
+        of_worker.map_or(plan.work_until, |deadline| deadline.min(plan.work_until)) - Instant::now()
     }
 
-    fn time_left(&mut self) -> Duration {
-        let Some(stop) = *self.stop.borrow_and_update() else { return Duration::ZERO };
-        let Some(worker) = &self.worker else { return stop.within };
-        let left = stop.within.saturating_sub(stop.since.elapsed());
-        worker.time_to_stop().map_or(left, |time| time.min(left))
+    async fn wait_for_owner(&mut self) -> StopPlan {
+        loop {
+            let plan = self.shutdown.borrow_and_update().expect("a shutdown has begun");
+            tokio::select! {
+                biased;
+                Ok(()) = self.shutdown.changed() => {}
+                () = self.owner.wait_until_refused() => return plan,
+                () = sleep_until(plan.hold_until) => return plan,
+            }
+        }
     }
 }

@@ -84,7 +84,11 @@ impl HoldTask {
             claim.place = Some(SemaphorePlace { semaphore: self.wanted.name.clone(), number: place as u32 });
         }
         let new_work = || {
-            Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), self.inbox.shutdown.worker.clone()))
+            Arc::new(WorkState::new(
+                ctx.clock.clone(),
+                ctx.app.clone(),
+                self.inbox.shutdown.owner.worker.clone(),
+            ))
         };
         HolderArgs {
             ctx: ctx.clone(),

@@ -2,7 +2,8 @@
 
 use super::{
     Inner, Node, StopUnlessTaken,
-    members::Members,
+    children::Children,
+    guardian::Guardian,
     root::{Root, RootArgs},
 };
 use crate::{
@@ -23,7 +24,10 @@ use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
 };
 use ractor::{Actor, ActorCell};
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 use tokio::runtime::Handle;
 
 /// A node before its start. Created by [`Node::builder`].
@@ -119,9 +123,11 @@ impl NodeBuilder {
     /// Makes the node a child of your own actor. The actor gets a supervision event when the node ends, for any
     /// reason. By default, ractor then ends the supervisor too.
     ///
-    /// When the supervisor ends, the node and everything below it is killed, and every worker is dropped at its next
-    /// `.await`. No lease is released then, so the leases expire. [Shut the node down](Node::shutdown) before you stop
-    /// its supervisor.
+    /// If the supervisor stops or drains this child and waits for it, as `stop_children_and_wait` does, the node
+    /// [shuts down](Node::shutdown) within 5 s. For another time, shut it down yourself before that.
+    ///
+    /// If the supervisor ends first, ractor kills the node, and every worker is dropped at its next `.await`. No lease is released
+    /// then, so the leases expire.
     pub fn supervised_by(mut self, supervisor: ActorCell) -> Self {
         self.supervisor = Some(supervisor);
         self
@@ -147,14 +153,16 @@ impl NodeBuilder {
         let apart = self.renew_on.is_some();
         let own = self.renew_on.unwrap_or_else(|| app.clone());
         let traces = Traces::new(self.propagator);
-        let (store, floors) = (StoreHandle::new(self.store), Floors::default());
+        let store = StoreHandle::new(self.store);
+        let floors = Floors::default();
         let events = Events::new(replica.clone(), self.observers, store.incidents().clone());
-        let (is_metered, meters) = (!self.meters.is_empty(), Meters::new(self.meters));
+        let is_metered = !self.meters.is_empty();
+        let meters = Meters::new(self.meters);
         let (clock, probe) = match self.clock {
             Some(clock) => (clock, Probe::idle()),
             None => (Arc::new(BootClock) as _, Probe::new(&app, &own, apart, meters.clone())),
         };
-        let members = Members::default();
+        let children = Children::default();
         let client = StoreClientArgs {
             store: store.clone(),
             clock: clock.clone(),
@@ -164,10 +172,15 @@ impl NodeBuilder {
             traces: traces.clone(),
             floors: floors.clone(),
         };
-        let args = RootArgs { client, replica: replica.clone(), members: members.clone() };
+        let args = RootArgs { client, replica: replica.clone(), children: children.clone() };
+        let guarded = Arc::new(OnceLock::new());
+        let guardian = Guardian { node: guarded.clone() };
         let started = own.spawn(async move {
             let (root, _) = match self.supervisor {
-                Some(supervisor) => Actor::spawn_linked(None, Root, args, supervisor).await?,
+                Some(supervisor) => {
+                    let (guardian, _) = Actor::spawn_linked(None, guardian, (), supervisor).await?;
+                    Actor::spawn_linked(None, Root, args, guardian.get_cell()).await?
+                }
                 None => Actor::spawn(None, Root, args).await?,
             };
             let unclaimed = StopUnlessTaken::new(root.clone());
@@ -189,7 +202,7 @@ impl NodeBuilder {
             own,
             floors,
             shutdown_hooks: Default::default(),
-            shutdown_trigger: std::sync::OnceLock::new(),
+            shutdown_trigger: OnceLock::new(),
             origins: Origins::default(),
             worst_end: WorstEnd::default(),
             failures: tokio::sync::watch::Sender::default(),
@@ -199,7 +212,9 @@ impl NodeBuilder {
             watcher: actors.watcher,
             messenger: actors.messenger,
         });
-        Ok(Node { inner: Arc::new(Inner { ctx, root, members, queues: Queues::default() }) })
+        let node = Node { inner: Arc::new(Inner { ctx, root, children, queues: Queues::default() }) };
+        let _ = guarded.set(node.downgrade());
+        Ok(node)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The root supervisor of a node.
 
-use super::members::Members;
+use super::children::Children;
 use crate::{
     client::{
         messenger::{Messenger, MessengerArgs, MessengerMsg},
@@ -31,7 +31,7 @@ impl ractor::Message for RootMsg {}
 pub(crate) struct RootArgs {
     pub(crate) client: StoreClientArgs,
     pub(crate) replica: ReplicaId,
-    pub(super) members: Members,
+    pub(super) children: Children,
 }
 
 pub(crate) struct Root;
@@ -85,7 +85,7 @@ impl Actor for Root {
         state: &mut RootState,
     ) -> Result<(), ActorProcessingErr> {
         let Some(ended) = ended_child(event) else { return Ok(()) };
-        state.args.members.on_actor_ended(ended);
+        state.args.children.on_actor_ended(ended);
         // Elections and holders may end at any time. But without any one of these three actors, no lease can be
         // renewed or released. So the whole node ends now, which kills every worker.
         let actors = state.actors.as_ref();

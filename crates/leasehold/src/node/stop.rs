@@ -1,9 +1,10 @@
 //! Shutting down a node, in order and within a time limit.
 
-use super::{members::Members, root::RootMsg};
+use super::{children::Children, root::RootMsg};
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
-    context::{Context, HoldsStop, Shared},
+    context::{Context, Shared},
+    stop_plan::StopPlan,
     stopped::Stopped,
     support::reply::Reply,
 };
@@ -17,23 +18,21 @@ use tokio::{
 pub(super) struct Parts {
     pub(super) ctx: Context,
     pub(super) root: ActorRef<RootMsg>,
-    pub(super) members: Members,
+    pub(super) children: Children,
     /// Whether this is the first shutdown.
     pub(super) first: bool,
 }
 
-/// The longest part of a shutdown's time that is reserved for joining and releasing.
-const MAX_RELEASE_TIME: Duration = Duration::from_secs(2);
-
 pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
-    let end = Instant::now() + within.min(leasehold_core::timing::MAX_TTL);
+    let now = Instant::now();
+    let end = now + within.min(leasehold_core::timing::MAX_TTL);
     if parts.first {
         // Earlier unconfirmed releases have either expired, or are still repeated by the store client. A second, concurrent
         // shutdown forgets nothing.
         parts.ctx.worst_end.forget();
     }
-    let quiesce = within - (within / 4).min(MAX_RELEASE_TIME);
-    let in_order = timeout_at(end, stop_in_order(&parts, quiesce)).await.is_ok();
+    let plan = StopPlan::of_shutdown(now, within);
+    let in_order = timeout_at(end, stop_in_order(&parts, plan)).await.is_ok();
     if in_order && !finish_requests(&parts, end).await {
         parts.ctx.worst_end.add(Stopped::Unconfirmed);
     }
@@ -43,7 +42,7 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
     let intact = root.get_status() < ActorStatus::Stopping;
     let outcome = if in_order && intact { parts.ctx.worst_end.get() } else { Stopped::Killed };
     // Recorded before the root ends, so that the result is known when others see the end.
-    let outcome = parts.members.settle(outcome);
+    let outcome = parts.children.settle(outcome);
     if in_order {
         root.stop(None);
     } else {
@@ -55,19 +54,19 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
     outcome
 }
 
-async fn stop_in_order(parts: &Parts, quiesce: Duration) {
-    parts.ctx.stop_holds.send_replace(Some(HoldsStop { since: Instant::now(), within: quiesce }));
+async fn stop_in_order(parts: &Parts, plan: StopPlan) {
+    parts.ctx.stop_holds.send_modify(|known| *known = Some(known.map_or(plan, |known| known.min(plan))));
     loop {
         // Repeated until no actor is left and none is being started.
-        let members = parts.members.alive().await;
-        if members.is_empty() {
+        let children = parts.children.alive().await;
+        if children.is_empty() {
             break;
         }
-        for member in &members {
-            (member.stop)(quiesce);
+        for child in &children {
+            (child.stop)(plan);
         }
-        for member in &members {
-            let _ = member.cell.wait(None).await;
+        for child in &children {
+            let _ = child.cell.wait(None).await;
         }
     }
     parts.ctx.stop_holds.closed().await;

@@ -58,6 +58,10 @@ pub(crate) fn new_attempt(entry: AttemptId) -> AttemptId {
     overwrite(AttemptId::random(), 0, &WaiterId::of(entry).0)
 }
 
+pub(crate) fn is_attempt_of(attempt: AttemptId, entry: AttemptId) -> bool {
+    WaiterId::of(attempt) == WaiterId::of(entry)
+}
+
 /// Candidates of elections, and all waiters of earlier releases, count as exclusive.
 pub(crate) fn is_exclusive_waiter(entry: &Candidacy) -> bool {
     !entry.id.is_shared() && window_of_extension(entry).is_none()

@@ -243,7 +243,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             jitter: self.jitter,
             led_by: self.led_by,
         };
-        let actor = spawn_member(&self.node, args).await?;
+        let actor = spawn_child(&self.node, args).await?;
         Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: Some(actor) })
     }
 
@@ -329,11 +329,12 @@ impl Node {
 
 /// Boxed, so that the actor is compiled once, and not in each crate that awaits this.
 #[inline(never)]
-fn spawn_member(
+fn spawn_child(
     node: &Node,
     args: ScheduleArgs,
 ) -> BoxFuture<'_, Result<ractor::ActorRef<ScheduleMsg>, crate::error::StartError>> {
-    Box::pin(node.spawn_member(ScheduleActor, args, |actor, within| {
+    Box::pin(node.spawn_child(ScheduleActor, args, |actor, plan| {
+        let within = plan.work_until - tokio::time::Instant::now();
         drop(actor.cast(ScheduleMsg::Stop { within, by: "its node".into() }));
     }))
 }

@@ -2,10 +2,10 @@
 
 use super::{
     Layout, Shards, ShardsError,
-    candidate::Starting,
     group::{GroupActor, GroupArgs, NEXT_MEMBER_WITHIN, Report, START_DELAY, Settings},
     layout::Names,
     loads::{LoadExchange, PublishedLoads},
+    local_shard::Starting,
     marker::Marker,
     membership::Membership,
     message::GroupMsg,
@@ -301,7 +301,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             let (node, names, report) = (node.clone(), names.clone(), report.subscribe());
             let failures = node.context().failures.clone();
             let actor = node
-                .spawn_member(GroupActor, args, |actor, within| drop(actor.cast(GroupMsg::Stop(within))))
+                .spawn_child(GroupActor, args, |actor, plan| {
+                    drop(actor.cast(GroupMsg::Leave(Box::new(plan))))
+                })
                 .await?;
             Ok(Shards { names, key: self.key, actor, report, failures, stop_within: None })
         })

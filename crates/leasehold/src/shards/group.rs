@@ -1,15 +1,17 @@
 //! The actor of a group on one replica. It starts and stops the elections of its shards, and moves shards, so that the
-//! group approaches its plan.
+//! group approaches its plan. `moving` has the moves, and the departure from the group.
+
+mod moving;
 
 use super::{
-    candidate::{Candidate, Starting},
     change_log::ChangeLog,
-    departure::Departure,
     invitation::Invitations,
     layout::Names,
     loads::LoadExchange,
+    local_shard::{LocalShard, Starting},
     marker::Marker,
-    message::{GroupMsg, MoveError, News, SeatNews},
+    message::{GroupMsg, News, SeatNews},
+    moves::Moves,
     quarantine::Quarantine,
     reconciler::Reconciler,
     seat::{self, Seat, SeatSettings, SeatState},
@@ -19,24 +21,25 @@ use super::{
 };
 use crate::{
     client::handle::Subscription,
-    election::{Position, Readiness},
+    election::{Involvement, Position},
     health::{Health, Ring, Witnesses},
-    log_or_count,
     node::Node,
     observe::{incidents::Repetitions, measurement::Measurement},
     presence::{QuarantineCause, Share},
+    stop_plan::StopPlan,
     stopped::Stopped,
     support::{alarm::Alarm, supervision::ended_child},
     term::Term,
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
-    Verb, campaign::Defeat, timing::MAX_TTL,
+    AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind, Verb,
+    campaign::Defeat,
 };
+use moving::Leaving;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
@@ -54,10 +57,6 @@ const STANDBYS_AFTER: Duration = Duration::from_millis(500);
 pub(super) const START_DELAY: Duration = Duration::from_millis(300);
 /// How long a large group that has not begun waits for a further member after each.
 pub(super) const NEXT_MEMBER_WITHIN: Duration = Duration::from_secs(1);
-/// How many shards a replica moves at once for balance.
-const MOVES: usize = 8;
-/// How many shards all owners together move to one replica at once, roughly. Its inbox holds 256 messages.
-const ARRIVALS: usize = 32;
 /// How often the group is steered while something waits for its time.
 const TICK: Duration = Duration::from_millis(250);
 
@@ -121,10 +120,9 @@ pub(super) struct Group {
     settings: Settings,
     view: View,
     reconciler: Reconciler,
-    candidates: BTreeMap<LeaseName, Candidate>,
-    /// The moves that were due at the last steering, by destination.
-    due: BTreeMap<ReplicaId, VecDeque<LeaseName>>,
-    moving: BTreeMap<LeaseName, ReplicaId>,
+    /// The shards for which this replica runs an election.
+    local: BTreeMap<LeaseName, LocalShard>,
+    moves: Moves,
     quarantine: Quarantine,
     /// The id of this replica's entry in the roster.
     member: AttemptId,
@@ -135,7 +133,7 @@ pub(super) struct Group {
     layout_doubt: Arc<Notify>,
     /// The share to announce. Dropping it leaves the roster, and ends the actor.
     share: Option<watch::Sender<Share>>,
-    leaving: Option<Departure>,
+    leaving: Option<Leaving>,
     invitations: Invitations,
     /// Notified so that the settings of new members are read.
     members_changed: Arc<Notify>,
@@ -176,7 +174,8 @@ impl Actor for GroupActor {
             partitions,
         } = *args;
         let (share, announced) = watch::channel(presence.share());
-        let (member, mut sources) = (presence.id(), JoinSet::new());
+        let member = presence.id();
+        let mut sources = JoinSet::new();
         sources.spawn(presence.run(announced, me.clone()).boxed());
         let incidents = settings.node.store_handle().incidents();
         let scope = Scope::Live(settings.watched.clone());
@@ -211,9 +210,8 @@ impl Actor for GroupActor {
             settings,
             view,
             reconciler,
-            candidates: BTreeMap::new(),
-            due: BTreeMap::new(),
-            moving: BTreeMap::new(),
+            local: BTreeMap::new(),
+            moves: Moves::default(),
             quarantine,
             member,
             cause: None,
@@ -235,7 +233,6 @@ impl Actor for GroupActor {
         group: &mut Box<Group>,
     ) -> Result<(), ActorProcessingErr> {
         group.on(msg, Instant::now());
-        group.invitations.send(group.settings.node.context(), &group.settings.names.members);
         Ok(())
     }
 
@@ -245,7 +242,7 @@ impl Actor for GroupActor {
         event: SupervisionEvent,
         _: &mut Box<Group>,
     ) -> Result<(), ActorProcessingErr> {
-        // Its candidate reports the end of an election.
+        // The task of its shard reports the end of an election.
         ended_child(event);
         Ok(())
     }
@@ -255,6 +252,10 @@ impl Group {
     fn on(&mut self, msg: GroupMsg, now: Instant) {
         match msg {
             GroupMsg::Steer => return self.steer(now),
+            GroupMsg::Invite(shard, member) => return self.invite(&member, &shard),
+            GroupMsg::SendInvitations => {
+                return self.invitations.send(self.settings.node.context(), &self.settings.names.members);
+            }
             GroupMsg::Roster(roster) => {
                 let me = self.settings.node.replica();
                 if let Some(leaving) = &mut self.leaving {
@@ -265,7 +266,7 @@ impl Group {
                 let has_changed = self.view.on_roster(&roster, now);
                 self.reconciler.on_roster(has_changed, now);
                 if has_changed {
-                    self.due.clear();
+                    self.moves.set_due([]);
                     self.delay_beginning(now);
                     self.members_changed.notify_one();
                 } else {
@@ -307,34 +308,27 @@ impl Group {
                     .for_each(|name| _ = watched.remove(name));
                 self.view.set_leases(leases, now);
             }
-            GroupMsg::Candidate(name, news) => self.on_news(&name, *news, now),
+            GroupMsg::Shard(name, news) => self.on_news(&name, *news, now),
             GroupMsg::Weight(weight) => {
                 self.settings.weight = weight;
-                self.due.clear();
+                self.moves.set_due([]);
             }
             GroupMsg::Seat(news) => self.on_seat(*news, now),
             GroupMsg::Replaced(why) => {
                 self.fail(why);
-                return self.stop("the group runs with another layout", Duration::ZERO, now);
-            }
-            GroupMsg::Stop(within) => {
-                let trigger = self.settings.node.context().shutdown_trigger.get().cloned();
-                return self.stop(
-                    trigger.as_deref().unwrap_or("it leaves the group"),
-                    within.min(MAX_TTL),
+                return self.leave(
+                    "the group runs with another layout",
+                    StopPlan::new(now, Duration::ZERO),
                     now,
                 );
+            }
+            GroupMsg::Leave(plan) => {
+                let trigger = self.settings.node.context().shutdown_trigger.get().cloned();
+                return self.leave(trigger.as_deref().unwrap_or("it leaves the group"), *plan, now);
             }
         }
         self.standbys_at.get_or_insert(now + STANDBYS_AFTER);
         self.steer_at(now + self.debounce());
-    }
-
-    fn stop(&mut self, trigger: &str, within: Duration, now: Instant) {
-        self.start.take().into_iter().for_each(Start::end);
-        self.leaving.get_or_insert_with(|| Departure::new(trigger, now, within)).hurry(within, now);
-        self.candidates.values().for_each(|candidate| candidate.retire(within));
-        self.steer(now);
     }
 
     fn on_seat(&mut self, news: SeatNews, now: Instant) {
@@ -348,10 +342,10 @@ impl Group {
             }
             SeatNews::Ending(within) => {
                 seat.state = SeatState::Ending;
-                for candidate in self.candidates.values_mut() {
-                    candidate.retire(within);
-                    candidate
-                        .stop(within, "this replica gives the shard up: its hold of the group's lease ends");
+                let departure =
+                    self.departure("its hold of the group's lease ends", StopPlan::new(now, within));
+                for shard in self.local.values_mut() {
+                    shard.give_up(departure.clone());
                 }
             }
             SeatNews::Refused(error) => {
@@ -403,35 +397,31 @@ impl Group {
     }
 
     fn on_news(&mut self, name: &LeaseName, news: News, now: Instant) {
-        let Some(candidate) = self.candidates.get_mut(name) else { return };
+        let Some(shard) = self.local.get_mut(name) else { return };
         match news {
             News::Position(position) => {
-                candidate.set_position(&position, now);
-                if candidate.leads {
+                shard.on_position(&position, now);
+                if shard.leads() {
                     self.invitations.remove(name);
                 }
+                self.report_leading(name, matches!(position, Position::Leading(_)), now);
                 if let Position::Failed(Defeat::Store(error)) = position {
                     self.settings.report.send_modify(|report| report.failure = Some(error));
                 }
             }
             News::Moved(moved) => {
-                candidate.on_move_ended(moved.is_ok(), now);
-                if let Err(error) = moved {
-                    self.on_move_failed(name, error, now);
-                }
-                self.moving.remove(name);
-                self.begin_moves(now);
+                shard.on_move_ended(moved.is_ok(), now);
+                self.on_move_ended(name, moved, now);
             }
             News::Stopped(stopped) => {
-                self.candidates.remove(name);
-                self.moving.remove(name);
-                if let Some(leaving) = &mut self.leaving {
-                    leaving.worst = leaving.worst.max(stopped);
-                    self.on_departure(name, now);
-                }
+                self.local.remove(name);
+                self.report_leading(name, false, now);
+                self.on_election_ended(name, stopped, now);
             }
         }
-        let leads = self.candidates.get(name).is_some_and(|candidate| candidate.leads);
+    }
+
+    fn report_leading(&mut self, name: &LeaseName, leads: bool, now: Instant) {
         let report = &self.settings.report;
         let led_before = report.borrow().leading.len();
         report.send_if_modified(
@@ -440,18 +430,6 @@ impl Group {
             },
         );
         self.change_log.record(led_before, report.borrow().leading.len(), now);
-    }
-
-    fn on_move_failed(&mut self, name: &LeaseName, error: MoveError, now: Instant) {
-        if let Some(leaving) = &mut self.leaving {
-            return leaving.on_move_failed(name, error, &self.invitations, now);
-        }
-        // It is no fault that a member declines when it leaves.
-        if self.moving.get(name).is_some_and(|to| self.view.is_taker(to)) {
-            let why = error.to_string();
-            let incidents = self.settings.node.store_handle().incidents();
-            log_or_count!(warn, target: module_path!(), incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
-        }
     }
 
     /// Makes sure that the group is steered no later than `at`.
@@ -482,12 +460,10 @@ impl Group {
             return self.steer_at(self.settings.begin_at);
         }
         self.view.plan(with_standbys);
-        for candidate in self.candidates.values() {
-            candidate.check_destination(|member| self.view.is_taker(member));
-        }
+        self.check_destinations();
         if self.leaving.is_some() {
             self.follow_shards(now);
-            return self.leave(now);
+            return self.continue_leaving(now);
         }
         self.leave_ending_seat();
         if self.may_lead() {
@@ -509,7 +485,7 @@ impl Group {
     fn leave_ending_seat(&mut self) {
         if let Some(seat) = &mut self.seat
             && matches!(seat.state, SeatState::Ending)
-            && self.candidates.is_empty()
+            && self.local.is_empty()
         {
             seat.leave();
         }
@@ -517,7 +493,7 @@ impl Group {
 
     /// Watches the shards that concern this replica, and reads those of the others that may have changed.
     fn follow_shards(&mut self, now: Instant) {
-        self.view.choose_watched(&self.settings.watched, |name| self.candidates.contains_key(name), now);
+        self.view.choose_watched(&self.settings.watched, |name| self.local.contains_key(name), now);
         let digests_at = self.reconciler.read_digests(&self.view, &self.me, now);
         let shards_at = self.reconciler.read_shards(&mut self.view, &self.me, now);
         if let Some(at) = digests_at.into_iter().chain(shards_at).min() {
@@ -577,7 +553,10 @@ impl Group {
     }
 
     fn campaign(&mut self, with_standbys: bool, now: Instant) {
-        let (view, taker) = (&self.view, self.view.taker());
+        let removal =
+            self.departure("the partition was removed", StopPlan::new(now, self.settings.move_within));
+        let view = &self.view;
+        let taker = self.view.taker();
         let is_reserve =
             self.quarantine.is_on(now) && self.settings.weight > 0 && self.settings.health.is_fit();
         let role = |name: &LeaseName, shard| match taker {
@@ -586,108 +565,31 @@ impl Group {
             None if is_reserve && view.is_left_over(shard, now) => Role::Claim,
             None => Role::None,
         };
-        for (name, candidate) in &mut self.candidates {
+        for (name, local) in &mut self.local {
             let Some(shard) = view.shards.get(name) else {
-                candidate.stop(
-                    self.settings.move_within,
-                    "this replica gives the shard up: the partition was removed",
-                );
+                local.give_up(removal.clone());
                 continue;
             };
-            if candidate.leads || candidate.moving_to.is_some() || role(name, shard) != Role::None {
+            if local.leads() || self.moves.is_moving(name) || role(name, shard) != Role::None {
                 continue;
             }
             // A change of the plan must not cost a warm-up, and nothing may strand a leader that has stopped its worker (I31).
             if taker.is_none() {
-                candidate.withdraw(Readiness::Ready);
-            } else if with_standbys && !candidate.is_kept(now) {
-                candidate.withdraw(Readiness::WarmingUp);
+                local.withdraw(Involvement::Ready);
+            } else if with_standbys && !local.is_kept(now) {
+                local.withdraw(Involvement::WarmingUp);
             }
         }
         for (name, shard) in &view.shards {
             let role = role(name, shard);
             if (role == Role::Claim || role == Role::Standby && with_standbys)
-                && !self.candidates.contains_key(name)
+                && !self.local.contains_key(name)
             {
                 let seat = self.seat.as_ref().and_then(Seat::term).cloned();
                 let starting = (self.settings.elect)(name, self.me.get_cell(), seat);
-                self.candidates
-                    .insert(name.clone(), Candidate::start(name.clone(), starting, self.me.clone(), now));
+                self.local
+                    .insert(name.clone(), LocalShard::start(name.clone(), starting, self.me.clone(), now));
             }
-        }
-    }
-
-    /// Begins the moves that are due. Returns whether this replica leads only shards that it should.
-    fn balance(&mut self, now: Instant) -> bool {
-        self.due.clear();
-        for (name, _) in self.candidates.iter().filter(|(_, candidate)| candidate.leads) {
-            if let Some(to) = self.view.shards.get(name).and_then(|shard| self.view.destination(shard)) {
-                self.due.entry(to.clone()).or_default().push_back(name.clone());
-            }
-        }
-        let is_balanced = self.due.is_empty();
-        if !self.view.membership.is_settled(now, is_balanced) && self.settings.weight > 0 {
-            self.due.clear();
-        }
-        self.begin_moves(now);
-        is_balanced
-    }
-
-    /// Also called when a move has ended, so that the next one need not wait for a visit of all shards.
-    fn begin_moves(&mut self, now: Instant) {
-        let (view, drains) = (&self.view, self.settings.weight == 0);
-        if self.leaving.is_some() || !view.is_planned() {
-            return;
-        }
-        // The plan does not count on a move of an earlier plan, and so would move too much.
-        let is_outdated =
-            |(name, to)| view.shards.get(name).and_then(|shard| view.destination(shard)) != Some(to);
-        if !drains && self.moving.iter().any(is_outdated) {
-            return;
-        }
-        let to_each = if drains { MOVES } else { (ARRIVALS / view.members.len()).max(1) };
-        for (to, names) in &mut self.due {
-            while self.moving.len() < MOVES
-                && self.moving.values().filter(|other| *other == to).count() < to_each
-                && let Some(name) = names.pop_front()
-            {
-                if let Some(candidate) = self.candidates.get_mut(&name)
-                    && candidate.can_move(now)
-                    && (drains || view.may_move(&view.shards[&name], to, now))
-                {
-                    // Members that count shards agree without it.
-                    if view.is_by_load() {
-                        self.invitations.add(to, &name);
-                    }
-                    candidate.move_to(to.clone(), self.settings.move_within, view.reason_to_move(to));
-                    self.moving.insert(name, to.clone());
-                }
-            }
-        }
-    }
-
-    /// An election of a leaving replica has ended. If it has handed over, the next one begins to.
-    fn on_departure(&mut self, name: &LeaseName, now: Instant) {
-        let Some(leaving) = &mut self.leaving else { return };
-        if self.candidates.is_empty() {
-            self.leave(now);
-        } else if leaving.has_begun(name) {
-            leaving.begin_next(&mut self.candidates, &self.view, &mut self.invitations, now);
-        }
-    }
-
-    fn leave(&mut self, now: Instant) {
-        let Some(leaving) = &mut self.leaving else { return };
-        if self.candidates.is_empty() {
-            if let Some(seat) = &mut self.seat {
-                return seat.leave();
-            }
-            self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
-            self.share = None;
-            return;
-        }
-        if let Some(within) = leaving.advance(&mut self.candidates, &self.view, &mut self.invitations, now) {
-            self.steer_at(now + within.clamp(DEBOUNCE, TICK));
         }
     }
 }

@@ -1,14 +1,14 @@
 //! The handle of a group on one replica.
 
 use super::{group::Report, layout::Names, message::GroupMsg};
-use crate::stopped::Stopped;
+use crate::{
+    stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
+    stopped::Stopped,
+};
 use leasehold_core::{LeaseName, StoreError};
 use ractor::{ActorId, ActorRef};
 use std::time::Duration;
-use tokio::sync::watch;
-
-/// How long the workers of a dropped handle may take to finish.
-const DROPPED_WITHIN: Duration = Duration::from_secs(5);
+use tokio::{sync::watch, time::Instant};
 
 /// This replica as a member of a group. Dropping it leaves the group in the background, as [`Shards::stop`] with 5 s does.
 ///
@@ -65,12 +65,13 @@ impl<K> Shards<K> {
         }
     }
 
-    /// Hands all shards over, and leaves the group. The handoffs begin in the first quarter of `within`, and those that fail are
-    /// tried again in its first half. Each has the rest of it, as in [`Election::stop`](crate::Election::stop). The result is the worst of all shards.
+    /// Hands all shards over, and leaves the group. The handoffs begin in the first sixth of `within`. Their other
+    /// times are those of [`Election::stop`](crate::Election::stop). The result is the worst of all shards.
     ///
     /// If you drop the future, the replica still leaves.
     pub async fn stop(mut self, within: Duration) -> Stopped {
-        let (actor, report) = (self.actor.get_cell(), self.report.clone());
+        let actor = self.actor.get_cell();
+        let report = self.report.clone();
         self.stop_within = Some(within);
         drop(self);
         let _ = actor.wait(None).await;
@@ -81,6 +82,7 @@ impl<K> Shards<K> {
 impl<K> Drop for Shards<K> {
     fn drop(&mut self) {
         self.failures.send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
-        let _ = self.actor.cast(GroupMsg::Stop(self.stop_within.unwrap_or(DROPPED_WITHIN)));
+        let plan = StopPlan::new(Instant::now(), self.stop_within.unwrap_or(DEFAULT_STOP_TIMEOUT));
+        let _ = self.actor.cast(GroupMsg::Leave(Box::new(plan)));
     }
 }

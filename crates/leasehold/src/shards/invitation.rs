@@ -28,6 +28,10 @@ impl Invitations {
         Self { valid_for: VALID_FOR + delivery * 2, unsent: BTreeMap::new(), received: BTreeMap::new() }
     }
 
+    pub(super) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
     pub(super) fn add(&mut self, to: &ReplicaId, shard: &LeaseName) {
         self.unsent.entry(to.clone()).or_default().push(shard.clone());
     }

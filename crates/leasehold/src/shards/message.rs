@@ -4,6 +4,7 @@ use super::loads::PublishedLoads;
 use crate::{
     election::Position,
     handoff::{Ending, HandOffError},
+    stop_plan::StopPlan,
     stopped::Stopped,
     term::Term,
 };
@@ -26,13 +27,16 @@ pub(super) enum GroupMsg {
     /// Another member is about to hand these shards to this one.
     Invited(Vec<LeaseName>),
     Leases(BTreeSet<LeaseName>),
-    Candidate(LeaseName, Box<News>),
+    /// The election of this shard is about to ask this member.
+    Invite(LeaseName, ReplicaId),
+    SendInvitations,
+    Shard(LeaseName, Box<News>),
     Weight(u16),
     /// The store has another layout, for this reason.
     Replaced(String),
     Seat(Box<SeatNews>),
     Steer,
-    Stop(Duration),
+    Leave(Box<StopPlan>),
 }
 
 #[cfg(feature = "cluster")]
@@ -48,7 +52,7 @@ pub(super) enum SeatNews {
     Left(Stopped),
 }
 
-/// What a shard's candidate reports.
+/// What a shard's election reports.
 pub(super) enum News {
     Position(Position),
     /// A move has ended.

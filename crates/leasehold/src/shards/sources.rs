@@ -50,7 +50,9 @@ impl Presence {
         ttl: Duration,
         starting: Option<Duration>,
     ) -> Result<(Self, Vec<Candidacy>), StoreError> {
-        let (store, name, replica) = (node.store_handle(), names.members.clone(), node.replica().clone());
+        let store = node.store_handle();
+        let name = names.members.clone();
+        let replica = node.replica().clone();
         let own = Candidacy { name, replica, id, priority: share.priority() };
         if let Some(lasts) = starting {
             let marker = Candidacy { id: AttemptId::random(), priority: Share::STARTING, ..own.clone() };
@@ -81,8 +83,9 @@ impl Presence {
 
     /// Announces `share` and reads the roster, until the sender is dropped. Then leaves the roster, and ends the group.
     pub(super) async fn run(self, share: watch::Receiver<Share>, group: ActorRef<GroupMsg>) {
-        let (messenger, name, id) =
-            (self.node.context().messenger.clone(), self.own.name.clone(), seed::fresh());
+        let messenger = self.node.context().messenger.clone();
+        let name = self.own.name.clone();
+        let id = seed::fresh();
         let changed = Arc::new(Notify::new());
         let notified = changed.clone();
         let invited = group.clone();
@@ -110,9 +113,13 @@ impl Presence {
     }
 
     async fn read(&self, share: &watch::Receiver<Share>, changed: &Notify, group: &ActorRef<GroupMsg>) {
-        let (store, name) = (self.node.store_handle().with_min_limit(self.ttl), &self.own.name);
-        let (mut told, mut had_twin, mut retry) = (None, false, SHORTEST_PAUSE);
-        let (mut shortest, mut outage) = (SHORTEST_PAUSE, None);
+        let store = self.node.store_handle().with_min_limit(self.ttl);
+        let name = &self.own.name;
+        let mut told = None;
+        let mut had_twin = false;
+        let mut retry = SHORTEST_PAUSE;
+        let mut shortest = SHORTEST_PAUSE;
+        let mut outage = None;
         loop {
             match store.candidates(name).await {
                 Ok(roster) => {

@@ -535,14 +535,14 @@ impl View {
         shard.target.as_ref().filter(|target| **target != self.me)
     }
 
-    /// The member that a leaving replica asks next to take a shard: of those that were `asked` least often, the plan's if possible.
-    pub(super) fn successor(&self, name: &LeaseName, asked: &[ReplicaId]) -> Option<&ReplicaId> {
-        let shard = self.shards.get(name)?;
-        let best = self.takers.iter().max_by_key(|(taker, member)| {
-            let times = asked.iter().filter(|other| *other == taker).count();
-            (Reverse(times), shard.target.as_ref() == Some(taker), score(shard.hash, member.hash))
+    /// The members that a leaving replica asks to take a shard, beginning with the plan's.
+    pub(super) fn successors(&self, name: &LeaseName) -> Vec<ReplicaId> {
+        let Some(shard) = self.shards.get(name) else { return Vec::new() };
+        let mut takers: Vec<_> = self.takers.iter().collect();
+        takers.sort_by_cached_key(|(taker, member)| {
+            Reverse((shard.target.as_ref() == Some(taker), score(shard.hash, member.hash)))
         });
-        best.map(|(taker, _)| taker)
+        takers.into_iter().map(|(taker, _)| taker.clone()).collect()
     }
 
     pub(super) const fn is_by_load(&self) -> bool {

@@ -3,7 +3,7 @@
 //! In a shutdown, such a worker goes on until its successor has warmed up (I31). It could not if its holds ended first.
 
 use ractor::ActorId;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use tokio::{sync::watch, task::futures::TaskLocalFuture, time::Instant};
 
 tokio::task_local! {
@@ -18,19 +18,38 @@ pub(crate) struct ElectedWorker(Arc<Shared>);
 struct Shared {
     /// The root of its node.
     node: ActorId,
-    phase: watch::Sender<WorkerPhase>,
+    state: watch::Sender<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    phase: WorkerPhase,
+    /// Whether a service admits calls for it, or still drains them.
+    is_serving: bool,
+}
+
+impl State {
+    /// A worker that is asked to stop is refused, because its loop may end only by that error. The calls that it drains go first.
+    const fn may_hold(&self) -> bool {
+        match self.phase {
+            WorkerPhase::Working => true,
+            WorkerPhase::Quiescing { .. } => self.is_serving,
+            WorkerPhase::Ended => false,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WorkerPhase {
     Working,
-    Quiescing { since: Instant, within: Duration },
+    Quiescing { until: Instant },
     Ended,
 }
 
 impl ElectedWorker {
     pub(crate) fn new(node: ActorId) -> Self {
-        Self(Arc::new(Shared { node, phase: watch::Sender::new(WorkerPhase::Working) }))
+        let state = State { phase: WorkerPhase::Working, is_serving: false };
+        Self(Arc::new(Shared { node, state: watch::Sender::new(state) }))
     }
 
     /// The worker for which the caller runs. That of another node does not count, because a shutdown of this one never stops it.
@@ -51,25 +70,29 @@ impl ElectedWorker {
 
     /// A worker that has ended stays so.
     pub(super) fn set_phase(&self, next: WorkerPhase) {
-        self.0.phase.send_modify(|phase| {
-            if *phase != WorkerPhase::Ended {
-                *phase = next;
+        self.0.state.send_modify(|state| {
+            if state.phase != WorkerPhase::Ended {
+                state.phase = next;
             }
         });
     }
 
+    pub(crate) fn set_serving(&self, is_serving: bool) {
+        self.0.state.send_modify(|state| state.is_serving = is_serving);
+    }
+
     /// `None` unless the worker is asked to stop.
-    pub(crate) fn time_to_stop(&self) -> Option<Duration> {
-        let WorkerPhase::Quiescing { since, within } = *self.0.phase.borrow() else { return None };
-        Some(within.saturating_sub(since.elapsed()))
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        if let WorkerPhase::Quiescing { until } = self.0.state.borrow().phase { Some(until) } else { None }
     }
 
-    pub(crate) fn is_working(&self) -> bool {
-        *self.0.phase.borrow() == WorkerPhase::Working
+    /// Whether a shutdown leaves its holds alone.
+    pub(crate) fn may_hold(&self) -> bool {
+        self.0.state.borrow().may_hold()
     }
 
-    /// Resolves when the worker is asked to stop, or has ended. Cancel safe.
-    pub(crate) async fn wait_for_stop(&self) {
-        let _ = self.0.phase.subscribe().wait_for(|phase| *phase != WorkerPhase::Working).await;
+    /// Resolves when it [may hold](Self::may_hold) no longer. Cancel safe.
+    pub(crate) async fn wait_until_refused(&self) {
+        let _ = self.0.state.subscribe().wait_for(|state| !state.may_hold()).await;
     }
 }

@@ -24,6 +24,11 @@ impl HandoffId {
         Self(number)
     }
 
+    /// The id for a proposal to a candidate that has had so many of this handoff before.
+    pub(crate) const fn of_repetition(self, before: usize) -> Self {
+        Self(self.0.wrapping_add(before as u128))
+    }
+
     /// Parses the 32 lower-case hex digits that `Display` writes; `None` for anything else.
     #[must_use]
     pub fn from_hex(text: &str) -> Option<Self> {

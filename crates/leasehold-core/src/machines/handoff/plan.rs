@@ -8,8 +8,7 @@ pub struct Plan {
     /// How long to wait for a new candidate to appear in the roster. The roster is read repeatedly while it has no candidate to
     /// ask.
     pub enlist: Duration,
-    /// How long a candidate may take to answer, including its warm-up, before the next is asked. The last candidate gets all the
-    /// remaining time.
+    /// How long a candidate may take to answer, or to report that it warms up, before the next is asked as well.
     pub answer: Duration,
     /// The time that is reserved for the worker to finish its unit of work, but at most half of an ask's `within`. The worker also
     /// gets what the search for a successor leaves.

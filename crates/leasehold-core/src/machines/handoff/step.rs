@@ -14,7 +14,7 @@ pub enum Step {
     Proposed(ReplicaId),
     /// The candidate declined, for this reason.
     Declined(ReplicaId, Arc<str>),
-    /// The candidate did not answer in time.
+    /// The candidate did not answer in time, so the next is asked as well.
     Silent(ReplicaId),
     /// The candidate is ready.
     Ready(ReplicaId),

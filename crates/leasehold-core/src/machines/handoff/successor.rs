@@ -24,8 +24,20 @@ use std::{sync::Arc, time::Duration};
 
 /// A worker that starts within this time costs no `Starting` message.
 const SLOW_START: Duration = Duration::from_millis(250);
+/// A warm-up that ends within this time costs no `WarmingUp` message.
+const SLOW_WARM_UP: Duration = Duration::from_millis(500);
 /// The interval between two `Starting` messages.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
+
+/// How far a candidate has come in a handoff.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    /// The leader's worker still runs.
+    WarmingUp,
+    /// The leader may have stopped its worker already.
+    Ready,
+}
 
 /// The state machine of a successor.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -51,10 +63,20 @@ struct Engagement {
     fence: Fence,
     trace: TraceContext,
     until: Moment,
-    ready: bool,
+    warm_up: WarmUp,
+    /// Whether the lease was released in favour of this replica.
+    is_chosen: bool,
     stay: Duration,
     /// Set while the worker starts: the new fence, and when to report next.
     starting: Option<(Fence, Moment)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum WarmUp {
+    /// The leader is told at this time that it still runs.
+    ReportAt(Moment),
+    Reported,
+    Done,
 }
 
 impl Successor {
@@ -77,6 +99,23 @@ impl Successor {
     #[must_use]
     pub fn handoff(&self) -> Option<HandoffId> {
         self.engaged.as_ref().map(|engaged| engaged.handoff)
+    }
+
+    /// `None` unless this replica takes part in a handoff.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn readiness(&self) -> Option<Readiness> {
+        let engaged = self.engaged.as_ref()?;
+        let is_ready = engaged.warm_up == WarmUp::Done || engaged.is_chosen;
+        Some(if is_ready { Readiness::Ready } else { Readiness::WarmingUp })
+    }
+
+    /// Another candidate has won the term under `fence`. A record does not show that if both have the same replica id.
+    #[doc(hidden)]
+    pub fn superseded(&mut self, fence: Fence) -> Vec<Action> {
+        let mut todo = Vec::new();
+        self.stand_down_if_superseded(fence, &mut todo);
+        todo
     }
 
     /// Handles one event and returns what to do next.
@@ -141,7 +180,15 @@ impl Successor {
                 self.settle(now, todo);
             }
             Some((_, report_at)) => todo.push(Action::WakeAt(report_at)),
-            None if now < engaged.until => todo.push(Action::WakeAt(engaged.until)),
+            None if now < engaged.until => match engaged.warm_up {
+                WarmUp::ReportAt(at) if now >= at => {
+                    engaged.warm_up = WarmUp::Reported;
+                    self.reply(now, MessageKind::WarmingUp, todo);
+                    self.settle(now, todo);
+                }
+                WarmUp::ReportAt(at) => todo.push(Action::WakeAt(at.min(engaged.until))),
+                WarmUp::Reported | WarmUp::Done => todo.push(Action::WakeAt(engaged.until)),
+            },
             // The leader has given up or died. This replica is an ordinary candidate again.
             None => self.stand_down(todo),
         }
@@ -159,23 +206,29 @@ impl Successor {
         {
             return;
         }
-        let current = self.engaged.as_ref().filter(|e| e.handoff == message.handoff && e.with == from);
+        let is_idle = self.engaged.is_none();
+        let current = self.engaged.as_mut().filter(|e| e.handoff == message.handoff && e.with == from);
         match (&message.kind, current) {
             // Asked again, because the answer may have been lost.
-            (MessageKind::Propose { .. }, Some(engaged)) if engaged.ready => {
-                self.reply(now, MessageKind::Ready, todo);
-            }
+            (MessageKind::Propose { .. }, Some(engaged)) => match engaged.warm_up {
+                WarmUp::ReportAt(_) => {}
+                WarmUp::Reported => self.reply(now, MessageKind::WarmingUp, todo),
+                WarmUp::Done => self.reply(now, MessageKind::Ready, todo),
+            },
             (MessageKind::Propose { stay }, None) => self.on_proposal(now, from, message, *stay, todo),
-            (MessageKind::Yours, Some(_)) => todo.push(Action::Acquire),
+            (MessageKind::Yours, Some(engaged)) => {
+                engaged.is_chosen = true;
+                todo.push(Action::Acquire);
+            }
             // Either we were asked before a restart, or our wait has ended. The record shows whether the lease is reserved
             // for us.
-            (MessageKind::Yours, None) if self.engaged.is_none() => {
+            (MessageKind::Yours, None) if is_idle => {
                 self.over = Some(message.handoff);
                 todo.push(Action::Acquire);
             }
             (MessageKind::Abort, Some(_)) => self.stand_down(todo),
             // This message overtook its proposal, which must now be ignored.
-            (MessageKind::Abort, None) if self.engaged.is_none() => self.over = Some(message.handoff),
+            (MessageKind::Abort, None) if is_idle => self.over = Some(message.handoff),
             _ => {}
         }
     }
@@ -201,7 +254,8 @@ impl Successor {
             fence: message.fence,
             trace: message.trace.clone(),
             until,
-            ready: false,
+            warm_up: WarmUp::ReportAt(now.after(SLOW_WARM_UP)),
+            is_chosen: false,
             stay,
             starting: None,
         });
@@ -214,7 +268,7 @@ impl Successor {
 
     fn on_warmed_up(&mut self, now: Moment, handoff: HandoffId, todo: &mut Vec<Action>) {
         if let Some(engaged) = self.engaged.as_mut().filter(|e| e.handoff == handoff && now < e.until) {
-            engaged.ready = true;
+            engaged.warm_up = WarmUp::Done;
             self.reply(now, MessageKind::Ready, todo);
         }
     }
@@ -262,6 +316,9 @@ impl Successor {
     fn hint(&mut self, fence: Fence, todo: &mut Vec<Action>) {
         if self.hinted.is_none_or(|hinted| hinted < fence) {
             self.hinted = Some(fence);
+            if let Some(engaged) = &mut self.engaged {
+                engaged.is_chosen |= fence >= engaged.fence;
+            }
             todo.push(Action::Acquire);
         }
     }

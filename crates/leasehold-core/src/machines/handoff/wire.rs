@@ -35,6 +35,8 @@ pub const MAX_REMAINING: Duration = Duration::from_hours(48);
 pub const MAX_STAY: Duration = Duration::from_hours(24 * 7);
 
 const PREFIX: &str = "handoff.";
+/// It lacks the prefix, because releases up to 0.1.8 warn of an unknown kind that has it.
+const WARMING_UP: &str = "handoff-warming-up";
 
 /// Why a message could not be read. It had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -103,6 +105,7 @@ pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
         MessageKind::Propose { .. } => ("handoff.propose", None, None),
         MessageKind::Ready | MessageKind::ReadyToStart => ("handoff.ready", None, None),
         MessageKind::Decline { why } => ("handoff.decline", Some(truncate_reason(why).to_owned()), None),
+        MessageKind::WarmingUp => (WARMING_UP, None, None),
         MessageKind::Yours => ("handoff.yours", None, None),
         MessageKind::Assumed { fence } => ("handoff.assumed", None, Some(fence.get())),
         MessageKind::Abort => ("handoff.abort", None, None),
@@ -141,13 +144,16 @@ pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
 /// # Errors
 /// [`Unreadable`]. Ignore the message then.
 pub fn decode(message: &Message) -> Result<HandoffMessage, Unreadable> {
-    let Some(kind) = message.kind.strip_prefix(PREFIX) else { return Err(Unreadable::NotOurs) };
+    let kind = match &*message.kind {
+        WARMING_UP => WARMING_UP,
+        kind => kind.strip_prefix(PREFIX).ok_or(Unreadable::NotOurs)?,
+    };
     if message.body.len() > MAX_BODY_BYTES {
         return Err(Unreadable::TooLarge(message.body.len()));
     }
     // Checks the version first, because a newer body may have other fields.
     check_version(&message.body)?;
-    if !matches!(kind, "propose" | "ready" | "decline" | "yours" | "assumed" | "abort") {
+    if !matches!(kind, "propose" | "ready" | "decline" | "yours" | "assumed" | "abort" | WARMING_UP) {
         return Err(Unreadable::UnknownKind);
     }
     let body: Body =
@@ -161,6 +167,7 @@ pub fn decode(message: &Message) -> Result<HandoffMessage, Unreadable> {
         ("ready", Some(new)) => MessageKind::Starting { fence: fence(new)? },
         ("decline", None) => MessageKind::Decline { why: why() },
         ("decline", Some(new)) => MessageKind::NotStarted { fence: fence(new)?, why: why() },
+        (WARMING_UP, _) => MessageKind::WarmingUp,
         ("yours", _) => MessageKind::Yours,
         ("assumed", None) => return Err(Unreadable::Damaged("the new fence is missing")),
         ("assumed", Some(new)) => MessageKind::Assumed { fence: fence(new)? },

@@ -1,183 +1,39 @@
-//! What a handoff adds to the end of a term: choosing a successor while the worker continues, the release in its favour, and
-//! the wait for its takeover.
+//! What a handoff adds to the end of a term once its successor is chosen: the release in its favour, and the wait for its takeover.
 
 use super::{
     Action, Transition,
-    state::{Assuming, Choosing, Committing, Handoff, Search, Start, State, Takeover},
+    state::{Assuming, Committing, Handoff, Start, State, Takeover},
 };
 use crate::{
     Fence, Moment, Release, ReplicaId,
     machines::handoff::{
-        Ask, Ending, HandoffId, HandoffMessage, Kept, LONGEST, MessageKind, Otherwise, Refusal, Step, To,
-        Vacated, successor::REPORT_EVERY,
+        Ending, HandoffMessage, Kept, MessageKind, Otherwise, Step, Vacated, successor::REPORT_EVERY,
     },
 };
-use std::time::Duration;
-
-/// The pause between two reads of the roster while it has no candidate to ask.
-const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Transition<'_> {
-    pub(super) fn hand_off(&mut self, state: State, id: HandoffId, ask: Ask) -> State {
-        if matches!(state, State::Leading) {
-            return self.choose(id, ask);
-        }
-        let leaves = ask.otherwise == Otherwise::Leave;
-        let why = match state.handoff() {
-            None => Some(Refusal::Over),
-            // A process that is about to exit accepts the handoff in progress. A request for another successor is refused.
-            Some(present) => {
-                let resuming = matches!(state, State::Resuming { .. });
-                let fits = !resuming && (ask.to == present.ask.to || ask.to == To::Anyone);
-                (!leaves && !fits).then_some(Refusal::Busy(present.id))
-            }
-        };
-        self.todo.extend(why.map(|why| Action::Refuse { id, why }));
-        match state {
-            State::Choosing(choosing) if leaves => State::Choosing(self.shorten_search(choosing, ask.within)),
-            state if leaves => self.leave(state, ask.within),
-            state => state,
-        }
-    }
-
-    fn choose(&mut self, id: HandoffId, ask: Ask) -> State {
-        self.report(Step::Asked(ask.to.clone()));
-        let within = ask.within.min(LONGEST);
-        let until = self.now.after(within);
-        let choose_until = until.before(self.term.plan.reserve(within));
-        // A replica that was just started, or has just led, appears in the roster a moment later. Most of the time must be left
-        // to ask it. A process that is about to exit does not wait for one.
-        let wait = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
-        let again = self.term.plan.enlist.min(wait).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
-        let search = Search::Reading { again: u32::try_from(again).unwrap_or(0) };
-        let to_itself = ask.to == To::Replica(self.term.me.clone());
-        let handoff = Box::new(Handoff { id, ask, successor: None, until, has_start: false });
-        let choosing = Box::new(Choosing { handoff, choose_until, read_until: self.now.after(wait), search });
-        if to_itself {
-            self.give_up_search(*choosing, Kept::ToItself)
-        } else if self.now >= choose_until {
-            self.give_up_search(*choosing, Kept::NoTime)
-        } else {
-            self.todo.push(Action::ReadCandidates);
-            State::Choosing(choosing)
-        }
-    }
-
-    /// The process must exit within this time, whatever was requested before.
-    fn shorten_search(&self, mut choosing: Box<Choosing>, within: Duration) -> Box<Choosing> {
-        choosing.handoff.must_end_by(self.now.after(within));
-        let choose_until = choosing.handoff.until.before(self.term.plan.reserve(within));
-        choosing.choose_until = choosing.choose_until.min(choose_until);
-        choosing
-    }
-
-    pub(super) fn on_candidates(&mut self, state: State, line: Option<Vec<ReplicaId>>) -> State {
-        let State::Choosing(mut choosing) = state else { return state };
-        // Already reading or asking: a second answer changes nothing.
-        let Search::Reading { again } = choosing.search else { return State::Choosing(choosing) };
-        let is_known = line.is_some();
-        let mut ranked: Vec<ReplicaId> = Vec::new();
-        let why = match &choosing.handoff.ask.to {
-            To::Replica(named) => {
-                // If the roster could not be read, ask the replica anyway.
-                ranked.extend(line.is_none_or(|line| line.contains(named)).then(|| named.clone()));
-                Kept::NotACandidate
-            }
-            To::Anyone => {
-                for replica in line.unwrap_or_default() {
-                    // Two processes with the same id share one inbox.
-                    if replica != self.term.me && !ranked.contains(&replica) {
-                        ranked.push(replica);
-                    }
-                }
-                Kept::NoCandidates
-            }
-        };
-        if !ranked.is_empty() {
-            ranked.reverse();
-            self.propose_to_next(choosing, ranked)
-        } else if is_known && again > 0 && self.now < choosing.read_until {
-            choosing.search =
-                Search::Waiting { read_at: self.now.after(ROSTER_POLL_INTERVAL), again: again - 1 };
-            State::Choosing(choosing)
-        } else {
-            self.give_up_search(*choosing, why)
-        }
-    }
-
-    /// Asks the next candidate.
-    fn propose_to_next(&mut self, mut choosing: Box<Choosing>, mut left: Vec<ReplicaId>) -> State {
-        let Some(replica) = left.pop() else { return self.give_up_search(*choosing, Kept::NobodyReady) };
-        self.report(Step::Proposed(replica.clone()));
-        self.propose(&choosing, &replica);
-        choosing.handoff.successor = Some(replica);
-        choosing.search = Search::Asking { silent_at: self.now.after(self.term.plan.answer), left };
-        State::Choosing(choosing)
-    }
-
-    fn propose(&mut self, choosing: &Choosing, to: &ReplicaId) {
-        let remaining = choosing.handoff.until.since(self.now) + self.term.plan.after_quiesce();
-        let propose = MessageKind::Propose { stay: choosing.handoff.ask.stay };
-        self.send(&choosing.handoff, to, remaining, propose);
-    }
-
-    pub(super) fn on_choosing_deadline(&mut self, mut choosing: Box<Choosing>) -> State {
-        if self.now >= choosing.choose_until {
-            return self.give_up_search(*choosing, Kept::NobodyReady);
-        }
-        match (&mut choosing.search, &choosing.handoff.successor) {
-            (Search::Asking { silent_at, left }, Some(silent)) if left.is_empty() => {
-                // It is the last candidate, so it is asked again until the time is over: a message may have been lost.
-                *silent_at = self.now.after(self.term.plan.answer);
-                let silent = silent.clone();
-                self.propose(&choosing, &silent);
-                State::Choosing(choosing)
-            }
-            (Search::Asking { left, .. }, Some(silent)) => {
-                let left = std::mem::take(left);
-                self.report(Step::Silent(silent.clone()));
-                self.dismiss_successor(&mut choosing.handoff);
-                self.propose_to_next(choosing, left)
-            }
-            (Search::Waiting { again, .. } | Search::Reading { again }, _) => {
-                choosing.search = Search::Reading { again: *again };
-                self.todo.push(Action::ReadCandidates);
-                State::Choosing(choosing)
-            }
-            (Search::Asking { .. }, None) => self.give_up_search(*choosing, Kept::NobodyReady),
-        }
-    }
-
-    /// No successor was found.
-    fn give_up_search(&mut self, choosing: Choosing, why: Kept) -> State {
-        let Choosing { mut handoff, .. } = choosing;
-        self.dismiss_successor(&mut handoff);
-        if handoff.ask.otherwise == Otherwise::Leave {
-            self.quiesce_for_handoff(handoff)
-        } else {
-            self.end_handoff(&handoff, Ending::Aborted(why));
-            State::Leading
-        }
-    }
-
-    /// The worker gets at most its own part of a long time limit.
-    fn quiesce_for_handoff(&mut self, handoff: Box<Handoff>) -> State {
-        self.quiesce(handoff.until.min(self.now.after(self.term.plan.quiesce)), Some(handoff))
-    }
-
-    pub(super) fn on_message(&mut self, state: State, from: &ReplicaId, message: &HandoffMessage) -> State {
-        let ours = message.lease == self.term.lease && message.fence == self.term.fence;
-        let awaited = state.handoff().is_some_and(|handoff| handoff.id == message.handoff);
-        // A replica that leaves its group is counted as declining, also while the roster does not show it yet.
-        let declines_unasked =
-            matches!(message.kind, MessageKind::Decline { .. }) && state.is_looking_for(from);
-        // Ignored: late, from another replica, or about another term.
-        if !ours || !awaited || (state.partner() != Some(from) && !declines_unasked) {
+    pub(super) fn on_message(
+        &mut self,
+        mut state: State,
+        from: &ReplicaId,
+        message: &HandoffMessage,
+    ) -> State {
+        if !self.term.expects(&state, from, message) {
             return state;
         }
+        if let State::Searching(search) = state {
+            return self.on_answer(search, from, &message.kind);
+        }
         match &message.kind {
-            MessageKind::Ready => self.on_ready(state, from, false),
-            MessageKind::ReadyToStart => self.on_ready(state, from, true),
+            MessageKind::Ready | MessageKind::ReadyToStart => {
+                // A successor that was chosen at the end of the search has caught up.
+                if let State::Quiescing { handoff: Some(handoff), .. } = &mut state
+                    && !handoff.is_ready
+                {
+                    self.record_ready(handoff, from, &message.kind);
+                }
+                state
+            }
             MessageKind::Decline { why } => {
                 self.report(Step::Declined(from.clone(), why.clone()));
                 self.on_declined(state)
@@ -197,11 +53,10 @@ impl Transition<'_> {
         }
     }
 
-    fn on_ready(&mut self, state: State, from: &ReplicaId, has_start: bool) -> State {
-        let State::Choosing(mut choosing) = state else { return state };
-        choosing.handoff.has_start = has_start;
+    pub(super) fn record_ready(&mut self, handoff: &mut Handoff, from: &ReplicaId, answer: &MessageKind) {
+        handoff.is_ready = true;
+        handoff.has_start = *answer == MessageKind::ReadyToStart;
         self.report(Step::Ready(from.clone()));
-        self.quiesce_for_handoff(choosing.handoff)
     }
 
     fn on_declined(&mut self, mut state: State) -> State {
@@ -214,14 +69,6 @@ impl Transition<'_> {
             _ => {}
         }
         match state {
-            State::Choosing(mut choosing) => {
-                choosing.handoff.successor = None;
-                let left = match &mut choosing.search {
-                    Search::Asking { left, .. } => std::mem::take(left),
-                    Search::Reading { .. } | Search::Waiting { .. } => Vec::new(),
-                };
-                self.propose_to_next(choosing, left)
-            }
             State::Quiescing { until, handoff: Some(handoff) }
                 if handoff.ask.otherwise == Otherwise::LeadOn =>
             {
@@ -295,7 +142,8 @@ impl Transition<'_> {
             Some(Takeover { start: start @ (Start::Pending | Start::Overdue), .. })
                 if end <= assuming.until =>
             {
-                (*start, assuming.until) = (Start::Overdue, end);
+                *start = Start::Overdue;
+                assuming.until = end;
             }
             _ => {}
         }
@@ -346,7 +194,13 @@ impl Transition<'_> {
         let seen = holder.or_else(|| taken.map(|taken| (assuming.successor.clone(), taken.fence)));
         if seen.is_none() && !is_declined {
             let remaining = until.since(self.now);
-            self.send(&assuming.handoff, &assuming.successor, remaining, MessageKind::Yours);
+            self.send(
+                &assuming.handoff,
+                assuming.handoff.proposal,
+                &assuming.successor,
+                remaining,
+                MessageKind::Yours,
+            );
         }
         let state = self.on_observed(State::Assuming(Box::new(assuming)), seen);
         if is_declined { self.on_declined(state) } else { state }

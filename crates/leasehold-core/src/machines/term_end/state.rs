@@ -2,8 +2,9 @@
 
 use crate::{
     Fence, Moment, ReplicaId,
-    machines::handoff::{Ask, HandoffId, Otherwise, To},
+    machines::handoff::{Ask, HandoffId, Otherwise},
 };
+use std::{collections::VecDeque, time::Duration};
 
 /// The progress of the end of a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,7 +27,7 @@ pub(super) enum State {
     /// The worker runs, and the term continues.
     Leading,
     /// The worker continues while a successor is chosen.
-    Choosing(Box<Choosing>),
+    Searching(Box<Search>),
     /// The worker was asked to finish by `until`.
     Quiescing { until: Moment, handoff: Option<Box<Handoff>> },
     /// The successor withdrew, and the worker was asked to continue.
@@ -53,8 +54,12 @@ pub(super) enum State {
 pub(super) struct Handoff {
     pub(super) id: HandoffId,
     pub(super) ask: Ask,
-    /// The candidate that was asked; later, the successor that the lease is released to.
+    /// The candidate that the lease is released to, once that is chosen.
     pub(super) successor: Option<ReplicaId>,
+    /// The id of the proposal to the successor.
+    pub(super) proposal: HandoffId,
+    /// Whether the successor has warmed up.
+    pub(super) is_ready: bool,
     /// When the worker must have finished.
     pub(super) until: Moment,
     /// Whether the successor has announced a start that it reports on.
@@ -62,6 +67,10 @@ pub(super) struct Handoff {
 }
 
 impl Handoff {
+    pub(super) const fn new(id: HandoffId, ask: Ask, until: Moment) -> Self {
+        Self { id, ask, successor: None, proposal: id, is_ready: false, until, has_start: false }
+    }
+
     /// The worker must now end, even if the successor withdraws, and the process wants to exit at `end`.
     pub(super) fn must_end_by(&mut self, end: Moment) {
         self.ask.otherwise = Otherwise::Leave;
@@ -69,25 +78,65 @@ impl Handoff {
     }
 }
 
-/// Candidates are asked one after the other.
+/// The search for a successor.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Choosing {
+pub(super) struct Search {
     pub(super) handoff: Box<Handoff>,
+    /// Whether any candidate will do, also one that appears later or has declined before.
+    pub(super) is_departure: bool,
+    /// When the first candidate was asked.
+    pub(super) since: Moment,
     /// When a successor must have been found.
-    pub(super) choose_until: Moment,
-    /// After this, the roster is not read again. Slow reads would otherwise use up the time.
+    pub(super) until: Moment,
+    /// How long a candidate may take to give a sign of life.
+    pub(super) answer: Duration,
+    pub(super) roster: Roster,
+    /// How often a roster without a candidate is read again.
+    pub(super) reads_left: u32,
+    /// After this, such a roster is not read again. Slow reads would otherwise use up the time.
     pub(super) read_until: Moment,
-    pub(super) search: Search,
+    /// The candidates that are asked next.
+    pub(super) line: VecDeque<ReplicaId>,
+    /// The open proposals, the oldest first.
+    pub(super) proposals: Vec<Proposal>,
+    /// The candidate of each proposal so far.
+    pub(super) asked: Vec<ReplicaId>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Roster {
+    Reading,
+    Read,
+    /// It is read again at this time.
+    Due(Moment),
+}
+
+/// A candidate was asked, and is neither ready nor has declined.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Search {
-    /// The roster is being read. If it has no candidate, it is read again, up to `again` times.
-    Reading { again: u32 },
-    /// The roster will be read again at `read_at`.
-    Waiting { read_at: Moment, again: u32 },
-    /// A candidate was asked, and counts as silent from `silent_at` on. `left` are the remaining ones, the next one last.
-    Asking { silent_at: Moment, left: Vec<ReplicaId> },
+pub(super) struct Proposal {
+    pub(super) to: ReplicaId,
+    /// The id in its messages. A candidate ignores an id that it has declined, so a second proposal to it has another.
+    pub(super) id: HandoffId,
+    /// Set while no further candidate is asked.
+    pub(super) turn_since: Option<Moment>,
+    pub(super) repeat_at: Moment,
+    pub(super) contact: Contact,
+}
+
+impl Proposal {
+    pub(super) const fn is_alive(&self) -> bool {
+        matches!(self.contact, Contact::WarmingUp | Contact::AskedAgain)
+    }
+}
+
+/// What was last heard of a candidate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Contact {
+    Asked,
+    WarmingUp,
+    /// It was warming up, and has not answered the repetition yet.
+    AskedAgain,
+    Silent,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -141,7 +190,7 @@ pub(super) struct Assuming {
 impl State {
     pub(super) const fn phase(&self) -> Phase {
         match self {
-            Self::Leading | Self::Choosing(_) | Self::Resuming { .. } => Phase::Working,
+            Self::Leading | Self::Searching(_) | Self::Resuming { .. } => Phase::Working,
             Self::Quiescing { .. } => Phase::Quiescing,
             Self::Joining { .. } => Phase::Joining,
             Self::Reporting { .. }
@@ -156,7 +205,7 @@ impl State {
     pub(super) fn handoff(&self) -> Option<&Handoff> {
         match self {
             Self::Leading | Self::Releasing(None) | Self::Over => None,
-            Self::Choosing(choosing) => Some(&choosing.handoff),
+            Self::Searching(search) => Some(&search.handoff),
             Self::Resuming { handoff, .. } | Self::Releasing(Some((_, handoff))) => Some(handoff),
             Self::Quiescing { handoff, .. }
             | Self::Reporting { handoff, .. }
@@ -170,7 +219,7 @@ impl State {
     pub(super) fn handoff_mut(&mut self) -> Option<&mut Handoff> {
         match self {
             Self::Leading | Self::Releasing(None) | Self::Over => None,
-            Self::Choosing(choosing) => Some(&mut choosing.handoff),
+            Self::Searching(search) => Some(&mut search.handoff),
             Self::Resuming { handoff, .. } | Self::Releasing(Some((_, handoff))) => Some(handoff),
             Self::Quiescing { handoff, .. }
             | Self::Reporting { handoff, .. }
@@ -181,7 +230,7 @@ impl State {
         }
     }
 
-    /// The replica whose messages are expected.
+    /// The successor, once it is chosen.
     pub(super) fn partner(&self) -> Option<&ReplicaId> {
         match self {
             Self::Committing(committing) => Some(&committing.successor),
@@ -190,22 +239,11 @@ impl State {
         }
     }
 
-    /// Whether this replica is the requested successor, and is not ready yet.
-    pub(super) fn is_looking_for(&self, replica: &ReplicaId) -> bool {
-        let Self::Choosing(choosing) = self else { return false };
-        matches!(&choosing.handoff.ask.to, To::Replica(named) if named == replica)
-    }
-
     /// The next deadline.
     pub(super) fn due(&self) -> Option<Moment> {
         match self {
             Self::Leading | Self::StoppingRenewer { .. } | Self::Releasing(None) | Self::Over => None,
-            Self::Choosing(choosing) => Some(match choosing.search {
-                Search::Reading { .. } => choosing.choose_until,
-                Search::Waiting { read_at: next, .. } | Search::Asking { silent_at: next, .. } => {
-                    next.min(choosing.choose_until)
-                }
-            }),
+            Self::Searching(search) => Some(search.due()),
             Self::Quiescing { until, .. }
             | Self::Resuming { until, .. }
             | Self::Reporting { until, .. }

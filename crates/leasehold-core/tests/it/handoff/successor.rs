@@ -5,8 +5,8 @@ use crate::common::{MS, at, fence, holding, lease, record, replica};
 use leasehold_core::{
     LeaseState,
     handoff::{
-        MessageKind, Successor,
-        successor::{Action, Event},
+        HandoffMessage, MessageKind, Successor,
+        successor::{Action, Event, Readiness},
     },
 };
 use std::time::Duration;
@@ -123,4 +123,29 @@ fn only_the_holder_s_proposal_counts_where_it_is_known_who_that_is() {
     assert!(heard(&mut b, 1, 1, 7, PROPOSE).is_empty(), "of a stranger");
     let message = message(2, 7, PROPOSE);
     assert!(warms_up(&b.step(at(2), Event::Message { from: replica("holder"), message })));
+}
+
+#[test]
+fn a_slow_warm_up_is_reported_once_and_then_for_each_repetition() {
+    let mut b = successor();
+    let message = HandoffMessage { remaining: MS * 9000, ..message(1, 7, PROPOSE) };
+    assert!(b.step(at(0), Event::Message { from: replica("a"), message }).contains(&Action::WakeAt(at(500))));
+    assert_eq!(said(&b.step(at(500), Event::Wake)), [&MessageKind::WarmingUp]);
+    assert_eq!(b.step(at(1900), Event::Wake), [Action::WakeAt(at(9000))]);
+    assert_eq!(said(&heard(&mut b, 2000, 1, 7, PROPOSE)), [&MessageKind::WarmingUp]);
+}
+
+#[test]
+fn a_leader_relies_on_it_once_it_is_warm_or_chosen_and_until_another_has_won() {
+    let yours = Event::Message { from: replica("a"), message: message(1, 7, MessageKind::Yours) };
+    for event in [Event::WarmedUp(id(1)), yours, reserved_for("b", 7)] {
+        let mut b = successor();
+        heard(&mut b, 0, 1, 7, PROPOSE);
+        assert_eq!(b.readiness(), Some(Readiness::WarmingUp));
+        b.step(at(1), event);
+        assert_eq!(b.superseded(fence(7)), [], "that is the term that is handed over");
+        assert_eq!(b.readiness(), Some(Readiness::Ready));
+        assert_eq!(b.superseded(fence(8)), [Action::StandDown { handoff: id(1) }]);
+        assert_eq!(b.readiness(), None);
+    }
 }

@@ -72,7 +72,7 @@ fn by_rank_and_never_itself() {
     let why = "cold".into();
     assert_eq!(proposed(&heard(&mut leader, 1, "d", MessageKind::Decline { why })), ["b"]);
     assert_eq!(proposed(&leader.step(at(101), Event::Wake)), ["c"], "silence is an answer");
-    assert_eq!(proposed(&leader.step(at(201), Event::Wake)), ["c"], "the last is asked again");
+    assert_eq!(proposed(&leader.step(at(201), Event::Wake)), ["b", "c"], "in the end, all are asked again");
     assert_eq!(
         ending(&leader.step(at(1900), Event::Wake)),
         Some(&Ending::Aborted(Kept::NobodyReady)),

@@ -3,32 +3,28 @@
 use super::{
     HolderMsg,
     observers::HandoffObservers,
+    proposals::Proposals,
+    settings::{Occasion, is_too_slow_to_search},
     term::{HeldTerm, StopRequest},
 };
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg},
+    departure::{Departure, Successors},
     handoff::{Asker, Handover, Progress},
     health::{Health, Probes},
+    log_or_count,
     observe::{event::Happening, failure::WorkerEnd},
     support::reply::Reply,
 };
 use leasehold_core::{
-    Candidacy, LeaseRecord, LostCause, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
-    handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, wire},
-    sync::spawn_on,
+    LeaseRecord, LostCause, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
+    handoff::{
+        Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, Vacated, wire,
+    },
     term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
-
-/// A renewal that takes less may only have met a busy host.
-const SLOW: Duration = Duration::from_secs(1);
-/// At least: the roster is read, and two messages are written and removed.
-const REQUESTS_OF_A_SEARCH: u32 = 5;
-/// Most candidates answer within this time, and cost no further reading of the roster.
-const FIRST_CHECK: Duration = Duration::from_millis(250);
-/// The longest pause between two checks of a candidate, which may warm up for long.
-const LONGEST_CHECK_PAUSE: Duration = Duration::from_secs(2);
+use tokio::time::Instant;
 
 impl HeldTerm {
     pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
@@ -40,31 +36,74 @@ impl HeldTerm {
         if self.observers.askers.iter().any(|known| known.id == id) {
             return;
         }
-        if self.observers.handoff.is_none() && self.end.phase() == Phase::Working {
-            let (by, reason) = (ask.by.clone(), ask.reason.clone());
-            self.stop_request = Some(StopRequest { by, reason, cause: LostCause::Released });
-            self.observers.handoff = Some(Box::new(HandoffObservers::new(&self.ctx, self.claim(), id, &ask)));
+        let is_stuck = self.health.as_ref().and_then(Health::unmet_need).is_some();
+        self.prepare_handoff(
+            id,
+            &mut ask,
+            if is_stuck { Occasion::HandoffOfStuckWorker } else { Occasion::Handoff },
+        );
+        self.observers.askers.push(asker);
+        self.step(Event::HandOff { id, ask });
+    }
+
+    pub(super) fn leave(&mut self, departure: Departure) {
+        let Departure { plan, successors, by, reason, trace } = departure;
+        let now = Instant::now();
+        let within = plan.work_until - now;
+        let id = HandoffId::random();
+        let mut ask = Ask {
+            to: To::Anyone,
+            within,
+            otherwise: Otherwise::Leave,
+            stay: Duration::ZERO,
+            by,
+            reason,
+            trace,
+        };
+        let is_new = self.prepare_handoff(id, &mut ask, Occasion::Leave);
+        let latency = self.term.claim.latency();
+        let mut limits = self.settings.search_limits(latency, plan.search_until - now);
+        if is_new
+            && !limits.within.is_zero()
+            && is_too_slow_to_search(latency, within)
+            && let Some(handoff) = &mut self.observers.handoff
+        {
+            limits.within = Duration::ZERO;
+            handoff.cold_start.on_slow_store();
         }
+        if let (Some(handoff), Successors::Named(replicas, _)) = (&mut self.observers.handoff, &successors) {
+            handoff.cold_start.on_candidates(replicas);
+        }
+        if let Some(proposals) = &mut self.proposals {
+            proposals.successors = successors;
+        }
+        let actions = self.end.depart(self.ctx.now(), id, ask, limits);
+        self.perform_all(actions);
+    }
+
+    /// Returns whether the request begins a handoff. Otherwise it joins one, or comes too late.
+    fn prepare_handoff(&mut self, id: HandoffId, ask: &mut Ask, occasion: Occasion) -> bool {
         if self.stop_trace == TraceContext::NONE {
             self.stop_trace = ask.trace.clone();
         }
-        if let Some(handoff) = &self.observers.handoff {
-            // The following steps belong to the handoff's trace, here and at the successor.
-            if !handoff.trace.is_none() {
-                ask.trace = handoff.trace.clone();
-            }
+        if self.end.phase() != Phase::Working || self.end.handoff().is_some() {
+            return false;
         }
-        self.observers.askers.push(asker);
-        if self.end.phase() == Phase::Working && self.end.handoff().is_none() {
-            let (leaves, latency) = (ask.otherwise == Otherwise::Leave, self.term.claim.latency());
-            let health = self.health.as_ref();
-            let is_stuck = health.and_then(Health::unmet_need).is_some();
-            self.probes = health.and_then(|health| Probes::new(health, ask.within));
-            self.end = self.settings.term_end(self.claim(), latency, leaves, is_stuck);
-            // The search for a successor could not succeed, and would take the time of the release.
-            self.skips_search = leaves && latency >= SLOW && latency * REQUESTS_OF_A_SEARCH > ask.within / 2;
+        self.stop_request =
+            Some(StopRequest { by: ask.by.clone(), reason: ask.reason.clone(), cause: LostCause::Released });
+        let observers = HandoffObservers::new(&self.ctx, self.claim(), id, ask);
+        // The following steps belong to the handoff's trace, here and at the successor.
+        if !observers.trace.is_none() {
+            ask.trace = observers.trace.clone();
         }
-        self.step(Event::HandOff { id, ask });
+        self.observers.handoff = Some(Box::new(observers));
+        let probes = self.health.as_ref().and_then(|health| Probes::new(health, ask.within));
+        let lease = self.claim().name.clone();
+        let proposals =
+            Proposals::new(self.ctx.clone(), self.me.clone(), lease, probes, self.settings.noticed_within);
+        self.proposals = Some(Box::new(proposals));
+        self.end = self.settings.term_end(self.claim(), self.term.claim.latency(), occasion);
+        true
     }
 
     pub(super) fn refuse(&mut self, id: HandoffId, why: Refusal) {
@@ -74,85 +113,70 @@ impl HeldTerm {
             .for_each(|asker| asker.progress.call(Progress::Refused(why)));
     }
 
-    pub(super) fn message(&mut self, from: ReplicaId, message: HandoffMessage) {
-        if let Some(handoff) = self.observers.handoff.as_mut().filter(|known| known.id == message.handoff) {
+    pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) {
+        if let Some(handoff) = &mut self.observers.handoff
+            && self.end.expects(&from, &message)
+        {
             handoff.is_starting = matches!(message.kind, MessageKind::Starting { .. });
         }
         self.step(Event::Message { from, message });
     }
 
-    pub(super) fn is_choosing(&self) -> bool {
-        self.end.phase() == Phase::Working && self.end.handoff().is_some()
+    /// Returns the answer if it is known immediately.
+    pub(super) fn find_candidates(&mut self) -> Option<Event> {
+        let handoff = self.observers.handoff.as_mut()?;
+        handoff.cold_start.on_read_begun();
+        let named = self.proposals.as_ref()?.find_candidates(&handoff.to)?;
+        handoff.cold_start.on_candidates(&named);
+        Some(Event::Candidates(Some(named)))
     }
 
-    /// A candidate that has left cannot decline, and the last one would be asked until the time is over. So the roster is read
-    /// while the answer is late.
-    fn check_candidate(&mut self, to: ReplicaId, proposal: HandoffMessage) {
-        let (me, store) = (self.me.clone(), self.ctx.store.clone());
-        // From the beginning of the handoff, so that many candidates that have left together cost this time once.
-        let age = self.observers.handoff.as_ref().map(|handoff| self.ctx.now().since(handoff.begun));
-        let first = FIRST_CHECK.max(self.settings.noticed_within);
-        let task = spawn_on(&self.ctx.own, async move {
-            let asked = Instant::now();
-            sleep(first.saturating_sub(age.unwrap_or_default())).await;
-            let may_be_in = |line: Vec<Candidacy>| line.iter().any(|candidacy| candidacy.replica == to);
-            while store.candidates(&proposal.lease).await.ok().is_none_or(may_be_in) {
-                sleep(asked.elapsed().min(LONGEST_CHECK_PAUSE).max(first)).await;
-            }
-            let result = Err("it is no longer a candidate".into());
-            me.call(HolderMsg::Reached { to, proposal: Box::new(proposal), result });
-        });
-        self.candidate_check = Some(task.into());
-    }
-
-    /// A candidate for a service is asked only after it has answered at its address.
-    pub(super) fn send_if_reachable(&mut self, to: ReplicaId, message: HandoffMessage) {
-        if !matches!(message.kind, MessageKind::Propose { .. }) {
-            return self.send(to, &message);
-        }
-        self.check_candidate(to.clone(), message.clone());
-        let Some(probes) = self.probes.clone() else { return self.send(to, &message) };
-        let me = self.me.clone();
-        spawn_on(&self.ctx.app, async move {
-            let result = probes.check(&to).await;
-            me.call(HolderMsg::Reached { to, proposal: Box::new(message), result });
-        });
-    }
-
-    pub(super) fn reachability_checked(
-        &mut self,
-        to: ReplicaId,
-        proposal: HandoffMessage,
-        result: Result<(), Arc<str>>,
-    ) {
-        if self.end.phase() != Phase::Working || self.end.handoff() != Some(proposal.handoff) {
+    pub(super) fn on_roster(&mut self, line: Option<Vec<ReplicaId>>) {
+        // A departure with successors of its own may have overtaken the read.
+        if !self
+            .proposals
+            .as_ref()
+            .is_some_and(|proposals| matches!(proposals.successors, Successors::Candidates))
+        {
             return;
         }
-        match result {
-            Ok(()) => self.send(to, &proposal),
-            Err(why) => {
-                let message = HandoffMessage { kind: MessageKind::Decline { why }, ..proposal };
-                self.step(Event::Message { from: to, message });
-            }
+        if let (Some(handoff), Some(line)) = (&mut self.observers.handoff, &line) {
+            handoff.cold_start.on_candidates(line);
+        }
+        self.step(Event::Candidates(line));
+    }
+
+    pub(super) fn on_checked(
+        &mut self,
+        candidate: ReplicaId,
+        proposal: HandoffId,
+        result: Result<(), Arc<str>>,
+    ) {
+        if !self.end.proposals().any(|open| open == (&candidate, proposal)) {
+            return;
+        }
+        if let Err(why) = result {
+            self.on_candidate_gone(&candidate, why);
+        } else if let Some(message) =
+            self.proposals.as_mut().and_then(|proposals| proposals.on_reached(&candidate))
+        {
+            self.send(candidate, &message);
         }
     }
 
-    /// It counts as declining if it is being asked or looked for. A successor that is ready stays the successor.
-    pub(super) fn on_candidate_left(&mut self, candidate: ReplicaId) {
-        if let Some(handoff) = self.end.handoff()
-            && self.is_choosing()
-        {
-            let message = HandoffMessage {
-                handoff,
-                lease: self.claim().name.clone(),
-                fence: self.claim().fence,
-                remaining: Duration::ZERO,
-                trace: TraceContext::NONE,
-                kind: MessageKind::Decline { why: "it takes no shards".into() },
-            };
-            // It may just have become ready, and would wait for the lease.
-            self.send(candidate.clone(), &HandoffMessage { kind: MessageKind::Abort, ..message.clone() });
-            self.step(Event::Message { from: candidate, message });
+    pub(super) fn on_candidate_gone(&mut self, candidate: &ReplicaId, why: Arc<str>) {
+        let actions = self.end.candidate_gone(self.ctx.now(), candidate, why);
+        self.perform_all(actions);
+    }
+
+    /// A proposal waits until its candidate campaigns and, for a service, has answered at its address.
+    pub(super) fn deliver(&mut self, to: ReplicaId, message: HandoffMessage) {
+        let sendable = match (&message.kind, &mut self.proposals) {
+            (MessageKind::Propose { .. }, Some(proposals)) => proposals.propose(&to, message),
+            _ => Some(message),
+        };
+        if let Some(message) = sendable {
+            self.send(to, &message);
         }
     }
 
@@ -161,35 +185,17 @@ impl HeldTerm {
         let _ = self.ctx.messenger.cast(MessengerMsg::Send { to, message });
     }
 
-    pub(super) fn read_candidates(&self) {
-        let (me, ctx) = (self.me.clone(), self.ctx.clone());
-        let has_choice = self.observers.handoff.as_ref().is_some_and(|handoff| handoff.to == To::Anyone);
-        let probes = self.probes.clone().filter(|_| has_choice);
-        let done = Reply::new(move |line: Option<Vec<Candidacy>>| {
-            match (line.map(|line| line.into_iter().map(|c| c.replica).collect::<Vec<_>>()), probes) {
-                (Some(mut line), Some(probes)) => drop(spawn_on(&ctx.app.clone(), async move {
-                    line.retain(|replica| *replica != ctx.replica);
-                    probes.choose(&mut line).await;
-                    me.call(HolderMsg::Candidates(Some(line)));
-                })),
-                (line, _) => me.call(HolderMsg::Candidates(line)),
-            }
-        });
-        let name = self.claim().name.clone();
-        let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
-    }
-
     pub(super) fn read_record(&self) {
         let me = self.me.clone();
         let done = Reply::new(move |answer: Result<LeaseRecord, StoreError>| {
             me.call(HolderMsg::Inspected(answer.map(Box::new)));
         });
-        let (name, within) =
-            (self.claim().name.clone(), self.settings.read_within(self.term.claim.latency()));
+        let name = self.claim().name.clone();
+        let within = self.settings.read_within(self.term.claim.latency());
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });
     }
 
-    pub(super) fn record_observed(&mut self, record: &LeaseRecord) {
+    pub(super) fn on_record(&mut self, record: &LeaseRecord) {
         let ours = self.claim().fence;
         // The new leader's term may be over already. Then the record names it as the predecessor.
         let gone = || record.predecessor.ended().filter(|last| last.fence > ours);
@@ -205,23 +211,24 @@ impl HeldTerm {
     pub(super) fn report_step(&mut self, step: &Step) {
         let now = self.ctx.now();
         let Some(handoff) = &mut self.observers.handoff else { return };
+        handoff.cold_start.on_step(step);
         match step {
-            Step::Asked(_) if handoff.quiet => return,
+            Step::Asked(_) if handoff.is_quiet => return,
             // There is a candidate, so the handoff is reported from now on.
-            Step::Proposed(_) if std::mem::take(&mut handoff.quiet) => {
+            Step::Proposed(_) if std::mem::take(&mut handoff.is_quiet) => {
                 let asked = Step::Asked(handoff.to.clone());
                 self.report_step(&asked);
             }
             _ => {}
         }
-        let worker = if *step == Step::Joined { self.worker_end() } else { WorkerEnd::RUNNING };
+        let worker = if *step == Step::Joined { self.worker.end(&self.term) } else { WorkerEnd::RUNNING };
         let Some(handoff) = &mut self.observers.handoff else { return };
-        let elapsed = now.since(handoff.begun);
+        let elapsed = now.since(handoff.begun_at);
         if let Some(spans) = &mut handoff.spans {
             spans.on_step(step, &worker);
         }
         if *step == Step::Joined {
-            handoff.joined = Some(now);
+            handoff.joined_at = Some(now);
             // The release belongs to the commit, which begins with this step.
             let commit =
                 handoff.spans.as_ref().and_then(|spans| Some(self.ctx.traces.of(spans.step.as_ref()?)));
@@ -229,10 +236,11 @@ impl HeldTerm {
                 self.stop_trace = commit;
             }
         }
-        let (id, quiet) = (handoff.id, handoff.quiet);
+        let id = handoff.id;
+        let is_quiet = handoff.is_quiet;
         let progress = Progress::Step { id, step: step.clone(), elapsed };
         self.observers.askers.iter().for_each(|asker| asker.progress.call(progress.clone()));
-        if quiet {
+        if is_quiet {
             return;
         }
         self.observers.followers.notify(&progress);
@@ -241,36 +249,53 @@ impl HeldTerm {
             let standing = Standing::HandingOver { until: grant.trusted_until(), step: step.clone() };
             self.observers.standings.send(grant.fence(), standing);
         }
-        self.event(Happening::Handoff { id, step: step.clone(), elapsed, gap: None });
+        self.emit(Happening::Handoff { id, step: step.clone(), elapsed, gap: None });
     }
 
-    pub(super) fn handoff_ended(&mut self, ending: Ending) {
+    pub(super) fn on_handoff_ended(&mut self, ending: Ending) {
         let now = self.ctx.now();
-        let worker = self.worker_end();
+        let worker = self.worker.end(&self.term);
         let Some(handoff) = &mut self.observers.handoff else { return };
-        let took = now.since(handoff.begun);
-        let joined = handoff.joined.filter(|_| matches!(ending, Ending::Done { .. }) && !handoff.is_starting);
-        let gap = joined.map(|joined| now.since(joined));
+        let took = now.since(handoff.begun_at);
+        let has_started = matches!(ending, Ending::Done { .. }) && !handoff.is_starting;
+        let gap = if has_started { handoff.joined_at.map(|at| now.since(at)) } else { None };
         if let Some(spans) = handoff.spans.take() {
-            let worker = if handoff.joined.is_some() { worker } else { WorkerEnd::RUNNING };
+            let worker = if handoff.joined_at.is_some() { worker } else { WorkerEnd::RUNNING };
             spans.end(&ending, gap, &worker);
         }
         handoff.ending = Some(ending.clone());
-        let (id, quiet) = (handoff.id, handoff.quiet);
+        let id = handoff.id;
+        let is_quiet = handoff.is_quiet;
         let progress = Progress::Ended(Handover { id, ending: ending.clone(), took, gap });
+        let answer = match (&handoff.to, &ending) {
+            // A stop has overtaken the request, and found another successor.
+            (To::Replica(named), Ending::Done { to, .. }) if named != to => Progress::Ended(Handover {
+                id,
+                ending: Ending::Released(Vacated::TakenByAnother),
+                took,
+                gap: None,
+            }),
+            _ => progress.clone(),
+        };
+        if self.observers.warns_of_cold_start
+            && let Some(cause) = handoff.cold_start.cause(&ending)
+        {
+            log_or_count!(warn, target: "leasehold::event", self.ctx.store.incidents(), self.term.name(), cause: cause, "the next leader starts without its warm-up", replica = %self.ctx.replica, cause);
+        }
         self.observers.answered.clear();
         for asker in self.observers.askers.drain(..) {
-            asker.progress.call(progress.clone());
-            self.observers.answered.push((asker.id, progress.clone()));
+            asker.progress.call(answer.clone());
+            self.observers.answered.push((asker.id, answer.clone()));
         }
-        if !quiet {
+        if !is_quiet {
             self.observers.followers.notify(&progress);
             let step = Step::Ended(ending.clone());
-            self.event(Happening::Handoff { id, step, elapsed: took, gap });
+            self.emit(Happening::Handoff { id, step, elapsed: took, gap });
         }
         if matches!(ending, Ending::Aborted(_)) {
             // The term continues, and may be handed over later.
             self.observers.handoff = None;
+            self.proposals = None;
             self.stop_request = None;
             self.stop_trace = TraceContext::NONE;
         }

@@ -1,6 +1,6 @@
 //! The observers of a term. No decision depends on them.
 
-use super::{TermNews, spans::HandoffSpans};
+use super::{TermNews, cold_start::ColdStart, spans::HandoffSpans};
 use crate::{
     context::Context,
     handoff::{Asker, Progress},
@@ -18,6 +18,8 @@ pub(super) struct Observers {
     pub(super) standings: StandingFeed,
     /// Whether the first standing was seen. It only repeats the grant.
     pub(super) knows_grant: bool,
+    /// Whether this replica has a warm-up, so that the others probably have one too.
+    pub(super) warns_of_cold_start: bool,
     /// What would explain a loss now: a failed renewal, or a forced release.
     pub(super) trouble: Option<Box<str>>,
     /// Set from the first request for a handoff.
@@ -32,16 +34,16 @@ pub(super) struct Observers {
 
 impl Observers {
     pub(super) fn new(owner: Callback<TermNews>, standings: StandingFeed) -> Self {
-        let (askers, answered, followers) = Default::default();
         Self {
             owner,
             standings,
             knows_grant: false,
             trouble: None,
             handoff: None,
-            askers,
-            answered,
-            followers,
+            warns_of_cold_start: false,
+            askers: Vec::new(),
+            answered: Vec::new(),
+            followers: Followers::default(),
         }
     }
 }
@@ -52,14 +54,15 @@ pub(super) struct HandoffObservers {
     pub(super) to: To,
     /// Whether to report nothing yet: a leader that leaves, and finds no successor, simply releases the
     /// lease.
-    pub(super) quiet: bool,
-    pub(super) begun: Moment,
-    pub(super) joined: Option<Moment>,
+    pub(super) is_quiet: bool,
+    pub(super) begun_at: Moment,
+    pub(super) joined_at: Option<Moment>,
     /// Set until the handoff ends. Its term may last much longer, if the worker blocks.
     pub(super) spans: Option<HandoffSpans>,
     pub(super) trace: TraceContext,
     /// Whether the successor's last word was that its worker is starting.
     pub(super) is_starting: bool,
+    pub(super) cold_start: ColdStart,
     pub(super) ending: Option<Ending>,
 }
 
@@ -69,12 +72,13 @@ impl HandoffObservers {
         Self {
             id,
             to: ask.to.clone(),
-            quiet: ask.otherwise == Otherwise::Leave,
-            begun: ctx.now(),
-            joined: None,
+            is_quiet: ask.otherwise == Otherwise::Leave,
+            begun_at: ctx.now(),
+            joined_at: None,
             trace: ctx.traces.of(&spans.whole),
             spans: Some(spans),
             is_starting: false,
+            cold_start: ColdStart::default(),
             ending: None,
         }
     }

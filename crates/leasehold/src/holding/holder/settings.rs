@@ -2,13 +2,31 @@
 
 use super::TermNews;
 use crate::{context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Term};
-use leasehold_core::{Claim, Moment, Timing, handoff::Plan, term_end::TermEnd};
+use leasehold_core::{
+    Claim, Moment, Timing,
+    handoff::Plan,
+    term_end::{SearchLimits, TermEnd},
+};
 use std::time::Duration;
 
 /// A message is written, announced, listed, read and removed, and may wait for one other request.
 const REQUESTS_OF_A_MESSAGE: u32 = 6;
 /// The time to finish for a worker that lacks what it needs. It probably waits for that, and would use any time in vain.
 const STUCK_WITHIN: Duration = Duration::from_secs(5);
+/// A renewal that takes less may only have met a busy host.
+const SLOW: Duration = Duration::from_secs(1);
+/// At least: the roster is read, and two messages are written and removed.
+const REQUESTS_OF_A_SEARCH: u32 = 5;
+
+/// What decides the time limits at the end of a term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// Any end but a handoff after whose failure the worker would go on.
+    Leave,
+    Handoff,
+    /// The same, for a worker that lacks what it needs.
+    HandoffOfStuckWorker,
+}
 
 /// The settings for every term of a lease or election.
 #[derive(Debug, Clone)]
@@ -29,15 +47,20 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// The state machine of a term whose worker runs, if a renewal takes `latency`.
-    pub(super) fn term_end(&self, claim: &Claim, latency: Duration, leaves: bool, is_stuck: bool) -> TermEnd {
+    pub(super) fn term_end(&self, claim: &Claim, latency: Duration, occasion: Occasion) -> TermEnd {
         let mut plan = self.plan(latency);
-        if leaves {
-            // A process that is about to exit cannot wait longer for each candidate. Its successor still needs the whole window.
-            plan.answer = self.plan(Duration::ZERO).answer;
-        } else if is_stuck {
-            plan.quiesce = STUCK_WITHIN;
+        match occasion {
+            // A process that is about to exit cannot wait longer for reports. Its successor still needs the whole window.
+            Occasion::Leave => plan.answer = self.plan(Duration::ZERO).answer,
+            Occasion::Handoff => {}
+            Occasion::HandoffOfStuckWorker => plan.quiesce = STUCK_WITHIN,
         }
         TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, plan)
+    }
+
+    /// The limits of a search that may take `within`, if a renewal takes `latency`.
+    pub(super) fn search_limits(&self, latency: Duration, within: Duration) -> SearchLimits {
+        SearchLimits { within, answer: self.plan(latency).answer }
     }
 
     /// The time limits for the steps that end a term.
@@ -74,6 +97,11 @@ impl Settings {
         let plan = self.plan(Duration::ZERO);
         plan.window + plan.answer
     }
+}
+
+/// Whether a search could not succeed in a stop of `within`, and would take the time of the release.
+pub(super) fn is_too_slow_to_search(latency: Duration, within: Duration) -> bool {
+    latency >= SLOW && latency * REQUESTS_OF_A_SEARCH > within
 }
 
 pub(crate) struct HolderArgs {

@@ -6,14 +6,16 @@ use crate::observe::{
     telemetry::{OwnedSpan, PendingSpan, Traces, integer, record_cancelled},
 };
 use leasehold_core::{
-    Claim, WorkEnd,
+    Claim, ReplicaId, WorkEnd,
     handoff::{Ask, Ending, HandoffId, Kept, Step, To, Vacated},
 };
 use std::time::Duration;
 use tracing::Span;
 
 pub(super) struct HandoffSpans {
-    /// The span of the present step, unless that is the worker's finishing.
+    /// The spans of the open proposals, the oldest first.
+    proposals: Vec<(ReplicaId, Span)>,
+    /// The span of the present step, after the worker's end.
     pub(super) step: Option<Span>,
     /// The span of the worker's finishing, which is needed before its step is reported.
     quiesce: Option<OwnedSpan>,
@@ -30,6 +32,7 @@ pub(super) struct HandoffSpans {
 impl HandoffSpans {
     pub(super) fn new(traces: &Traces, claim: &Claim, id: HandoffId, ask: &Ask) -> Self {
         Self {
+            proposals: Vec::new(),
             step: None,
             quiesce: None,
             whole: traces.handoff(claim, id, ask),
@@ -45,42 +48,66 @@ impl HandoffSpans {
 
     pub(super) fn on_step(&mut self, step: &Step, worker: &WorkerEnd) {
         match step {
-            Step::Proposed(_) => self.has_candidate = true,
-            Step::Ready(_) => {
-                self.is_ready = true;
-                self.declined = None;
+            Step::Proposed(to) => {
+                self.has_candidate = true;
+                self.proposals.extend(Traces::handoff_step(&self.whole, step).map(|span| (to.clone(), span)));
             }
+            Step::Ready(successor) => self.on_ready(successor),
             Step::Declined(by, why) => {
+                self.is_ready = false;
                 self.declined = Some(format!("{by}: {why}"));
-                if std::mem::take(&mut self.is_ready) {
-                    // The successor was chosen already, so the present step goes on.
-                    return;
+                for (_, span) in self.proposals.extract_if(.., |(to, _)| to == by) {
+                    span.record("outcome", step.as_str()).record("reason", &*truncate(why));
                 }
             }
-            Step::Quiescing => drop(self.quiesce()),
-            // The worker has ended unasked, so a candidate that has not answered yet is not to blame.
-            Step::Joined if self.quiesce.is_none() => self.has_candidate = self.declined.is_some(),
-            Step::Resuming | Step::Joined => self.end_quiesce(step.as_str(), worker),
-            // The wait for the successor continues.
-            Step::Starting(_) => return,
+            Step::Quiescing => {
+                drop(self.quiesce());
+                // Proposals are still open only if the search was given up.
+                self.proposals.drain(..).for_each(|(_, span)| record_late(&span, step.as_str()));
+            }
+            Step::Resuming => self.end_quiesce(step.as_str(), worker),
+            Step::Joined => {
+                if self.quiesce.is_none() {
+                    // The worker has ended unasked, so a candidate that has not answered yet is not to blame.
+                    self.has_candidate = self.declined.is_some();
+                }
+                for (_, span) in self.proposals.drain(..) {
+                    span.record("outcome", step.as_str());
+                }
+                self.end_quiesce(step.as_str(), worker);
+                self.step = Traces::handoff_step(&self.whole, step);
+            }
+            Step::Released(successor) => {
+                let confirm = Traces::handoff_step(&self.whole, step);
+                let Some(commit) = std::mem::replace(&mut self.step, confirm) else { return };
+                commit.record("outcome", step.as_str());
+                if let Some(successor) = successor {
+                    commit.record("successor", successor.as_str()).record("heir", successor.as_str());
+                }
+            }
             _ => {}
         }
-        let next = Traces::handoff_step(&self.whole, step);
-        let Some(before) = std::mem::replace(&mut self.step, next) else { return };
-        before.record("outcome", step.as_str());
-        match step {
-            Step::Released(Some(successor)) => {
-                before.record("successor", successor.as_str()).record("heir", successor.as_str());
+    }
+
+    /// Only the candidates that the successor has overtaken have done anything wrong.
+    fn on_ready(&mut self, successor: &ReplicaId) {
+        self.is_ready = true;
+        self.declined = None;
+        let mut is_overtaken = true;
+        for (to, span) in self.proposals.drain(..) {
+            if to == *successor {
+                is_overtaken = false;
+                span.record("outcome", "ready");
+            } else if is_overtaken {
+                record_late(&span, "silent");
+            } else {
+                span.record("outcome", "withdrawn");
             }
-            Step::Declined(_, why) => {
-                before.record("reason", &*truncate(why));
-            }
-            // The worker is asked to finish while a proposal is open only if the search was given up.
-            Step::Silent(_) | Step::Quiescing => {
-                Failure::new("silent", "the candidate was not ready in time").record(&before);
-            }
-            _ => {}
         }
+    }
+
+    fn open_steps(&self) -> impl Iterator<Item = &Span> {
+        self.proposals.iter().map(|(_, span)| span).chain(&self.step).chain(self.quiesce.as_deref())
     }
 
     fn end_quiesce(&mut self, outcome: &str, worker: &WorkerEnd) {
@@ -91,12 +118,15 @@ impl HandoffSpans {
 
     pub(super) fn end(mut self, ending: &Ending, gap: Option<Duration>, worker: &WorkerEnd) {
         let failure = self.failure(ending, gap);
-        for last in self.step.take().iter().chain(self.quiesce.take().as_deref()) {
+        for last in self.open_steps() {
             last.record("outcome", ending.as_str());
             if let Some(failure) = &failure {
                 failure.record(last);
             }
         }
+        self.proposals.clear();
+        self.step = None;
+        self.quiesce = None;
         self.whole.record("worker", worker.name);
         match ending {
             Ending::Done { to, .. } => {
@@ -134,10 +164,14 @@ impl HandoffSpans {
 /// A step is still open here only if the node was killed, as at the end of a shutdown's time.
 impl Drop for HandoffSpans {
     fn drop(&mut self) {
-        for open in self.step.iter().chain(self.quiesce.as_deref()) {
+        for open in self.open_steps() {
             record_cancelled(open, "the handoff was cut off in this step");
         }
     }
+}
+
+fn record_late(proposal: &Span, outcome: &str) {
+    Failure::new("silent", "the candidate was not ready in time").record(proposal.record("outcome", outcome));
 }
 
 /// `reported` is what a worker that has returned says of its work, such as a command.

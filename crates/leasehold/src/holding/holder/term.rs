@@ -1,33 +1,33 @@
 //! The holder's state. It passes events to the state machine, and carries out its actions. Those of a handoff are in `handoff`.
 
-use super::{HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Observers};
+use super::{
+    HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Observers, proposals::Proposals,
+    settings::Occasion, worker::HeldWorker,
+};
 use crate::{
     client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
     context::Context,
-    health::{Health, Probes},
+    health::Health,
     holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, RenewerNews, WorkerCell},
     observe::{
         event::{Happening, WorkerOutcome},
-        failure::WorkerEnd,
         measurement::Measurement,
-        telemetry,
     },
     queue::Ticket,
     stopped::Stopped,
     support::{alarm::Alarm, reply::Callback},
-    term::{Leadership, Notice, Term, WorkerPhase},
+    term::{Leadership, Notice, Term},
     worker::WorkerFactory,
 };
 use leasehold_core::{
-    Claim, LeaseRecord, LostCause, Moment, Note, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
+    Claim, LeaseRecord, LostCause, Moment, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
     TraceContext,
-    sync::{AbortOnDrop, spawn_on},
+    sync::spawn_on,
     term_end::{Action, Event, Phase, TermEnd},
 };
-use ractor::{Actor, ActorCell, RpcReplyPort, SpawnErr};
+use ractor::{Actor, ActorCell, SpawnErr};
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::oneshot, task::JoinHandle};
-use tracing::Span;
+use tokio::task::JoinHandle;
 
 pub(crate) struct HeldTerm {
     pub(super) me: Callback<HolderMsg>,
@@ -35,25 +35,23 @@ pub(crate) struct HeldTerm {
     pub(super) settings: Settings,
     pub(super) term: Term,
     acquired_at: Moment,
-    /// When the granted request was sent, and the time that the store reported.
-    granted: (Moment, Duration),
+    /// When the granted request was sent.
+    sent: Moment,
+    /// The time that the store has granted.
+    remaining: Duration,
     /// Decides when the lease may be released.
     pub(super) end: TermEnd,
     pub(crate) alarm: Alarm,
     is_watched: bool,
-    /// Whether the handoff in progress asks no candidate.
-    pub(super) skips_search: bool,
     /// Set for the term of an election.
     pub(super) health: Option<Health>,
-    /// Set by each handoff of a service, whose successor must be reachable.
-    pub(super) probes: Option<Arc<Probes>>,
-    /// Set while a candidate is asked to take over. It finds out whether that one has left.
-    pub(super) candidate_check: Option<AbortOnDrop>,
+    /// Set during a handoff.
+    pub(super) proposals: Option<Box<Proposals>>,
     /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release.
     pub(crate) ticket: Option<Ticket>,
     /// Set while the renewer runs.
     renewer: Option<Callback<Order>>,
-    worker: HeldWorker,
+    pub(super) worker: HeldWorker,
     pub(super) stop_request: Option<StopRequest>,
     /// The trace of the request to end the term, which the release belongs to.
     pub(super) stop_trace: TraceContext,
@@ -61,24 +59,6 @@ pub(crate) struct HeldTerm {
     pub(super) cause: Option<LostCause>,
     release: Option<ReleaseState>,
     pub(super) observers: Observers,
-}
-
-#[derive(Default)]
-struct HeldWorker {
-    slot: Arc<WorkerCell>,
-    /// Set once the worker has started.
-    notify: Option<Callback<Notice>>,
-    /// Receives the note of a worker that was asked to finish.
-    note: Option<oneshot::Receiver<Option<Vec<u8>>>>,
-    /// When the worker was asked to end, or ended.
-    stopping: Option<Moment>,
-    /// Set once the process is known to stop by then.
-    deadline: Option<Moment>,
-    outcome: Option<WorkerOutcome>,
-    /// Whether it has finished, and linked descendants still stop. For the state machine, it ends with the last of them.
-    is_winding_down: bool,
-    /// Whether it was asked to continue, and has not confirmed that. Its time to stop still runs.
-    is_resuming: bool,
 }
 
 /// The request to end the term.
@@ -99,8 +79,8 @@ impl HeldTerm {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`HolderMsg::Wake`].
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
         let HolderArgs { ctx, settings, term, standings, owner, sent, remaining } = args;
-        let (end, acquired_at) =
-            (settings.term_end(term.claim.grant.claim(), Duration::ZERO, false, false), ctx.now());
+        let end = settings.term_end(term.claim.grant.claim(), Duration::ZERO, Occasion::Leave);
+        let acquired_at = ctx.now();
         term.claim.set_latency(acquired_at.since(sent));
         term.work.children.traced_by(ctx.traces.linked_to(term.start_trace().clone()));
         let holder = me.clone();
@@ -114,17 +94,16 @@ impl HeldTerm {
         Self {
             me,
             acquired_at,
-            granted: (sent, remaining),
+            sent,
+            remaining,
             ctx,
             settings,
             term,
             end,
             alarm,
             is_watched: false,
-            skips_search: false,
             health: None,
-            probes: None,
-            candidate_check: None,
+            proposals: None,
             ticket: None,
             renewer: None,
             worker: HeldWorker::default(),
@@ -147,7 +126,7 @@ impl HeldTerm {
         let _ = self.ctx.messenger.cast(MessengerMsg::Listen);
     }
 
-    /// Starts the renewer as an actor, which starts the worker. The caller reports [its end](Self::renewer_ended).
+    /// Starts the renewer as an actor, which starts the worker. The caller reports [its end](Self::on_renewer_ended).
     pub(crate) async fn start_renewer(
         &mut self,
         factory: Arc<dyn WorkerFactory>,
@@ -172,22 +151,22 @@ impl HeldTerm {
     }
 
     fn renewer_parts(&self) -> (KillOnDrop, RenewerArgs) {
-        let (me, (sent, remaining)) = (self.me.clone(), self.granted);
+        let me = self.me.clone();
         let args = RenewerArgs {
             ctx: self.ctx.clone(),
             timing: self.settings.timing,
             term: self.term.clone(),
             holder: Callback::new(move |news| me.call(HolderMsg::Renewer(news))),
             standings: self.observers.standings.clone(),
-            sent,
-            remaining,
+            sent: self.sent,
+            remaining: self.remaining,
             max_silence: self.settings.max_silence,
         };
         (KillOnDrop::new(self.worker_cell(), self.term.clone()), args)
     }
 
     pub(crate) fn worker_cell(&self) -> Arc<WorkerCell> {
-        self.worker.slot.clone()
+        self.worker.cell.clone()
     }
 
     fn order(&self, order: Order) {
@@ -200,7 +179,7 @@ impl HeldTerm {
         self.term.claim.grant.claim()
     }
 
-    pub(super) fn event(&self, what: Happening) {
+    pub(super) fn emit(&self, what: Happening) {
         let is_routine = matches!(
             what,
             Happening::Quiescing { .. } | Happening::WorkerEnded { .. } | Happening::Released { .. }
@@ -211,49 +190,49 @@ impl HeldTerm {
     pub(crate) fn on(&mut self, msg: HolderMsg) {
         match msg {
             HolderMsg::Renewer(news) => match news {
-                RenewerNews::WorkerSpawned { notify } => self.worker_spawned(notify),
-                RenewerNews::WorkerEnded(outcome) => self.worker_ended(outcome),
-                RenewerNews::WorkerJoined { not_started } => self.worker_joined(not_started),
-                RenewerNews::StandingChanged(standing) => self.standing_changed(standing),
-                RenewerNews::LastCall { within } => self.last_call(within),
+                RenewerNews::WorkerSpawned { notify } => self.on_worker_spawned(notify),
+                RenewerNews::WorkerEnded(outcome) => self.on_worker_ended(outcome),
+                RenewerNews::WorkerJoined { not_started } => self.on_worker_joined(not_started),
+                RenewerNews::StandingChanged(standing) => self.on_standing_changed(standing),
+                RenewerNews::LastCall { within } => self.on_last_call(within),
             },
-            HolderMsg::TaskPanicked { message } => self.task_panicked(message),
-            HolderMsg::RootStopping => self.limit_own_stop(),
-            HolderMsg::Resumed if self.worker.is_winding_down => {}
-            HolderMsg::Resumed => {
-                self.worker.is_resuming = false;
-                self.step(Event::Resumed);
-            }
-            HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
-            HolderMsg::Leave { within, by, reason, trace } => self.leave(within, by, reason, trace),
-            HolderMsg::StopsWithin(within) => {
-                let end = self.ctx.now().after(within);
-                self.worker.deadline = Some(self.worker.deadline.map_or(end, |earlier| earlier.min(end)));
-            }
+            HolderMsg::TaskPanicked { message } => self.on_task_panicked(message),
+            HolderMsg::RootStopping => self.on_worker_stopping(),
+            HolderMsg::Resumed => self.on_resumed(),
+            HolderMsg::LeaseChanged(record) => self.on_lease_changed(record.as_deref()),
+            HolderMsg::Leave(departure) => self.leave(*departure),
             HolderMsg::HandOff { ask, asker } => self.hand_off(*ask, asker),
-            HolderMsg::Message { from, message } => self.message(from, *message),
-            HolderMsg::Reached { to, proposal, result } => self.reachability_checked(to, *proposal, result),
-            HolderMsg::CandidateLeft(candidate) => self.on_candidate_left(candidate),
+            HolderMsg::Message { from, message } => self.on_message(from, *message),
+            HolderMsg::Checked { candidate, proposal, result } => {
+                self.on_checked(candidate, proposal, result)
+            }
+            HolderMsg::CandidateGone { candidate, why } => self.on_candidate_gone(&candidate, why),
             HolderMsg::Followed { who, asker } => self.observers.followers.add(who, asker),
-            HolderMsg::Candidates(line) => self.step(Event::Candidates(line)),
-            HolderMsg::Inspected(Ok(record)) => self.record_observed(&record),
+            HolderMsg::Candidates(line) => self.on_roster(line),
+            HolderMsg::Inspected(Ok(record)) => self.on_record(&record),
             // The deadline for the successor applies.
             HolderMsg::Inspected(Err(_)) => {}
-            HolderMsg::Released(answer) => self.release_answered(answer),
+            HolderMsg::Released(answer) => self.on_released(answer),
             HolderMsg::Wake => self.step(Event::Wake),
         }
     }
 
     /// Passes an event to the state machine, and carries out its actions.
     pub(super) fn step(&mut self, event: Event) {
-        let mut next = Some(event);
-        while let Some(event) = next.take() {
-            for action in self.end.step(self.ctx.now(), event) {
-                next = self.perform(action).or(next);
-            }
+        let actions = self.end.step(self.ctx.now(), event);
+        self.perform_all(actions);
+    }
+
+    pub(super) fn perform_all(&mut self, actions: Vec<Action>) {
+        let mut answer = None;
+        for action in actions {
+            answer = self.perform(action).or(answer);
         }
-        if !self.is_choosing() {
-            self.candidate_check = None;
+        if let Some(proposals) = &mut self.proposals {
+            proposals.retain(|candidate, id| self.end.proposals().any(|open| open == (candidate, id)));
+        }
+        if let Some(answer) = answer {
+            self.step(answer);
         }
     }
 
@@ -261,25 +240,24 @@ impl HeldTerm {
     fn perform(&mut self, action: Action) -> Option<Event> {
         match action {
             Action::Quiesce { within } => self.quiesce(within),
-            Action::Resume => return self.resume(),
+            Action::Resume => self.resume(),
             Action::KillWorker => self.kill_worker(),
-            Action::Overrun { waited } => self.overrun(waited),
+            Action::Overrun { waited } => self.on_overrun(waited),
             Action::StopRenewer => self.stop_renewer(),
             Action::Release { successor } => return self.release(successor),
-            Action::ReadCandidates if self.skips_search => return Some(Event::Candidates(Some(Vec::new()))),
-            Action::ReadCandidates => self.read_candidates(),
+            Action::ReadCandidates => return self.find_candidates(),
             Action::ReadRecord => self.read_record(),
-            Action::Send { to, message } => self.send_if_reachable(to, message),
+            Action::Send { to, message } => self.deliver(to, message),
             Action::ReportStep(step) => self.report_step(&step),
             Action::Refuse { id, why } => self.refuse(id, why),
-            Action::EndHandoff { ending, .. } => self.handoff_ended(ending),
+            Action::EndHandoff { ending, .. } => self.on_handoff_ended(ending),
             Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
             Action::End => self.report(),
         }
         None
     }
 
-    fn standing_changed(&mut self, standing: Standing) {
+    fn on_standing_changed(&mut self, standing: Standing) {
         if self.cause.is_some() {
             // The end was already reported. This standing was overtaken, and is outdated.
             return;
@@ -289,12 +267,12 @@ impl HeldTerm {
             Standing::Held { .. } if !std::mem::replace(&mut self.observers.knows_grant, true) => {}
             Standing::Held { until } => {
                 self.observers.trouble = None;
-                self.event(Happening::Renewed { remaining: self.ctx.until(*until) });
+                self.emit(Happening::Renewed { remaining: self.ctx.until(*until) });
             }
             Standing::Jeopardy { until, cause } => {
                 self.observers.trouble = Some(format!("the last renewal: {cause}").into());
                 let remaining = self.ctx.until(*until);
-                self.event(Happening::Jeopardy { cause: cause.clone(), remaining });
+                self.emit(Happening::Jeopardy { cause: cause.clone(), remaining });
             }
             // The holder sends this standing itself.
             Standing::HandingOver { .. } => {}
@@ -308,27 +286,27 @@ impl HeldTerm {
 
     /// Asks the store at once, so that a forced release, or a new holder after a false crash report, is noticed before the next
     /// renewal. An observation does not end the term, because it may be outdated.
-    fn lease_changed(&mut self, record: Option<&LeaseRecord>) {
+    fn on_lease_changed(&mut self, record: Option<&LeaseRecord>) {
         if let Some(record) = record {
             if let Predecessor::Forced { ended, by, reason } = &record.predecessor
                 && ended.fence == self.claim().fence
             {
                 self.observers.trouble = Some(format!("{by} has forced the release: {reason}").into());
             }
-            self.record_observed(record);
+            self.on_record(record);
         }
         self.order(Order::Recheck);
     }
 
     /// If the renewer was not asked to end, the lease is lost.
-    pub(crate) fn renewer_ended(&mut self) {
+    pub(crate) fn on_renewer_ended(&mut self) {
         self.renewer = None;
         let cause = self.term.claim.grant.cause().cloned().unwrap_or(LostCause::RenewerEnded);
         if !cause.is_voluntary() {
             self.record_end(cause);
         }
         self.step(Event::RenewerEnded);
-        if !self.worker.slot.is_taken() {
+        if !self.worker.cell.is_taken() {
             // The renewer ended before it started a worker, so no worker will be reported.
             self.step(Event::WorkerJoined);
         }
@@ -341,7 +319,7 @@ impl HeldTerm {
         }
         if !cause.is_voluntary() {
             self.trace_loss(&cause);
-            self.event(Happening::Lost { cause: cause.clone() });
+            self.emit(Happening::Lost { cause: cause.clone() });
         }
         self.observers.standings.send(self.claim().fence, Standing::Lost { cause: cause.clone() });
         self.emit_ending();
@@ -368,7 +346,7 @@ impl HeldTerm {
         if is_handoff || self.term.work.leadership().is_none() {
             return;
         }
-        let mut worker = self.worker_end();
+        let mut worker = self.worker.end(&self.term);
         if self.cause.is_some() && self.worker.outcome == Some(WorkerOutcome::Killed) {
             // A loss always kills the worker, and has an error of its own.
             worker.failure = None;
@@ -385,17 +363,6 @@ impl HeldTerm {
             self.ctx.traces.record_term_end(self.claim(), &reason, &worker, &self.stop_trace, acquired_in);
     }
 
-    /// Valid once the worker has been joined.
-    pub(super) fn worker_end(&self) -> WorkerEnd {
-        let outcome = self.worker.outcome.clone().unwrap_or(WorkerOutcome::Killed);
-        let work = &self.term.work;
-        super::spans::worker_end(
-            &outcome,
-            work.end(),
-            work.leadership().is_some_and(Leadership::is_interrupted),
-        )
-    }
-
     /// Why the term will be over, if nothing else ends it first.
     fn expected_cause(&self) -> LostCause {
         let asked = self.stop_request.as_ref().map(|asked| &asked.cause);
@@ -407,94 +374,74 @@ impl HeldTerm {
         self.observers.owner.call(TermNews::Ending(self.claim().fence));
     }
 
-    fn last_call(&mut self, within: Duration) {
+    fn on_last_call(&mut self, within: Duration) {
         if self.end.phase() == Phase::Working {
             // However the worker reacts, this term ends because its renewals failed.
-            let (by, reason) = ("the end of trust".into(), "renewals fail".into());
+            let by = "the end of trust".into();
+            let reason = "renewals fail".into();
             self.stop_request = Some(StopRequest { by, reason, cause: LostCause::LastCall });
             self.step(Event::Leave { within });
         }
     }
 
-    fn leave(&mut self, within: Duration, by: Arc<str>, reason: Arc<str>, trace: TraceContext) {
-        if self.stop_trace == TraceContext::NONE {
-            self.stop_trace = trace;
-        }
+    /// Ends the term of a hold.
+    pub(crate) fn stop(&mut self, within: Duration, by: Arc<str>, reason: Arc<str>) {
         self.stop_request.get_or_insert(StopRequest { by, reason, cause: LostCause::Released });
         self.step(Event::Leave { within });
     }
 
-    fn worker_spawned(&mut self, notify: Callback<Notice>) {
-        self.worker.notify = Some(notify);
+    fn on_worker_spawned(&mut self, notify: Callback<Notice>) {
+        self.worker.on_spawned(notify);
         self.step(Event::WorkerStarted);
     }
 
     fn quiesce(&mut self, within: Duration) {
-        let within = self.worker.deadline.map_or(within, |end| within.min(end.since(self.ctx.now())));
-        if self.worker.stopping.is_none() {
-            self.worker.stopping = Some(self.ctx.now());
+        if self.worker.stopping_since.is_none() {
+            self.worker.stopping_since = Some(self.ctx.now());
             if let Some(asked) = &self.stop_request {
-                self.event(Happening::Quiescing { by: asked.by.clone(), reason: asked.reason.clone() });
+                self.emit(Happening::Quiescing { by: asked.by.clone(), reason: asked.reason.clone() });
             }
         }
-        self.term.work.children.set_stopping(true);
-        if let Some(notify) = &self.worker.notify
-            && !self.worker.is_winding_down
-            && !within.is_zero()
-        {
-            // A year is as good as no limit, and an `Instant` can hold it.
-            let half = (within / 2).min(Duration::from_hours(365 * 24));
-            self.term.work.quiesce.halfway().send_replace(Some(tokio::time::Instant::now() + half));
-            let (port, note) = oneshot::channel();
-            self.worker.note = Some(note);
-            let done: RpcReplyPort<Option<Vec<u8>>> = port.into();
-            // ractor runs the handler in the span in which its message was sent.
-            let span =
-                self.observers.handoff.as_mut().and_then(|handoff| Some(handoff.spans.as_mut()?.quiesce()));
-            let _entered = span.as_ref().map(Span::enter);
-            notify.call(Notice::Quiesce { within, done });
-        }
-        // This comes last, so that the notice of the worker is sent before those of its holds.
-        self.term.work.set_phase(WorkerPhase::Quiescing { since: tokio::time::Instant::now(), within });
+        let span = || Some(self.observers.handoff.as_mut()?.spans.as_mut()?.quiesce());
+        self.worker.quiesce(&self.term, within, span);
     }
 
-    fn resume(&mut self) -> Option<Event> {
-        if self.worker.is_winding_down {
-            return None;
+    fn resume(&mut self) {
+        if self.worker.is_winding_down() {
+            return;
         }
-        self.term.work.children.set_stopping(false);
-        self.worker.stopping = None;
-        self.worker.note = None;
-        self.term.work.quiesce.halfway().send_replace(None);
-        self.term.work.set_phase(WorkerPhase::Working);
-        // The worker has not started, so it was never asked to end.
-        let Some(notify) = &self.worker.notify else { return Some(Event::Resumed) };
-        self.worker.is_resuming = true;
-        let (done, resumed) = oneshot::channel();
-        notify.call(Notice::Resume { done: done.into() });
+        let Some(resumed) = self.worker.resume(&self.term) else { return self.me.call(HolderMsg::Resumed) };
         let me = self.me.clone();
         spawn_on(&self.ctx.own, async move {
             if resumed.await.is_ok() {
                 me.call(HolderMsg::Resumed);
             }
         });
-        None
+    }
+
+    fn on_resumed(&mut self) {
+        if self.worker.is_winding_down() {
+            return;
+        }
+        self.step(Event::Resumed);
+        // Only now, because the stop of a tree cannot be taken back.
+        if self.end.phase() == Phase::Working {
+            self.term.work.children.set_stopping(false);
+        }
     }
 
     fn kill_worker(&mut self) {
-        self.worker.stopping.get_or_insert_with(|| self.ctx.now());
-        if self.worker.outcome.is_none() || self.worker.is_winding_down {
+        self.worker.stopping_since.get_or_insert_with(|| self.ctx.now());
+        if self.worker.outcome.is_none() || self.worker.is_winding_down() {
             // The worker's time or its term is over, so the kill breaks no promise (I4).
             self.term.claim.grant.end(self.expected_cause());
         }
         self.emit_ending();
-        self.term.work.set_phase(WorkerPhase::Ended);
-        self.term.work.children.abort();
-        self.worker.slot.kill();
+        self.worker.kill(&self.term);
     }
 
-    fn overrun(&mut self, waited: Duration) {
-        self.event(Happening::Overrun { waited });
+    fn on_overrun(&mut self, waited: Duration) {
+        self.emit(Happening::Overrun { waited });
         if self.settings.abort_on_overrun {
             // The user chose this: no process is better than one that works without its lease.
             std::process::abort();
@@ -505,7 +452,7 @@ impl HeldTerm {
         self.order(Order::Kill);
     }
 
-    fn worker_ended(&mut self, outcome: WorkerOutcome) {
+    fn on_worker_ended(&mut self, outcome: WorkerOutcome) {
         self.worker.outcome.get_or_insert(outcome);
         // The worker may have noticed the loss first: its own check failed, and it gave up before the renewer's timer
         // fired.
@@ -517,66 +464,37 @@ impl HeldTerm {
             self.record_end(cause);
             self.step(Event::Lost);
         }
-        let is_orderly =
-            self.worker.outcome == Some(WorkerOutcome::Finished) && self.end.phase() <= Phase::Quiescing;
-        if is_orderly && self.term.work.children.wind_down() {
-            self.wind_down();
+        if self.end.phase() <= Phase::Quiescing && self.worker.wind_down(&self.term) {
+            self.emit_ending();
+            self.on_worker_stopping();
         } else {
             self.step(Event::WorkerEnded);
         }
     }
 
-    /// Gives the linked descendants that stop or drain the rest of the worker's time.
-    fn wind_down(&mut self) {
-        self.worker.is_winding_down = true;
-        self.emit_ending();
-        self.limit_own_stop();
-    }
-
-    /// Work that stops without being asked has one ttl for that, unless a handoff or the process ends earlier.
-    fn limit_own_stop(&mut self) {
-        if self.end.phase() == Phase::Working && !self.worker.is_resuming {
-            let now = self.ctx.now();
-            let deadlines = [self.end.handoff_deadline(), self.worker.deadline];
-            let end =
-                deadlines.into_iter().flatten().fold(now.after(self.settings.timing.ttl()), Moment::min);
-            self.step(Event::Leave { within: end.since(now) });
-        }
+    /// Work that stops without being asked has one ttl for that.
+    fn on_worker_stopping(&mut self) {
+        let actions = self.end.worker_stopping(self.ctx.now(), self.settings.timing.ttl());
+        self.perform_all(actions);
     }
 
     /// Without this task, the work of the term is incomplete, so the term ends as if the worker itself had panicked.
-    fn task_panicked(&mut self, message: Arc<str>) {
+    fn on_task_panicked(&mut self, message: Arc<str>) {
         if self.end.phase() <= Phase::Quiescing {
             self.worker.outcome.get_or_insert(WorkerOutcome::Failed(message));
             self.step(Event::WorkerEnded);
         }
     }
 
-    /// A tree that was cut off counts as killed, even if its root had finished, or had not yet started.
-    fn judge_tree(&mut self, has_started: bool) {
-        let children = &self.term.work.children;
-        if let Some(actor) = children.interrupted_descendant() {
-            telemetry::descendant_interrupted(self.claim(), &actor);
-            if has_started && matches!(self.worker.outcome, None | Some(WorkerOutcome::Finished)) {
-                self.worker.outcome = Some(WorkerOutcome::Killed);
-            }
-        }
-        if self.end.phase() == Phase::Joining && children.unlinked_worker_outcome().is_some() {
-            self.worker.outcome.get_or_insert(WorkerOutcome::Killed);
-        }
-    }
-
-    fn worker_joined(&mut self, not_started: Option<Arc<str>>) {
-        self.judge_tree(not_started.is_none());
-        if std::mem::take(&mut self.worker.is_winding_down) {
+    fn on_worker_joined(&mut self, not_started: Option<Arc<str>>) {
+        let has_started = not_started.is_none();
+        let is_end_unreported = !has_started || self.worker.is_winding_down();
+        self.worker.on_joined(&self.term, self.end.phase() == Phase::Joining, not_started);
+        if is_end_unreported {
             self.step(Event::WorkerEnded);
         }
-        if let Some(reason) = not_started {
-            self.worker.outcome.get_or_insert(WorkerOutcome::NotStarted(reason));
-            // The worker's parent will not report its end.
-            self.step(Event::WorkerEnded);
-        } else {
-            let took = self.worker.stopping.map_or(Duration::ZERO, |since| self.ctx.now().since(since));
+        if has_started {
+            let took = self.worker.stopping_since.map_or(Duration::ZERO, |since| self.ctx.now().since(since));
             self.ctx.meters.record(&Measurement::WorkerStop { lease: &self.claim().name, took });
         }
         self.step(Event::WorkerJoined);
@@ -623,22 +541,16 @@ impl HeldTerm {
         let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
         let work = if outcome == WorkerOutcome::Finished { self.term.work.end() } else { outcome.end() };
         let unused = self.term.claim.is_passed_on() || !self.term.work.has_begun();
-        if self.worker.notify.is_none()
-            || self.term.work.leadership().is_some_and(Leadership::is_actor_starting)
-        {
-            let why = match &outcome {
-                WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => why.clone(),
-                WorkerOutcome::Finished | WorkerOutcome::Killed => "its term ended first".into(),
-            };
+        if let Some(why) = self.worker.start_failure(&self.term) {
             self.observers.owner.call(TermNews::NotStarted(why));
         }
         self.trace_term_end();
-        self.event(Happening::WorkerEnded { outcome });
+        self.emit(Happening::WorkerEnded { outcome });
         self.term.claim.grant.end(cause);
         let asked = [&self.stop_trace, &self.term.claim.acquired_in];
         let trace =
             asked.into_iter().find(|trace| **trace != TraceContext::NONE).cloned().unwrap_or_default();
-        let mut note = self.note();
+        let mut note = self.worker.take_note(&self.term);
         if note.is_none() && self.term.work.leadership().is_some_and(|leadership| leadership.keeps_note(work))
         {
             note = self.term.inherited().cloned();
@@ -648,25 +560,11 @@ impl HeldTerm {
         options
     }
 
-    /// The note that the worker returned, or else the one that it left in its term.
-    fn note(&mut self) -> Option<Note> {
-        let answered = self.worker.note.take().and_then(|mut note| note.try_recv().ok()).flatten();
-        let note = |bytes| Note::new(self.claim().fence, bytes)?.within(self.term.claim.max_note);
-        match answered.map(note) {
-            Some(Ok(note)) => Some(note),
-            Some(Err(error)) => {
-                telemetry::note_dropped(self.claim(), &error);
-                self.term.claim.take_note()
-            }
-            None => self.term.claim.take_note(),
-        }
-    }
-
-    fn release_answered(&mut self, answer: Release) {
+    fn on_released(&mut self, answer: Release) {
         match &answer {
             Release::Released => {
                 let successor = self.release.as_ref().and_then(|release| release.options.successor.as_ref());
-                self.event(Happening::Released {
+                self.emit(Happening::Released {
                     successor: successor.map(|(successor, _)| successor.clone()),
                 });
                 // The successor's takeover is reported once it is known.
@@ -685,7 +583,7 @@ impl HeldTerm {
     /// The term is over, and nothing is left to do.
     fn report(&mut self) {
         self.record_end(LostCause::Released);
-        let worker = self.worker.outcome.clone().unwrap_or(WorkerOutcome::Killed);
+        let worker = self.worker.final_outcome();
         let report = TermReport {
             fence: self.claim().fence,
             is_interrupted: worker == WorkerOutcome::Killed

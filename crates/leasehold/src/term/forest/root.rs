@@ -104,8 +104,10 @@ impl Root {
     }
 
     pub(crate) fn on_post_stop(&self) {
-        self.record();
-        if self.role != Role::Child {
+        if self.role == Role::Child {
+            self.record();
+        } else {
+            self.on_polled();
             self.forest.set_stopping(true);
         }
     }

@@ -7,4 +7,5 @@ mod messages;
 mod player;
 mod preferences;
 mod starts;
+mod stops;
 mod trouble;

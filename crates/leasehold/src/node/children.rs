@@ -1,18 +1,17 @@
 //! The actors that a shutdown must stop before the root, and the result of the shutdown.
 
-use crate::stopped::Stopped;
+use crate::{stop_plan::StopPlan, stopped::Stopped};
 use leasehold_core::sync::lock;
 use ractor::{ActorCell, ActorId, ActorStatus};
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
 };
 use tokio::sync::Notify;
 
 /// The actors that a shutdown must stop before the root. Clones share the same list.
 #[derive(Clone, Default)]
-pub(super) struct Members(Arc<Shared>);
+pub(super) struct Children(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -23,7 +22,7 @@ struct Shared {
 
 #[derive(Default)]
 struct Registry {
-    list: HashMap<ActorId, Member>,
+    list: HashMap<ActorId, Child>,
     // Starts in progress. Such an actor may already run, but is not in the list yet.
     starting: usize,
     // Actors that ended during a start, before they were in the list.
@@ -33,26 +32,26 @@ struct Registry {
     outcome: Option<Stopped>,
 }
 
-/// An election or a held lease, and how to stop it.
+/// An election, a group or a schedule, and how to stop it.
 #[derive(Clone)]
-pub(super) struct Member {
+pub(super) struct Child {
     pub(super) cell: ActorCell,
-    pub(super) stop: Arc<dyn Fn(Duration) + Send + Sync>,
+    pub(super) stop: Arc<dyn Fn(StopPlan) + Send + Sync>,
 }
 
 /// A reservation for an actor that is being started. A shutdown waits until it is filled or dropped.
-pub(super) struct Place(Members);
+pub(super) struct Reservation(Children);
 
-impl Members {
-    /// Reserves a place; `None` once the shutdown has begun. Both are decided under one lock, so a shutdown either
+impl Children {
+    /// Reserves an entry; `None` once the shutdown has begun. Both are decided under one lock, so a shutdown either
     /// prevents a start or waits for it.
-    pub(super) fn place(&self) -> Option<Place> {
+    pub(super) fn reserve(&self) -> Option<Reservation> {
         let mut registry = self.registry();
         if registry.closed {
             return None;
         }
         registry.starting += 1;
-        Some(Place(self.clone()))
+        Some(Reservation(self.clone()))
     }
 
     /// Refuses all later starts. Returns whether this was the first call.
@@ -60,9 +59,13 @@ impl Members {
         !std::mem::replace(&mut self.registry().closed, true)
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        self.registry().closed
+    }
+
     /// Waits until there are actors to stop, or no start is in progress. Returns the actors; none if all have ended.
     /// They stay in the list, so that two concurrent shutdowns both wait for all of them.
-    pub(super) async fn alive(&self) -> Vec<Member> {
+    pub(super) async fn alive(&self) -> Vec<Child> {
         loop {
             let mut start_ended = std::pin::pin!(self.0.start_ended.notified());
             // Registered before the list is read, so that no arrival in between is missed.
@@ -70,7 +73,7 @@ impl Members {
             {
                 let registry = self.registry();
                 let alive: Vec<_> =
-                    registry.list.values().filter(|member| member.is_alive()).cloned().collect();
+                    registry.list.values().filter(|child| child.is_alive()).cloned().collect();
                 if !alive.is_empty() || registry.starting == 0 {
                     return alive;
                 }
@@ -97,23 +100,24 @@ impl Members {
     }
 }
 
-impl Member {
+impl Child {
     fn is_alive(&self) -> bool {
         self.cell.get_status() != ActorStatus::Stopped
     }
 }
 
-impl Place {
+impl Reservation {
     /// The actor has started. It is added to the list before its reservation ends.
-    pub(super) fn fill(self, member: Member) {
-        let (mut registry, id) = (self.0.registry(), member.cell.get_id());
+    pub(super) fn fill(self, child: Child) {
+        let mut registry = self.0.registry();
+        let id = child.cell.get_id();
         if !registry.ended_early.remove(&id) {
-            registry.list.insert(id, member);
+            registry.list.insert(id, child);
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Reservation {
     fn drop(&mut self) {
         let mut registry = self.0.registry();
         registry.starting -= 1;

@@ -1,0 +1,357 @@
+//! The search for a successor, while the worker continues.
+//!
+//! Candidates are asked in their order. If one is silent or slow, the next is asked *as well*, and the first that is ready takes over.
+//! Nobody can tell a slow warm-up from one that hangs, so none is cancelled before that.
+
+use super::{
+    Action, Transition,
+    state::{Contact, Handoff, Proposal, Roster, Search, State},
+};
+use crate::{
+    Moment, ReplicaId,
+    machines::handoff::{Ask, Ending, HandoffId, Kept, LONGEST, MessageKind, Otherwise, Refusal, Step, To},
+};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+/// The pause between two reads of the roster while it has no candidate to ask.
+const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A candidate that warms up is alone for this part of the search. So no more than this many warm up at once.
+const TURNS: u32 = 3;
+/// A leader that leaves makes so many proposals, even to one candidate. A fault that all share must not delay it for longer.
+const MIN_PROPOSALS: usize = 3;
+/// The pause before it looks for more candidates. One that has declined because it stops leaves the roster meanwhile.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// The times of the search of a leader that leaves.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SearchLimits {
+    /// The part of the ask's `within` that the search may take. With zero, no candidate is asked.
+    pub within: Duration,
+    /// In place of the plan's `answer`.
+    pub answer: Duration,
+}
+
+impl Transition<'_> {
+    pub(super) fn hand_off(&mut self, state: State, id: HandoffId, ask: Ask) -> State {
+        if matches!(state, State::Leading) {
+            let within = ask.within.min(LONGEST);
+            let plan = self.term.plan;
+            let limits = SearchLimits { within: within - plan.reserve(within), answer: plan.answer };
+            return self.begin_search(id, ask, limits);
+        }
+        let leaves = ask.otherwise == Otherwise::Leave;
+        let why = match state.handoff() {
+            None => Some(Refusal::Over),
+            // A process that is about to exit accepts the handoff in progress. A request for another successor is refused.
+            Some(present) => {
+                let resuming = matches!(state, State::Resuming { .. });
+                let fits = !resuming && (ask.to == present.ask.to || ask.to == To::Anyone);
+                (!leaves && !fits).then_some(Refusal::Busy(present.id))
+            }
+        };
+        self.todo.extend(why.map(|why| Action::Refuse { id, why }));
+        match state {
+            State::Searching(mut search) if leaves => {
+                search.handoff.must_end_by(self.now.after(ask.within));
+                search.until =
+                    search.until.min(search.handoff.until.before(self.term.plan.reserve(ask.within)));
+                State::Searching(search)
+            }
+            state if leaves => self.leave(state, ask.within),
+            state => state,
+        }
+    }
+
+    pub(super) fn depart(&mut self, state: State, id: HandoffId, ask: Ask, limits: SearchLimits) -> State {
+        let limits = SearchLimits { within: limits.within.min(LONGEST / 2), ..limits };
+        let mut state = match state {
+            State::Leading => self.begin_search(id, Ask { otherwise: Otherwise::Leave, ..ask }, limits),
+            State::Searching(search) => self.redirect_search(search, ask.within, limits),
+            state => self.leave(state, ask.within),
+        };
+        if let State::Searching(search) = &mut state {
+            search.is_departure = true;
+        }
+        state
+    }
+
+    fn begin_search(&mut self, id: HandoffId, ask: Ask, limits: SearchLimits) -> State {
+        self.report(Step::Asked(ask.to.clone()));
+        let within = ask.within.min(LONGEST);
+        // A replica that was just started, or has just led, appears in the roster a moment later. Most of the time must be left
+        // to ask it. A process that is about to exit does not wait for one.
+        let wait = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
+        let reads = self.term.plan.enlist.min(wait).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
+        let to_itself = ask.to == To::Replica(self.term.me.clone());
+        let search = Box::new(Search {
+            handoff: Box::new(Handoff::new(id, ask, self.now.after(within))),
+            is_departure: false,
+            since: self.now,
+            until: self.now.after(limits.within),
+            answer: limits.answer.max(self.term.plan.answer),
+            roster: Roster::Reading,
+            reads_left: u32::try_from(reads).unwrap_or(0),
+            read_until: self.now.after(wait),
+            line: VecDeque::new(),
+            proposals: Vec::new(),
+            asked: Vec::new(),
+        });
+        if to_itself {
+            self.give_up_search(*search, Kept::ToItself)
+        } else if limits.within.is_zero() {
+            self.give_up_search(*search, Kept::NoTime)
+        } else {
+            self.read_candidates(search)
+        }
+    }
+
+    /// A search that is under way becomes that of a departure. Its warm-ups go on.
+    fn redirect_search(&mut self, mut search: Box<Search>, within: Duration, limits: SearchLimits) -> State {
+        if search.handoff.ask.otherwise == Otherwise::LeadOn {
+            // That handoff could fail without harm, so its time says nothing about how long the worker may run.
+            search.handoff.until = self.now.after(LONGEST);
+            search.until = search.handoff.until;
+            search.since = self.now;
+        }
+        search.handoff.must_end_by(self.now.after(within));
+        search.until = search.until.min(self.now.after(limits.within));
+        search.line.clear();
+        self.read_candidates(search)
+    }
+
+    fn read_candidates(&mut self, mut search: Box<Search>) -> State {
+        search.roster = Roster::Reading;
+        self.todo.push(Action::ReadCandidates);
+        State::Searching(search)
+    }
+
+    pub(super) fn on_candidates(&mut self, state: State, roster: Option<Vec<ReplicaId>>) -> State {
+        let State::Searching(mut search) = state else { return state };
+        if search.roster != Roster::Reading || self.now >= search.until {
+            return State::Searching(search);
+        }
+        search.roster = Roster::Read;
+        let is_known = roster.is_some();
+        search.line = self.line_of(&search, roster);
+        if !search.line.is_empty() {
+            return self.continue_search(search);
+        }
+        if !search.proposals.is_empty() {
+            search.roster = Roster::Due(self.now.after(search.answer / 2));
+        } else if is_known && !search.is_departure && search.reads_left > 0 && self.now < search.read_until {
+            search.reads_left -= 1;
+            search.roster = Roster::Due(self.now.after(ROSTER_POLL_INTERVAL));
+        } else if search.handoff.ask.to == To::Anyone {
+            return self.give_up_search(*search, Kept::NoCandidates);
+        } else {
+            return self.give_up_search(*search, Kept::NotACandidate);
+        }
+        State::Searching(search)
+    }
+
+    /// Those of the roster that are worth asking, the best first.
+    fn line_of(&self, search: &Search, roster: Option<Vec<ReplicaId>>) -> VecDeque<ReplicaId> {
+        let named = match &search.handoff.ask.to {
+            To::Replica(named) => Some(named),
+            To::Anyone => None,
+        };
+        // If the roster could not be read, a named replica is asked anyway.
+        let mut roster = roster.unwrap_or_else(|| named.into_iter().cloned().collect());
+        if named.is_some() && !search.is_departure {
+            roster.retain(|replica| Some(replica) == named);
+        }
+        let proposals = search.asked.iter().filter(|replica| roster.contains(replica)).count();
+        roster.retain(|replica| *replica != self.term.me && search.proposal_to(replica).is_none());
+        roster.sort_by_key(|replica| (search.times_asked(replica), Some(replica) != named));
+        let mut line = VecDeque::new();
+        for replica in roster {
+            let is_worth_asking =
+                search.times_asked(&replica) == 0 || line.is_empty() && proposals < MIN_PROPOSALS;
+            // Two processes with the same id share one inbox.
+            if is_worth_asking && !line.contains(&replica) {
+                line.push_back(replica);
+            }
+        }
+        line
+    }
+
+    /// Asks a further candidate, unless one still has its turn.
+    fn continue_search(&mut self, mut search: Box<Search>) -> State {
+        if search.turn_end().is_some() {
+            return State::Searching(search);
+        }
+        if let Some(next) = search.line.pop_front() {
+            self.ask(&mut search, next);
+        } else if search.is_departure {
+            if search.roster != Roster::Reading {
+                search.roster = Roster::Due(self.now.after(RETRY_AFTER));
+            }
+        } else if search.proposals.is_empty() {
+            return self.give_up_search(*search, Kept::NobodyReady);
+        }
+        State::Searching(search)
+    }
+
+    fn ask(&mut self, search: &mut Search, candidate: ReplicaId) {
+        if search.asked.is_empty() {
+            search.since = self.now;
+        }
+        let proposal = Proposal {
+            id: search.handoff.id.of_repetition(search.times_asked(&candidate)),
+            to: candidate.clone(),
+            turn_since: Some(self.now),
+            repeat_at: self.now.after(search.answer),
+            contact: Contact::Asked,
+        };
+        self.report(Step::Proposed(candidate.clone()));
+        self.propose(&search.handoff, &proposal);
+        search.proposals.push(proposal);
+        search.asked.push(candidate);
+    }
+
+    fn propose(&mut self, handoff: &Handoff, proposal: &Proposal) {
+        let remaining = handoff.until.since(self.now) + self.term.plan.after_quiesce();
+        self.send(
+            handoff,
+            proposal.id,
+            &proposal.to,
+            remaining,
+            MessageKind::Propose { stay: handoff.ask.stay },
+        );
+    }
+
+    pub(super) fn on_search_deadline(&mut self, mut search: Box<Search>) -> State {
+        if self.now >= search.until {
+            return self.give_up_search(*search, Kept::NobodyReady);
+        }
+        if matches!(search.roster, Roster::Due(at) if at <= self.now) {
+            return self.read_candidates(search);
+        }
+        let is_turn_over = search.turn_end().is_some_and(|end| end <= self.now);
+        for proposal in &mut search.proposals {
+            if proposal.repeat_at <= self.now {
+                proposal.repeat_at = self.now.after(search.answer);
+                let has_answered = proposal.contact == Contact::WarmingUp;
+                if has_answered || search.line.is_empty() {
+                    // A message may have been lost, and a candidate that lives answers each repetition.
+                    self.propose(&search.handoff, proposal);
+                } else if proposal.contact != Contact::Silent {
+                    self.report(Step::Silent(proposal.to.clone()));
+                }
+                proposal.contact = if has_answered { Contact::AskedAgain } else { Contact::Silent };
+            }
+            if is_turn_over || proposal.contact == Contact::Silent {
+                proposal.turn_since = None;
+            }
+        }
+        self.continue_search(search)
+    }
+
+    /// Handles the answer to an open proposal.
+    pub(super) fn on_answer(
+        &mut self,
+        mut search: Box<Search>,
+        from: &ReplicaId,
+        kind: &MessageKind,
+    ) -> State {
+        match (kind, search.proposal_to(from)) {
+            (MessageKind::WarmingUp, Some(at)) => search.proposals[at].contact = Contact::WarmingUp,
+            (MessageKind::Ready | MessageKind::ReadyToStart, Some(at)) => {
+                search.choose(at);
+                self.record_ready(&mut search.handoff, from, kind);
+                let handoff = self.end_search(*search);
+                return self.quiesce_for_handoff(handoff);
+            }
+            (MessageKind::Decline { why }, _) => return self.on_refusal(search, from, why.clone()),
+            _ => {}
+        }
+        State::Searching(search)
+    }
+
+    pub(super) fn on_candidate_gone(&mut self, state: State, candidate: &ReplicaId, why: Arc<str>) -> State {
+        let State::Searching(search) = state else { return state };
+        if let Some(at) = search.proposal_to(candidate) {
+            // It may just have become ready, and would wait for the lease.
+            self.withdraw(&search.handoff, &search.proposals[at]);
+        } else if !search.is_looking_for(candidate) {
+            return State::Searching(search);
+        }
+        self.on_refusal(search, candidate, why)
+    }
+
+    fn on_refusal(&mut self, mut search: Box<Search>, candidate: &ReplicaId, why: Arc<str>) -> State {
+        self.report(Step::Declined(candidate.clone(), why));
+        search.proposals.retain(|proposal| proposal.to != *candidate);
+        if self.now >= search.until { State::Searching(search) } else { self.continue_search(search) }
+    }
+
+    /// No candidate is ready.
+    fn give_up_search(&mut self, mut search: Search, why: Kept) -> State {
+        if search.handoff.ask.otherwise == Otherwise::LeadOn {
+            let handoff = self.end_search(search);
+            self.end_handoff(&handoff, Ending::Aborted(why));
+            return State::Leading;
+        }
+        // A free lease would go to the first candidate, which is the likeliest to hang, because it has had the most time.
+        let is_better =
+            |proposal: &Proposal| proposal.is_alive() && Some(&proposal.to) != search.asked.first();
+        if let Some(at) = search.proposals.iter().rposition(is_better) {
+            search.choose(at);
+        }
+        let handoff = self.end_search(search);
+        self.quiesce_for_handoff(handoff)
+    }
+
+    /// Withdraws the proposals that are still open.
+    pub(super) fn end_search(&mut self, search: Search) -> Box<Handoff> {
+        for proposal in &search.proposals {
+            self.withdraw(&search.handoff, proposal);
+        }
+        search.handoff
+    }
+
+    fn withdraw(&mut self, handoff: &Handoff, proposal: &Proposal) {
+        self.send(handoff, proposal.id, &proposal.to, Duration::ZERO, MessageKind::Abort);
+    }
+
+    /// The worker gets at most its own part of a long time limit.
+    fn quiesce_for_handoff(&mut self, handoff: Box<Handoff>) -> State {
+        self.quiesce(handoff.until.min(self.now.after(self.term.plan.quiesce)), Some(handoff))
+    }
+}
+
+impl Search {
+    /// The position of the open proposal to this replica.
+    pub(super) fn proposal_to(&self, replica: &ReplicaId) -> Option<usize> {
+        self.proposals.iter().position(|proposal| proposal.to == *replica)
+    }
+
+    /// Whether only this replica may take over.
+    pub(super) fn is_looking_for(&self, replica: &ReplicaId) -> bool {
+        !self.is_departure && matches!(&self.handoff.ask.to, To::Replica(named) if named == replica)
+    }
+
+    fn times_asked(&self, replica: &ReplicaId) -> usize {
+        self.asked.iter().filter(|asked| *asked == replica).count()
+    }
+
+    /// Makes the candidate of this proposal the successor.
+    fn choose(&mut self, at: usize) {
+        let proposal = self.proposals.remove(at);
+        self.handoff.successor = Some(proposal.to);
+        self.handoff.proposal = proposal.id;
+    }
+
+    /// Until when no further candidate is asked, unless the latest turns out to be silent.
+    fn turn_end(&self) -> Option<Moment> {
+        let turn = (self.until.since(self.since) / TURNS).max(self.answer / 2);
+        Some(self.proposals.last()?.turn_since?.after(turn))
+    }
+
+    pub(super) fn due(&self) -> Moment {
+        let read_at = if let Roster::Due(at) = self.roster { Some(at) } else { None };
+        let repetitions = self.proposals.iter().map(|proposal| proposal.repeat_at);
+        repetitions.chain(read_at).chain(self.turn_end()).fold(self.until, Moment::min)
+    }
+}

@@ -1,0 +1,167 @@
+//! When an election ends. It does no I/O.
+//!
+//! ```text
+//! Running ── leave ──► Leaving ── nobody relies on it ──► Stopped
+//! ```
+
+use crate::departure::{Departure, Successors};
+use tokio::time::Instant;
+
+/// What this replica is for its lease. The later it is in this order, the more is lost if the election ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Involvement {
+    None,
+    WarmingUp,
+    /// The leader may have stopped its worker for this replica.
+    Ready,
+    Leading,
+}
+
+#[derive(Debug)]
+pub(super) enum Lifecycle {
+    Running,
+    Leaving(Box<Departure>),
+    Stopped,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Next {
+    Continue,
+    /// Continue, and ask again at this time.
+    WakeAt(Instant),
+    Stop,
+}
+
+impl Lifecycle {
+    /// Of several requests, the earliest times count, the first reason, and the latest successors.
+    pub(super) fn leave(&mut self, departure: Box<Departure>) {
+        match self {
+            Self::Running => *self = Self::Leaving(departure),
+            Self::Leaving(present) => {
+                present.plan = present.plan.min(departure.plan);
+                if !matches!(departure.successors, Successors::Undecided) {
+                    present.successors = departure.successors;
+                }
+            }
+            Self::Stopped => {}
+        }
+    }
+
+    /// Ends the election, unless this replica has come so far.
+    pub(super) fn withdraw(&mut self, involvement: Involvement, unless: Involvement) {
+        if involvement < unless {
+            *self = Self::Stopped;
+        }
+    }
+
+    pub(super) fn on_term_ended(&mut self) {
+        if matches!(self, Self::Leaving(_)) {
+            *self = Self::Stopped;
+        }
+    }
+
+    /// What the holder of each term must be told.
+    pub(super) fn departure(&self) -> Option<&Departure> {
+        if let Self::Leaving(departure) = self { Some(departure) } else { None }
+    }
+
+    /// Call it after each event.
+    pub(super) fn advance(&mut self, involvement: Involvement, now: Instant) -> Next {
+        let departure = match self {
+            Self::Running => return Next::Continue,
+            Self::Leaving(departure) => departure,
+            Self::Stopped => return Next::Stop,
+        };
+        let is_last = matches!(&departure.successors, Successors::Named(replicas, _) if replicas.is_empty());
+        let search_until = departure.plan.search_until;
+        match involvement {
+            // Its holder keeps the times.
+            Involvement::Leading => Next::Continue,
+            // It takes over, and hands the lease on, because the next term would otherwise begin cold (I31).
+            Involvement::Ready if now < search_until && !is_last => Next::WakeAt(search_until),
+            Involvement::None | Involvement::WarmingUp | Involvement::Ready => {
+                *self = Self::Stopped;
+                Next::Stop
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{departure::Inviter, stop_plan::StopPlan, support::reply::Callback};
+    use std::time::Duration;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const ALL: [Involvement; 4] =
+        [Involvement::None, Involvement::WarmingUp, Involvement::Ready, Involvement::Leading];
+
+    fn departure(now: Instant, seconds: u32, successors: Successors) -> Box<Departure> {
+        let plan = StopPlan::new(now, seconds * SECOND);
+        Box::new(Departure::new(plan, successors, "a test", &format!("within {seconds}")))
+    }
+
+    fn leaving(now: Instant, successors: Successors) -> Lifecycle {
+        let mut lifecycle = Lifecycle::Running;
+        lifecycle.leave(departure(now, 10, successors));
+        lifecycle
+    }
+
+    fn nobody() -> Successors {
+        Successors::Named(Vec::new(), Inviter { invite: Callback::new(drop), timeout: SECOND })
+    }
+
+    #[test]
+    fn only_a_leader_or_a_ready_successor_outlasts_the_request_to_leave() {
+        let now = Instant::now();
+        let next = |at| ALL.map(|involvement| leaving(now, Successors::Candidates).advance(involvement, at));
+        let half = now + 5 * SECOND;
+        assert_eq!(next(now), [Next::Stop, Next::Stop, Next::WakeAt(half), Next::Continue]);
+        assert_eq!(next(half), [Next::Stop, Next::Stop, Next::Stop, Next::Continue]);
+        assert_eq!(ALL.map(|involvement| Lifecycle::Running.advance(involvement, now)), [Next::Continue; 4]);
+    }
+
+    #[test]
+    fn a_ready_successor_does_not_wait_if_nobody_could_follow_it() {
+        let now = Instant::now();
+        assert_eq!(leaving(now, nobody()).advance(Involvement::Ready, now), Next::Stop);
+    }
+
+    #[test]
+    fn later_requests_shorten_the_times_and_name_the_successors() {
+        let now = Instant::now();
+        let mut lifecycle = leaving(now, Successors::Undecided);
+        lifecycle.leave(departure(now, 4, nobody()));
+        lifecycle.leave(departure(now, 60, Successors::Undecided));
+        let merged = lifecycle.departure().unwrap();
+        assert_eq!(merged.plan, StopPlan::new(now, 4 * SECOND));
+        assert_eq!(&*merged.reason, "within 10");
+        assert!(matches!(merged.successors, Successors::Named(..)));
+    }
+
+    #[test]
+    fn the_end_of_a_term_is_final_only_for_an_election_that_leaves() {
+        let now = Instant::now();
+        let mut lifecycle = Lifecycle::Running;
+        lifecycle.on_term_ended();
+        assert_eq!(lifecycle.advance(Involvement::None, now), Next::Continue);
+        lifecycle.leave(departure(now, 10, Successors::Candidates));
+        lifecycle.on_term_ended();
+        lifecycle.leave(departure(now, 10, Successors::Candidates));
+        assert_eq!(lifecycle.advance(Involvement::Ready, now), Next::Stop);
+    }
+
+    #[test]
+    fn a_withdrawal_spares_a_replica_that_has_come_far_enough() {
+        let stops = |unless| {
+            ALL.map(|involvement| {
+                let mut lifecycle = Lifecycle::Running;
+                lifecycle.withdraw(involvement, unless);
+                lifecycle.advance(involvement, Instant::now()) == Next::Stop
+            })
+        };
+        assert_eq!(stops(Involvement::WarmingUp), [true, false, false, false]);
+        assert_eq!(stops(Involvement::Ready), [true, true, false, false]);
+    }
+}

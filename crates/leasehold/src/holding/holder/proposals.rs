@@ -1,0 +1,201 @@
+//! The I/O of one search for a successor: it finds the candidates, delivers the proposals, and notices a candidate that has left.
+
+use super::HolderMsg;
+use crate::{
+    client::messenger::MessengerMsg,
+    context::Context,
+    departure::{Inviter, Successors},
+    health::Probes,
+    support::reply::{Callback, Reply},
+};
+use leasehold_core::{
+    Candidacy, LeaseName, ReplicaId,
+    handoff::{HandoffId, HandoffMessage, To},
+    sync::{AbortOnDrop, spawn_on},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// Most candidates answer within this time, and cost no further reading of the roster.
+const FIRST_CHECK: Duration = Duration::from_millis(250);
+/// The longest pause between two checks of a candidate, which may warm up for long.
+const LONGEST_CHECK_PAUSE: Duration = Duration::from_secs(2);
+/// The shortest pause between two looks for a replica that was invited.
+const SHORTEST_INVITED_PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) struct Proposals {
+    ctx: Context,
+    holder: Callback<HolderMsg>,
+    lease: LeaseName,
+    pub(super) successors: Successors,
+    /// Set for a service, whose successor must be reachable.
+    probes: Option<Arc<Probes>>,
+    check_pause: Duration,
+    /// It counts from the first proposal, so that many candidates that have left together cost this time once.
+    first_check_at: Option<Instant>,
+    open: BTreeMap<ReplicaId, OpenProposal>,
+}
+
+struct OpenProposal {
+    id: HandoffId,
+    /// Set until the candidate is known to campaign, and to be reachable.
+    unsent: Option<HandoffMessage>,
+    _task: AbortOnDrop,
+}
+
+impl Proposals {
+    /// `noticed_within` is how late candidates may notice a message.
+    pub(super) fn new(
+        ctx: Context,
+        holder: Callback<HolderMsg>,
+        lease: LeaseName,
+        probes: Option<Arc<Probes>>,
+        noticed_within: Duration,
+    ) -> Self {
+        Self {
+            ctx,
+            holder,
+            lease,
+            successors: Successors::Candidates,
+            probes,
+            check_pause: FIRST_CHECK.max(noticed_within),
+            first_check_at: None,
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the candidates if they are known already. Otherwise the holder gets them later.
+    pub(super) fn find_candidates(&self, to: &To) -> Option<Vec<ReplicaId>> {
+        match &self.successors {
+            Successors::Candidates => self.read_roster(to),
+            Successors::Undecided => {}
+            Successors::Named(replicas, _) => return Some(replicas.clone()),
+        }
+        None
+    }
+
+    fn read_roster(&self, to: &To) {
+        let holder = self.holder.clone();
+        let ctx = self.ctx.clone();
+        let probes = if *to == To::Anyone { self.probes.clone() } else { None };
+        let done = Reply::new(move |roster: Option<Vec<Candidacy>>| {
+            let Some(roster) = roster else { return holder.call(HolderMsg::Candidates(None)) };
+            let mut line: Vec<_> = roster.into_iter().map(|candidacy| candidacy.replica).collect();
+            line.retain(|replica| *replica != ctx.replica);
+            let Some(probes) = probes else { return holder.call(HolderMsg::Candidates(Some(line))) };
+            spawn_on(&ctx.app, async move {
+                probes.choose(&mut line).await;
+                holder.call(HolderMsg::Candidates(Some(line)));
+            });
+        });
+        let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name: self.lease.clone(), done });
+    }
+
+    /// Takes a proposal, or its repetition. Returns it if it can be sent now.
+    pub(super) fn propose(&mut self, to: &ReplicaId, proposal: HandoffMessage) -> Option<HandoffMessage> {
+        let inviter = if let Successors::Named(_, inviter) = &self.successors { Some(inviter) } else { None };
+        let known = self.open.get_mut(to).filter(|open| open.id == proposal.handoff);
+        if known.as_ref().is_some_and(|open| open.unsent.is_none()) {
+            return Some(proposal);
+        }
+        if let Some(inviter) = inviter {
+            inviter.invite.call(to.clone());
+        }
+        if let Some(open) = known {
+            open.unsent = Some(proposal);
+            return None;
+        }
+        let check = CandidateCheck {
+            ctx: self.ctx.clone(),
+            holder: self.holder.clone(),
+            lease: self.lease.clone(),
+            candidate: to.clone(),
+            proposal: proposal.handoff,
+            pause: self.check_pause,
+            first_at: *self.first_check_at.get_or_insert_with(|| Instant::now() + self.check_pause),
+        };
+        let is_reached = inviter.is_none() && self.probes.is_none();
+        let task = spawn_on(&self.ctx.own, check.run(inviter.cloned(), self.probes.clone()));
+        self.open.insert(
+            to.clone(),
+            OpenProposal { id: proposal.handoff, unsent: Some(proposal), _task: task.into() },
+        );
+        if is_reached { self.on_reached(to) } else { None }
+    }
+
+    /// Returns the proposal that has waited for this.
+    pub(super) fn on_reached(&mut self, candidate: &ReplicaId) -> Option<HandoffMessage> {
+        self.open.get_mut(candidate)?.unsent.take()
+    }
+
+    /// Ends the checks for all other proposals.
+    pub(super) fn retain(&mut self, is_open: impl Fn(&ReplicaId, HandoffId) -> bool) {
+        self.open.retain(|candidate, open| is_open(candidate, open.id));
+    }
+}
+
+/// Follows one candidate while its proposal is open.
+struct CandidateCheck {
+    ctx: Context,
+    holder: Callback<HolderMsg>,
+    lease: LeaseName,
+    candidate: ReplicaId,
+    proposal: HandoffId,
+    pause: Duration,
+    first_at: Instant,
+}
+
+impl CandidateCheck {
+    async fn run(self, inviter: Option<Inviter>, probes: Option<Arc<Probes>>) {
+        if let Some(inviter) = inviter
+            && !self.wait_for_candidacy(inviter.timeout).await
+        {
+            return self.report(Err("it has not followed its invitation".into()));
+        }
+        let dial = async { self.report(self.dial(probes).await) };
+        tokio::join!(dial, self.watch_candidacy());
+    }
+
+    /// If the roster cannot be read, the replica is asked anyway.
+    async fn may_campaign(&self) -> bool {
+        let Ok(roster) = self.ctx.store.candidates(&self.lease).await else { return true };
+        roster.iter().any(|candidacy| candidacy.replica == self.candidate)
+    }
+
+    async fn wait_for_candidacy(&self, timeout: Duration) -> bool {
+        let invited = Instant::now();
+        while !self.may_campaign().await {
+            if invited.elapsed() >= timeout {
+                return false;
+            }
+            sleep((invited.elapsed() / 8).max(SHORTEST_INVITED_PAUSE)).await;
+        }
+        true
+    }
+
+    async fn dial(&self, probes: Option<Arc<Probes>>) -> Result<(), Arc<str>> {
+        let Some(probes) = probes else { return Ok(()) };
+        let candidate = self.candidate.clone();
+        // The connection belongs to the runtime of the workers.
+        let dialled = self.ctx.app.spawn(async move { probes.check(&candidate).await });
+        dialled.await.unwrap_or_else(|_| Err("it could not be dialled".into()))
+    }
+
+    /// A candidate that has left cannot decline, so the roster is read while its answer is late.
+    async fn watch_candidacy(&self) {
+        let asked = Instant::now();
+        sleep_until(self.first_at).await;
+        while self.may_campaign().await {
+            sleep(asked.elapsed().min(LONGEST_CHECK_PAUSE).max(self.pause)).await;
+        }
+        self.report(Err("it is no longer a candidate".into()));
+    }
+
+    fn report(&self, result: Result<(), Arc<str>>) {
+        self.holder.call(HolderMsg::Checked {
+            candidate: self.candidate.clone(),
+            proposal: self.proposal,
+            result,
+        });
+    }
+}

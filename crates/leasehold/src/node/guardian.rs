@@ -1,0 +1,52 @@
+//! Stands between a user's supervisor and the root, and turns an orderly stop into a shutdown.
+//!
+//! The root cannot do that itself: an actor that stops gets no new children, and workers still begin holds in a shutdown.
+
+use super::WeakNode;
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use std::sync::{Arc, OnceLock};
+
+pub(super) struct Guardian {
+    /// Set once the node has started.
+    pub(super) node: Arc<OnceLock<WeakNode>>,
+}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Guardian {
+    type Msg = ();
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<()>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+
+    /// It ends as the root has, which is its only child.
+    async fn handle_supervisor_evt(
+        &self,
+        me: ActorRef<()>,
+        event: SupervisionEvent,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        match event {
+            SupervisionEvent::ActorTerminated(_, _, reason) => me.stop(reason),
+            SupervisionEvent::ActorFailed(_, error) => return Err(error),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, me: ActorRef<()>, (): &mut ()) -> Result<(), ActorProcessingErr> {
+        let Some(node) = self.node.get() else { return Ok(()) };
+        // A shutdown that is under way keeps its time.
+        if let Some(node) = node.upgrade()
+            && !node.inner.children.is_closed()
+        {
+            node.inner.shut_down_in_background("its supervisor has stopped it");
+        }
+        for root in me.get_children() {
+            let _ = root.wait(None).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,204 @@
+//! Carries out the moves that [`Moves`](crate::shards::moves::Moves) begins. If this replica leaves, each election looks for its
+//! successor and keeps the times itself. The group says only when it begins, and whom it asks.
+
+use super::{DEBOUNCE, Group, TICK};
+use crate::{
+    departure::{Departure, Inviter, Successors},
+    log_or_count,
+    shards::{
+        local_shard::LocalShard,
+        message::{GroupMsg, MoveError},
+        moves::{Destination, Purpose},
+    },
+    stop_plan::StopPlan,
+    stopped::Stopped,
+    support::reply::Callback,
+};
+use leasehold_core::{LeaseName, ReplicaId};
+use tokio::time::Instant;
+
+/// Users filter logs by it, so it does not follow the path of this module.
+const TARGET: &str = "leasehold::shards::group";
+
+/// This replica leaves its group.
+pub(super) struct Leaving {
+    departure: Departure,
+    /// Whether the others can read that.
+    pub(super) is_announced: bool,
+    pub(super) worst: Stopped,
+}
+
+impl Group {
+    /// The shards that this replica leads, each with the other member that should lead it.
+    fn destinations(&self) -> Vec<(LeaseName, Destination)> {
+        let led = self.local.iter().filter(|(_, shard)| shard.leads());
+        led.map(|(name, _)| (name.clone(), self.destination(name).cloned())).collect()
+    }
+
+    fn destination(&self, name: &LeaseName) -> Option<&ReplicaId> {
+        self.view.destination(self.view.shards.get(name)?)
+    }
+
+    /// Begins the moves that are due. Returns whether this replica leads only shards that it should.
+    pub(super) fn balance(&mut self, now: Instant) -> bool {
+        let mut due = self.destinations();
+        due.retain(|(_, to)| to.is_some());
+        let is_balanced = due.is_empty();
+        if !self.view.membership.is_settled(now, is_balanced) && self.settings.weight > 0 {
+            due.clear();
+        }
+        self.moves.set_due(due);
+        self.begin_moves(now);
+        is_balanced
+    }
+
+    /// Also called when a move has ended, so that the next one need not wait for a visit of all shards.
+    fn begin_moves(&mut self, now: Instant) {
+        let Some(purpose) = self.purpose_of_moves() else { return };
+        let may_begin = |name: &LeaseName, to: Option<&ReplicaId>| {
+            let is_worth_it = match (purpose, to) {
+                (Purpose::Balance { .. }, Some(to)) => self.view.may_move(&self.view.shards[name], to, now),
+                _ => true,
+            };
+            is_worth_it && self.local.get(name).is_some_and(LocalShard::leads)
+        };
+        for (name, to) in self.moves.begin(purpose, now, may_begin) {
+            match (purpose, to) {
+                (Purpose::Balance { .. } | Purpose::Drain, Some(to)) => self.move_to(&name, to),
+                _ => self.name_successors(&name),
+            }
+        }
+    }
+
+    /// `None` while no move may begin.
+    fn purpose_of_moves(&self) -> Option<Purpose> {
+        if let Some(leaving) = &self.leaving {
+            return Some(Purpose::Leave(leaving.departure.plan));
+        }
+        if !self.view.is_planned() {
+            return None;
+        }
+        if self.settings.weight == 0 {
+            return Some(Purpose::Drain);
+        }
+        // The plan does not count on a move of an earlier plan, and so would move too much.
+        let follow_plan = self.moves.under_way().all(|(name, to)| self.destination(name) == to);
+        follow_plan.then_some(Purpose::Balance { members: self.view.members.len() })
+    }
+
+    fn move_to(&mut self, name: &LeaseName, to: ReplicaId) {
+        // Members that count shards agree without it.
+        if self.view.is_by_load() {
+            self.invite(&to, name);
+        }
+        let reason = self.view.reason_to_move(&to);
+        self.local[name].move_to(to, self.settings.move_within, reason);
+    }
+
+    /// The invitations that come together share a message.
+    pub(super) fn invite(&mut self, member: &ReplicaId, shard: &LeaseName) {
+        if !self.invitations.has_unsent() {
+            let _ = self.me.cast(GroupMsg::SendInvitations);
+        }
+        self.invitations.add(member, shard);
+    }
+
+    /// Tells the elections that move of those members that they may have asked, and that no longer take shards.
+    pub(super) fn check_destinations(&self) {
+        for (name, to) in self.moves.under_way() {
+            let shard = &self.local[name];
+            let asked = shard.successors.as_deref().or(to.map(std::slice::from_ref)).unwrap_or_default();
+            for member in asked.iter().filter(|member| !self.view.is_taker(member)) {
+                shard.on_member_gone(member.clone());
+            }
+        }
+    }
+
+    pub(super) fn on_move_ended(&mut self, name: &LeaseName, moved: Result<(), MoveError>, now: Instant) {
+        match moved {
+            Ok(()) => drop(self.moves.on_ended(name)),
+            Err(error) => {
+                let to = self.moves.on_failed(name, now);
+                // It is no fault that a member declines when it leaves.
+                if self.leaving.is_none() && to.is_some_and(|to| self.view.is_taker(&to)) {
+                    let why = error.to_string();
+                    let incidents = self.settings.node.store_handle().incidents();
+                    log_or_count!(warn, target: TARGET, incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
+                }
+            }
+        }
+        self.begin_moves(now);
+    }
+
+    pub(super) fn on_election_ended(&mut self, name: &LeaseName, stopped: Stopped, now: Instant) {
+        self.moves.on_ended(name);
+        let Some(leaving) = &mut self.leaving else { return };
+        leaving.worst = leaving.worst.max(stopped);
+        if self.local.is_empty() { self.continue_leaving(now) } else { self.begin_moves(now) }
+    }
+
+    pub(super) fn departure(&self, trigger: &str, plan: StopPlan) -> Departure {
+        let reason = format!("this replica gives the shard up: {trigger}");
+        Departure::new(plan, Successors::Undecided, self.settings.node.replica().as_str(), &reason)
+    }
+
+    pub(super) fn leave(&mut self, trigger: &str, plan: StopPlan, now: Instant) {
+        if let Some(start) = self.start.take() {
+            start.end();
+        }
+        let departure = self.departure(trigger, plan);
+        for shard in self.local.values() {
+            shard.leave(departure.clone());
+        }
+        let leaving =
+            self.leaving.get_or_insert(Leaving { departure, is_announced: false, worst: Stopped::Clean });
+        leaving.departure.plan = leaving.departure.plan.min(plan);
+        self.moves.set_due([]);
+        self.steer(now);
+    }
+
+    pub(super) fn continue_leaving(&mut self, now: Instant) {
+        let Some(leaving) = &self.leaving else { return };
+        if self.local.is_empty() {
+            if let Some(seat) = &mut self.seat {
+                return seat.leave();
+            }
+            self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
+            self.share = None;
+            return;
+        }
+        let plan = leaving.departure.plan;
+        // A member that has only just joined shows in the same read of the roster.
+        if !leaving.is_announced && now < plan.announce_until {
+            return self.steer_at(plan.announce_until);
+        }
+        // An election that is ready to take over must learn that nobody could follow it.
+        let concerned = self
+            .local
+            .iter()
+            .filter(|(name, shard)| self.moves.is_moving(name) || !shard.leads() && !self.view.has_takers());
+        for name in concerned.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.name_successors(&name);
+        }
+        self.moves.set_due(self.destinations());
+        self.begin_moves(now);
+        if let Some(at) = self.moves.next_step(&plan, now) {
+            self.steer_at(at.clamp(now + DEBOUNCE, now + TICK));
+        }
+    }
+
+    /// Tells the election of a shard whom to ask, unless it knows that already.
+    fn name_successors(&mut self, name: &LeaseName) {
+        let (Some(leaving), Some(shard)) = (&self.leaving, self.local.get_mut(name)) else { return };
+        let members = self.view.successors(name);
+        if shard.successors.as_ref() == Some(&members) {
+            return;
+        }
+        shard.successors = Some(members.clone());
+        let group = self.me.clone();
+        let name = name.clone();
+        let invite = Callback::new(move |member| drop(group.cast(GroupMsg::Invite(name.clone(), member))));
+        let successors = Successors::Named(members, Inviter { invite, timeout: self.invitations.valid_for });
+        shard.leave(Departure { successors, ..leaving.departure.clone() });
+    }
+}

@@ -1,0 +1,99 @@
+//! The times of one stop. They are computed where it begins, and passed down unchanged.
+
+use leasehold_core::timing::MAX_TTL;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The time for a stop that nobody has given one: that of a dropped handle, or of a node that its supervisor stops.
+pub(crate) const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest part of a shutdown's time that is reserved for joining and releasing.
+const MAX_RELEASE_TIME: Duration = Duration::from_secs(2);
+/// The longest wait of a group until the others can read that this replica leaves.
+const MAX_ANNOUNCE_TIME: Duration = Duration::from_secs(1);
+
+/// The fields are in the order of time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StopPlan {
+    pub(crate) since: Instant,
+    /// A group begins its moves, even if the roster does not show yet that this replica leaves.
+    pub(crate) announce_until: Instant,
+    /// A group has begun all its moves.
+    pub(crate) begin_until: Instant,
+    /// Workers are asked to stop, even without a successor.
+    pub(crate) search_until: Instant,
+    /// A shutdown refuses the holds of all work, so that a loop which ends only by that still ends in time.
+    pub(crate) hold_until: Instant,
+    /// Workers are killed.
+    pub(crate) work_until: Instant,
+}
+
+impl StopPlan {
+    /// A stop whose workers must have finished after `within`, which counts for at most a day.
+    pub(crate) fn new(now: Instant, within: Duration) -> Self {
+        let within = within.min(MAX_TTL);
+        Self {
+            since: now,
+            announce_until: now + (within / 8).min(MAX_ANNOUNCE_TIME),
+            begin_until: now + within / 6,
+            search_until: now + within / 2,
+            hold_until: now + within * 9 / 10,
+            work_until: now + within,
+        }
+    }
+
+    /// A stop whose leases must have been released, too, after `within`.
+    pub(crate) fn of_shutdown(now: Instant, within: Duration) -> Self {
+        let within = within.min(MAX_TTL);
+        Self::new(now, within - (within / 4).min(MAX_RELEASE_TIME))
+    }
+
+    /// The same, for workers that are asked to stop at once.
+    pub(crate) const fn without_search(self) -> Self {
+        Self { announce_until: self.since, begin_until: self.since, search_until: self.since, ..self }
+    }
+
+    /// The plan that keeps the times of both stops.
+    pub(crate) fn min(self, other: Self) -> Self {
+        Self {
+            since: self.since.min(other.since),
+            announce_until: self.announce_until.min(other.announce_until),
+            begin_until: self.begin_until.min(other.begin_until),
+            search_until: self.search_until.min(other.search_until),
+            hold_until: self.hold_until.min(other.hold_until),
+            work_until: self.work_until.min(other.work_until),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn millis(plan: StopPlan) -> [u128; 5] {
+        let times =
+            [plan.announce_until, plan.begin_until, plan.search_until, plan.hold_until, plan.work_until];
+        times.map(|at| (at - plan.since).as_millis())
+    }
+
+    #[test]
+    fn a_shutdown_has_the_documented_times() {
+        let plan = |within| millis(StopPlan::of_shutdown(Instant::now(), within));
+        assert_eq!(plan(20 * SECOND), [1000, 3000, 9000, 16_200, 18_000]);
+        assert_eq!(plan(4 * SECOND), [375, 500, 1500, 2700, 3000]);
+        assert_eq!(plan(Duration::ZERO), [0; 5]);
+        assert_eq!(plan(Duration::MAX), plan(MAX_TTL));
+    }
+
+    #[test]
+    fn a_second_stop_can_only_bring_each_time_forward() {
+        let now = Instant::now();
+        let first = StopPlan::new(now, 60 * SECOND);
+        assert_eq!(first.min(StopPlan::new(now + SECOND, 60 * SECOND)), first);
+        let second = StopPlan::new(now + 2 * SECOND, 6 * SECOND);
+        assert_eq!(millis(first.min(second)), [1000, 3000, 5000, 7400, 8000]);
+        assert_eq!(second.min(first), first.min(second));
+        assert_eq!(millis(first.min(first.without_search())), [0, 0, 0, 54_000, 60_000]);
+    }
+}
