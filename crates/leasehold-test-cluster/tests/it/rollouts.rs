@@ -1,8 +1,10 @@
 //! A fan-out stays warm and even while Kubernetes replaces, adds and removes its replicas. Each run prints its figures.
 
+mod departures;
 mod feed;
 mod fleet;
 mod loads;
+mod shop;
 
 use crate::{MS, SECOND, seeds};
 use feed::{Feed, Figures};
