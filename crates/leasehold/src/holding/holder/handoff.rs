@@ -173,6 +173,9 @@ impl HeldTerm {
     pub(super) fn deliver(&mut self, to: ReplicaId, message: HandoffMessage) {
         let sendable = match (&message.kind, &mut self.proposals) {
             (MessageKind::Propose { .. }, Some(proposals)) => proposals.propose(&to, message),
+            (MessageKind::Yours, Some(proposals)) => {
+                return proposals.remind_later(to, &message, self.term.claim.latency());
+            }
             _ => Some(message),
         };
         if let Some(message) = sendable {
@@ -201,6 +204,11 @@ impl HeldTerm {
         let gone = || record.predecessor.ended().filter(|last| last.fence > ours);
         let holder = record.claim().map(|claim| (claim.replica.clone(), claim.fence));
         let holder = holder.or_else(|| gone().map(|last| (last.replica.clone(), last.fence)));
+        if let Some(proposals) = &mut self.proposals
+            && holder.as_ref().is_some_and(|(_, fence)| *fence > ours)
+        {
+            proposals.on_later_term();
+        }
         if let Some(failed) = gone().filter(|last| last.work == WorkEnd::Failed) {
             self.step(Event::Observed(Some((failed.replica.clone(), failed.fence))));
             self.end.observed_failure(failed.fence);

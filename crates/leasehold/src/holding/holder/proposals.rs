@@ -1,4 +1,4 @@
-//! The I/O of one search for a successor: it finds the candidates, delivers the proposals, and notices a candidate that has left.
+//! The leader's contact with the candidates of one handoff: it finds them, delivers the proposals, and notices one that has left.
 
 use super::HolderMsg;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 use leasehold_core::{
     Candidacy, LeaseName, ReplicaId,
-    handoff::{HandoffId, HandoffMessage, To},
+    handoff::{HandoffId, HandoffMessage, To, wire},
     sync::{AbortOnDrop, spawn_on},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -22,6 +22,8 @@ const FIRST_CHECK: Duration = Duration::from_millis(250);
 const LONGEST_CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// The shortest pause between two looks for a replica that was invited.
 const SHORTEST_INVITED_PAUSE: Duration = Duration::from_millis(50);
+/// On a nearby store, most successors have the lease within this time after the release.
+const REMIND_AFTER: Duration = Duration::from_millis(25);
 
 pub(super) struct Proposals {
     ctx: Context,
@@ -34,6 +36,8 @@ pub(super) struct Proposals {
     /// It counts from the first proposal, so that many candidates that have left together cost this time once.
     first_check_at: Option<Instant>,
     open: BTreeMap<ReplicaId, OpenProposal>,
+    /// Sends `Yours`, unless a later term is seen first.
+    reminder: Option<AbortOnDrop>,
 }
 
 struct OpenProposal {
@@ -61,6 +65,7 @@ impl Proposals {
             check_pause: FIRST_CHECK.max(noticed_within),
             first_check_at: None,
             open: BTreeMap::new(),
+            reminder: None,
         }
     }
 
@@ -126,6 +131,22 @@ impl Proposals {
     /// Returns the proposal that has waited for this.
     pub(super) fn on_reached(&mut self, candidate: &ReplicaId) -> Option<HandoffMessage> {
         self.open.get_mut(candidate)?.unsent.take()
+    }
+
+    /// The successor's watch normally reports the reservation first. `Yours` would then only compete with its acquire for the store.
+    pub(super) fn remind_later(&mut self, to: ReplicaId, yours: &HandoffMessage, latency: Duration) {
+        let pause = REMIND_AFTER.max(latency * 3).min(yours.remaining / 8);
+        let messenger = self.ctx.messenger.clone();
+        let message = wire::encode(yours, &self.ctx.replica);
+        let task = spawn_on(&self.ctx.own, async move {
+            sleep(pause).await;
+            let _ = messenger.cast(MessengerMsg::Send { to, message });
+        });
+        self.reminder = Some(task.into());
+    }
+
+    pub(super) fn on_later_term(&mut self) {
+        self.reminder = None;
     }
 
     /// Ends the checks for all other proposals.

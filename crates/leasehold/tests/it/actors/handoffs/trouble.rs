@@ -24,6 +24,8 @@ async fn any_message_may_be_lost() {
         let (players, [first, second]) = two(&stage).await;
         let script = std::iter::repeat_n(Fault::None, skip).chain([Fault::LoseRequest]);
         players[whose].faults.next(Verb::Send, script);
+        // `Yours` is sent only if the takeover is late.
+        players[1].faults.next(Verb::Acquire, ((whose, skip) == (0, 1)).then_some(Fault::Slow(500 * MS)));
         let handover = first.hand_off(To::Anyone, 10 * SECOND, "testing").await.unwrap();
         assert!(matches!(handover.ending, Ending::Done { .. }), "{whose} {skip}: {handover:?}");
         assert!(handover.took <= 6 * SECOND, "{whose} {skip}: {handover:?}");
@@ -39,6 +41,20 @@ async fn any_message_may_be_lost() {
     assert_eq!(handover.ending, Ending::Aborted(Kept::NobodyReady));
     assert_eq!(leads(&first).await, fence);
     assert_eq!(second.leading(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn yours_is_sent_only_if_the_takeover_is_late() {
+    for (acquire, messages) in [(5 * MS, 1), (500 * MS, 2)] {
+        let stage = Stage::new();
+        let ([a, b], [first, second]) = two(&stage).await;
+        b.faults.next(Verb::Acquire, [Fault::Slow(acquire)]);
+        let before = a.faults.count(Verb::Send);
+        first.hand_off(To::Anyone, 10 * SECOND, "testing").await.unwrap();
+        leads(&second).await;
+        sleep(SECOND).await;
+        assert_eq!(a.faults.count(Verb::Send) - before, messages, "{acquire:?}");
+    }
 }
 
 /// I8: a successor that died costs its window, and then anyone may lead.
