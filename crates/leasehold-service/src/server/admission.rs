@@ -380,8 +380,9 @@ impl Control {
                     *is_quiescing = true;
                     actor.stop(None);
                 }
-                // Calls that are overdue may still be answered.
+                // Casts, and calls that are overdue, may still run.
                 line.wait_until_drained().await;
+                line.wait_until_handled().await;
                 return extension::set_serving(&self.term, false);
             }
             Some(Notice::Resume { done }) => {

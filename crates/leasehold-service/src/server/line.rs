@@ -603,6 +603,14 @@ impl Line {
         }
     }
 
+    /// Waits until the actor has returned from all requests, also those without a reply. Admission must be closed.
+    pub(super) async fn wait_until_handled(&self) {
+        self.mailbox_emptied().await;
+        while lock(&self.state).running.is_some() {
+            self.mailbox_emptied.notified().await;
+        }
+    }
+
     /// Advances the line when something other than the actor has held it up. Runs until it is dropped.
     pub(super) async fn unblock(&self) {
         let room = async {
@@ -684,6 +692,9 @@ impl Gate for Line {
             let answered_at = answered_at.and_then(|moment| moment.get().copied());
             let took = answered_at.unwrap_or(now) - began;
             state.estimates[method].add(timeout, waited, took, now - began, now);
+            if state.actor.is_none() && state.mailbox.is_empty() {
+                self.mailbox_emptied.notify_one();
+            }
         }
         self.advance(state, now);
     }

@@ -36,6 +36,7 @@ fn all() -> Vec<HandoffMessage> {
         starting,
         not_started,
         MessageKind::ReadyToStart,
+        MessageKind::WarmingUp,
     ]
     .into_iter()
     .map(|kind| HandoffMessage { trace: TraceContext::parse(TRACE), ..message(7, 7, kind) })
@@ -191,4 +192,10 @@ fn a_request_that_cannot_be_read_is_told_why() {
     let long = Request { reason: "ü".repeat(MAX_WHY_BYTES).into(), ..requests()[0].clone() };
     let decoded = request::decode(&request::encode(&long, &replica("a"))).unwrap();
     assert_eq!(decoded.reason.len(), MAX_WHY_BYTES);
+}
+
+/// They would log a warning for each.
+#[test]
+fn earlier_releases_do_not_take_the_report_of_a_warm_up_for_a_message_of_theirs() {
+    assert_eq!(&*encode(&message(7, 7, MessageKind::WarmingUp), &replica("b")).kind, "handoff-warming-up");
 }
