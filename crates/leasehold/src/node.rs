@@ -194,7 +194,7 @@ impl Node {
     ///
     /// **Time.** A quarter of `within`, at most 2 s, is reserved for waiting and releasing. The search for a successor may take half
     /// of the rest, so with 10 s, a worker has between 4 and 8 s to finish.
-    /// [Stopping](https://docs.rs/crate/leasehold/latest/source/docs/guide/stopping.md) has the whole timeline.
+    /// [Stopping](https://docs.rs/crate/leasehold/latest/source/docs/stopping.md) has the whole timeline.
     ///
     /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. For the holds of an elected worker, both
     /// happen only when that worker is asked to stop, and has answered its calls. [`Lease::for_term`](crate::Lease::for_term) delays them further.
