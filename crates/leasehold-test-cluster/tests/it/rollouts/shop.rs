@@ -1,6 +1,7 @@
 //! A program with each kind of leader. All of them warm up, and those that handle messages take locks.
 
 use crate::{MS, SECOND};
+use futures_util::FutureExt;
 use leasehold::{
     HoldError, Lease, Node, Term, Tree,
     ractor::{Actor, ActorRef},
@@ -13,7 +14,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::{sync::oneshot, time::sleep};
 
 const SHARDS: u32 = 6;
 /// The shards, an election, a tree and a service.
@@ -108,7 +109,7 @@ impl Clerk {
     async fn hold_until_refused(self, term: Term) {
         self.shop.on_term(&term);
         loop {
-            let batch = async |_| Ok::<_, BoxError>(term.quiescing().await);
+            let batch = async |batch: Term| Ok::<_, BoxError>(batch.quiescing().await);
             let held = self.node.lease(format!("batch/{}", term.name())).hold_scoped(batch).await;
             if matches!(held, Err(HoldError::Stopped { .. })) {
                 return;
@@ -135,15 +136,22 @@ impl Clerk {
 
 impl Actor for Clerk {
     type Msg = Msg;
-    type State = ();
+    /// It closes when the loop in the background has ended.
+    type State = oneshot::Receiver<()>;
     type Arguments = Term;
 
-    async fn pre_start(&self, _: ActorRef<Msg>, term: Term) -> Result<(), BoxError> {
-        self.shop.on_term(&term);
+    async fn pre_start(&self, _: ActorRef<Msg>, term: Term) -> Result<Self::State, BoxError> {
+        let (running, ended) = oneshot::channel();
+        term.spawn(self.clone().hold_until_refused(term.clone()).map(|()| drop(running)));
+        Ok(ended)
+    }
+
+    async fn post_stop(&self, _: ActorRef<Msg>, ended: &mut Self::State) -> Result<(), BoxError> {
+        let _ = ended.await;
         Ok(())
     }
 
-    async fn handle(&self, _: ActorRef<Msg>, message: Msg, (): &mut ()) -> Result<(), BoxError> {
+    async fn handle(&self, _: ActorRef<Msg>, message: Msg, _: &mut Self::State) -> Result<(), BoxError> {
         self.on_message(message, "stock").await;
         Ok(())
     }

@@ -1,15 +1,22 @@
 //! Leaders and successors that are stopped, and the holds that their work still needs.
 
 use super::{
-    super::stage::{Lines, MS, SECOND, Stage, assert_at, leads, obeys},
-    player::{obliging, to},
+    super::stage::{DropLog, Lines, MS, SECOND, Stage, assert_at, leads, name_of, obeys},
+    player::{obliging, player, to},
 };
 use leasehold::{
     BoxError, Election, HoldError, Node, Notice, Stopped, Term, Worker,
-    handoff::{Ending, To, Vacated},
+    handoff::{Ending, Kept, To, Vacated},
+    observe::Happening,
 };
+use leasehold_core::{StoreErrorKind, Verb, WorkEnd};
+use leasehold_testkit::Fault;
 use ractor::{Actor, ActorRef, ActorStatus};
-use std::{future::pending, time::Duration};
+use std::{
+    future::pending,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
@@ -146,9 +153,7 @@ async fn a_hold_that_names_a_term_is_stopped_when_that_is_over() {
         tokio::spawn(for_work.semaphore("inner", 2).for_term(&term).hold(|_, inner| obeys(inner)));
         term.quiescing().await;
         sleep(2 * SECOND).await;
-        assert!(
-            for_work.store().inspect(&"inner/place/0".try_into().unwrap()).await.unwrap().claim().is_some()
-        );
+        assert!(for_work.store().inspect(&name_of("inner/place/0")).await.unwrap().claim().is_some());
     }));
     sleep(SECOND).await;
     let begun = Instant::now();
@@ -234,4 +239,187 @@ async fn a_stop_that_cuts_off_the_start_of_an_actor_is_not_clean() {
         Stage::new().node("a").await.election("l").lead_actor(|_| (NeverStarts, ())).await.unwrap();
     sleep(SECOND).await;
     assert_eq!(election.stop(SECOND).await, Stopped::Interrupted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_roster_that_cannot_be_read_cancels_no_warm_up() {
+    let stage = Stage::new();
+    let a = player(&stage, "a").await;
+    let first = join(&a.node, Some(MS), MS).await;
+    let _second = join(&stage.node("b").await, Some(6 * SECOND), MS).await;
+    let stop = tokio::spawn(first.stop(20 * SECOND));
+    sleep(100 * MS).await;
+    a.faults.always(Verb::Candidates, Fault::Error(StoreErrorKind::Unreachable));
+    assert_eq!(stop.await.unwrap(), Stopped::Clean);
+    assert_eq!(a.steps(), ["asked", "proposed b", "ready b", "quiescing", "joined", "released b", "done b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_up_is_dropped_when_its_replica_is_passed_over_or_begins_to_lead() {
+    let stage = Stage::new();
+    let first = join(&stage.node("a").await, Some(MS), SECOND).await;
+    let drops = DropLog::default();
+    let mut others = Vec::new();
+    for id in ["b", "c"] {
+        let drops = drops.clone();
+        let election = stage.node(id).await.election("l").warm_up(move || {
+            let probe = drops.clone().mark();
+            async move {
+                let _probe = probe;
+                pending::<()>().await;
+            }
+        });
+        others.push(election.lead(obeys).await.unwrap());
+        sleep(SECOND).await;
+    }
+    let begun = Instant::now();
+    assert_eq!(first.stop(10 * SECOND).await, Stopped::Clean);
+    assert!(others[1].leading().is_some());
+    assert_eq!(drops.times().iter().map(|at| (*at - begun).as_secs()).collect::<Vec<_>>(), [5, 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_up_that_fails_twice_is_still_used_and_its_actor_is_awaited() {
+    let stage = Stage::new();
+    let a = player(&stage, "a").await;
+    let first = join(&a.node, Some(MS), MS).await;
+    let tries = AtomicU32::new(0);
+    let second = stage.node("b").await.election("l").warm_up(move || {
+        let tried = tries.fetch_add(1, Ordering::Relaxed);
+        async move { if tried < 2 { Err("not yet") } else { Ok(()) } }
+    });
+    let _second = second.lead_actor(|_| (NeverStarts, ())).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(first.stop(10 * SECOND).await, Stopped::Clean);
+    assert_eq!(
+        a.steps()[4..11],
+        ["declined b", "proposed b", "ready b", "quiescing", "joined", "released b", "starting b"]
+    );
+    let has_gap = |what: &Happening| matches!(what, Happening::Handoff { gap: Some(_), .. });
+    assert_eq!(a.log.first(has_gap), None, "the start is unconfirmed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cold_start_names_a_store_or_a_successor_that_has_failed() {
+    for (of_leader, verb, fault, cause) in [
+        (true, Verb::Renew, Fault::Slow(1500 * MS), "the store is too slow"),
+        (true, Verb::Candidates, Fault::Hang, "the candidates could not be read"),
+        (false, Verb::Acquire, Fault::Hang, "b was ready; released, but the successor did not acquire"),
+    ] {
+        let (lines, _guard) = Lines::capture();
+        let stage = Stage::new();
+        let players = [player(&stage, "a").await, player(&stage, "b").await];
+        let first = join(&players[0].node, Some(MS), MS).await;
+        let _second = join(&players[1].node, Some(MS), MS).await;
+        players[usize::from(!of_leader)].faults.always(verb, fault);
+        sleep(10 * SECOND).await;
+        assert_eq!(first.stop(6 * SECOND).await, Stopped::Clean);
+        assert!(matches!(&lines.with(COLD)[..], [line] if line.contains(cause)), "{:?}", lines.with(COLD));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_ends_during_the_search_is_a_warning_only_with_a_warm_up() {
+    for has_warm_up in [true, false] {
+        let (lines, _guard) = Lines::capture();
+        let stage = Stage::new();
+        let mut first = stage.node("a").await.election("l");
+        if has_warm_up {
+            first = first.warm_up(async || ());
+        }
+        let first = first.lead(|_| sleep(2 * SECOND)).await.unwrap();
+        leads(&first).await;
+        let _second = join(&stage.node("b").await, Some(3 * SECOND), MS).await;
+        assert_eq!(first.stop(20 * SECOND).await, Stopped::Clean);
+        assert_eq!(
+            lines.with("the worker has ended before a successor was ready").len(),
+            usize::from(has_warm_up)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_has_resumed_keeps_its_holds_in_a_later_shutdown() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let for_worker = node.clone();
+    let first = node.election("l").lead(move |_| {
+        let hold = for_worker.lease("index").hold(obeys);
+        async { hold.await.map(drop) }
+    });
+    let first = first.await.unwrap();
+    leads(&first).await;
+    let second = join(&stage.node("b").await, Some(2 * SECOND), MS).await;
+    let (handover, ()) = tokio::join!(first.hand_off(To::Anyone, 20 * SECOND, "testing"), async {
+        sleep(3 * SECOND).await;
+        second.decline("not now");
+    });
+    assert_eq!(handover.unwrap().ending, Ending::Aborted(Kept::Withdrawn));
+    second.accept();
+    let begun = Instant::now();
+    assert_eq!(node.shutdown(20 * SECOND).await, Stopped::Clean);
+    assert_eq!(begun.elapsed().as_secs(), 2, "I31");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_shutdown_neither_forgets_an_interruption_nor_lengthens_the_first() {
+    let node = Stage::new().node("a").await;
+    let deaf = node.election("deaf").lead(|_| pending::<()>()).await.unwrap();
+    let for_worker = node.clone();
+    let busy = node.election("busy").lead(move |term: Term| {
+        let node = for_worker.clone();
+        async move { while lock(&node, &term).await.is_ok() {} }
+    });
+    let _busy = busy.await.unwrap();
+    sleep(SECOND).await;
+    let begun = Instant::now();
+    let results = tokio::join!(node.shutdown(12 * SECOND), async {
+        assert_eq!(deaf.stop(SECOND).await, Stopped::Interrupted);
+        node.shutdown(60 * SECOND).await
+    });
+    assert_eq!(results, (Stopped::Interrupted, Stopped::Interrupted));
+    assert_eq!(begun.elapsed().as_secs(), 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_hold_that_names_its_term_follows_a_shorter_second_shutdown() {
+    let node = Stage::new().node("a").await;
+    let for_worker = node.clone();
+    let election = node.election("l").lead(move |term: Term| {
+        let hold = for_worker.lease("index").for_term(&term).hold(obeys);
+        let node = for_worker.clone();
+        async move {
+            let _ = hold.await;
+            assert!(matches!(lock(&node, &term).await, Err(HoldError::Stopped { .. })));
+        }
+    });
+    let _election = election.await.unwrap();
+    sleep(SECOND).await;
+    let begun = Instant::now();
+    let (stopped, _) = tokio::join!(node.shutdown(600 * SECOND), async {
+        sleep(SECOND).await;
+        node.shutdown(12 * SECOND).await
+    });
+    assert_eq!(stopped, Stopped::Clean);
+    assert_eq!(begun.elapsed().as_secs(), 10);
+    let record = node.store().inspect(&name_of("l")).await.unwrap();
+    assert_eq!(record.predecessor.ended().unwrap().work, WorkEnd::Finished);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_gets_no_more_time_than_its_worker_has() {
+    let node = Stage::new().node("a").await;
+    let (report, mut times) = mpsc::unbounded_channel();
+    let for_worker = node.clone();
+    let election = node.election("l").lead(move |_| {
+        let report = report.clone();
+        let hold = for_worker.lease("index").hold(async move |index| report.send(index.quiescing().await));
+        async { hold.await.map(drop) }
+    });
+    let election = election.await.unwrap();
+    sleep(SECOND).await;
+    drop(election);
+    sleep(SECOND).await;
+    assert_eq!(node.shutdown(60 * SECOND).await, Stopped::Clean);
+    assert_eq!(times.try_recv(), Ok(4 * SECOND), "a dropped election has 5 s");
 }

@@ -1,7 +1,7 @@
 //! A replica leaves while others come and go.
 
 use super::fleet::{DOWN, Fleet, SETTLED};
-use crate::actors::stage::{MS, SECOND, name_of};
+use crate::actors::stage::{MS, SECOND, name_of, obeys};
 use futures_util::future::join_all;
 use leasehold::{
     BoxError, Stopped,
@@ -11,9 +11,10 @@ use leasehold_core::{
     TraceContext,
     handoff::{HandoffId, To, request},
 };
-use leasehold_testkit::Fault;
-use std::time::Duration;
+use leasehold_testkit::{Fault, FaultyStore};
+use std::{future::pending, sync::Arc, time::Duration};
 use tokio::{
+    sync::watch,
     task::JoinHandle,
     time::{Instant, sleep},
 };
@@ -216,4 +217,106 @@ async fn departures_are_warm_although_messages_are_late() {
         cold.push(cold_terms(&fleet));
     }
     assert_eq!(cold, [0; 4], "I31");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_result_of_a_departure_is_the_worst_of_its_shards() {
+    let fleet = Fleet::new(2);
+    let group = fleet.stage.node("a").await.shards("g", 2).lead(|shard, term| async move {
+        term.quiescing().await;
+        sleep(shard * 15 * SECOND).await;
+    });
+    let group = group.await.unwrap();
+    sleep(2 * SECOND).await;
+    fleet.stage.faults.always(Verb::Release, DOWN);
+    let exit = tokio::spawn(group.stop(20 * SECOND));
+    sleep(12 * SECOND).await;
+    fleet.stage.faults.heal();
+    assert_eq!(exit.await.unwrap(), Stopped::Unconfirmed);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn more_shards_than_move_at_once_all_begin_early_enough() {
+    // The first stop, the warm-up, and the most that the departure may take, in seconds.
+    for (first, warming, takes) in [(18, 5, 9), (600, 5, 9), (18, 0, 1)] {
+        let mut fleet = Fleet::of(1, 70).await;
+        fleet.join("new").await;
+        fleet.record().warming = warming * SECOND;
+        let begun = Instant::now();
+        let node = fleet.replicas["r0"].node.clone();
+        let _exit = begin_exit(&mut fleet, "r0", first * SECOND);
+        sleep(MS).await;
+        assert_eq!(node.shutdown(20 * SECOND).await, Stopped::Clean);
+        assert!(begun.elapsed() < takes * SECOND, "{:?}", begun.elapsed());
+        fleet.until_led().await;
+        assert_warm(&fleet);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_joins_during_a_departure_replaces_one_that_hangs() {
+    let mut fleet = Fleet::of(1, 4).await;
+    fleet.join_with("hung", |group| group.warm_up(|_| pending::<()>())).await;
+    let exit = begin_exit(&mut fleet, "r0", 20 * SECOND);
+    sleep(6 * SECOND).await;
+    fleet.join("new").await;
+    assert_eq!(exit.await.unwrap(), Stopped::Clean);
+    fleet.until_led().await;
+    assert_eq!(fleet.loads(), [0, 4]);
+    assert_warm(&fleet);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_witnessed_crash_ends_the_turn_of_a_successor_at_once() {
+    let mut fleet = Fleet::of(3, 12).await;
+    fleet.record().warming = 2 * SECOND;
+    let begun = Instant::now();
+    let exit = begin_exit(&mut fleet, "r0", 60 * SECOND);
+    sleep(SECOND).await;
+    fleet.kill(&["r1"], true).await;
+    assert_eq!(exit.await.unwrap(), Stopped::Clean);
+    assert!(begun.elapsed() < 4 * SECOND, "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_lacks_the_partition_does_not_use_up_a_long_departure() {
+    let fleet = Fleet::new(1);
+    let join = async |id: &str| {
+        let (_, partitions) = watch::channel([id.to_owned()].into());
+        let group = fleet.stage.node(id).await.partitions("g", partitions).lead(|_, term| obeys(term));
+        let group = group.await.unwrap();
+        sleep(2 * SECOND).await;
+        group
+    };
+    let leaver = join("a").await;
+    let _other = join("b").await;
+    let begun = Instant::now();
+    assert_eq!(leaver.stop(600 * SECOND).await, Stopped::Clean);
+    assert!((5 * SECOND..20 * SECOND).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_member_does_not_wait_for_a_shard_that_it_could_not_hand_on() {
+    let mut fleet = Fleet::of(1, 2).await;
+    fleet.join("new").await;
+    fleet.record().finishing = 20 * SECOND;
+    let _first = begin_exit(&mut fleet, "r0", 60 * SECOND);
+    sleep(SECOND).await;
+    let begun = Instant::now();
+    assert_eq!(begin_exit(&mut fleet, "new", 60 * SECOND).await.unwrap(), Stopped::Clean);
+    assert!(begun.elapsed() < SECOND, "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaver_finds_a_member_of_whose_arrival_nobody_has_told_it() {
+    let mut fleet = Fleet::of(1, 2).await;
+    let (store, faults) = FaultyStore::new(Arc::new(fleet.stage.memory.peer()));
+    faults.always(Verb::Send, Fault::LoseRequest);
+    fleet.join_on(store, "new", |group| group).await;
+    sleep(10 * MS).await;
+    faults.heal();
+    assert_eq!(fleet.exit("r0").await, Stopped::Clean);
+    fleet.until_led().await;
+    assert_warm(&fleet);
 }

@@ -232,7 +232,9 @@ async fn other_holds_do_not_wait_for_a_worker() {
     let unrelated = tokio::spawn(pair.leaver.lease("unrelated").hold(until_stopped));
     sleep(SECOND).await;
 
+    let begun = Instant::now();
     assert_eq!(other_node.shutdown(SHUTDOWN).await, Stopped::Clean);
+    assert!(begun.elapsed() < SECOND, "another node waits for the worker");
     let begun = Instant::now();
     pair.assert_warm_shutdown("other holds").await;
     assert_eq!(unrelated.await.unwrap().unwrap().output, begun);
