@@ -52,6 +52,10 @@ impl StopPlan {
         Self { announce_until: self.since, begin_until: self.since, search_until: self.since, ..self }
     }
 
+    pub(crate) fn has_search(&self) -> bool {
+        self.search_until > self.since
+    }
+
     /// The plan that keeps the times of both stops.
     pub(crate) fn min(self, other: Self) -> Self {
         Self {

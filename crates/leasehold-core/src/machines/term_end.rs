@@ -187,6 +187,8 @@ impl Transition<'_> {
             }
             state = match state {
                 State::Searching(search) => self.on_search_deadline(search),
+                // It is too late to look for another successor.
+                State::Resuming { until, handoff } if self.now < until => self.quiesce(until, Some(handoff)),
                 // The worker neither finished nor resumed in time. Without this, the lease would be held forever without
                 // work.
                 State::Quiescing { handoff, .. } => self.kill(handoff),
@@ -204,7 +206,15 @@ impl Transition<'_> {
         state
     }
 
+    /// No further candidate is asked.
     fn leave(&mut self, mut state: State, within: Duration) -> State {
+        if let Some(handoff) = state.handoff_mut() {
+            handoff.search_until = self.now;
+        }
+        self.limit_work(state, within)
+    }
+
+    fn limit_work(&mut self, mut state: State, within: Duration) -> State {
         let end = self.now.after(within);
         if let Some(handoff) = state.handoff_mut() {
             handoff.must_end_by(end);
@@ -213,9 +223,12 @@ impl Transition<'_> {
             State::Leading => self.quiesce(end, None),
             // There is no time to ask more candidates.
             State::Searching(search) => {
-                let end = if search.is_departure { search.handoff.until } else { end };
+                let end = if search.handoff.is_departure { search.handoff.until } else { end };
                 let handoff = self.end_search(*search);
                 self.quiesce(end, Some(handoff))
+            }
+            State::Resuming { until, handoff } if self.now < handoff.search_until => {
+                State::Resuming { until: end.min(until), handoff }
             }
             State::Resuming { until, handoff } => self.quiesce(end.min(until), Some(handoff)),
             // Asked again: the shorter time counts.

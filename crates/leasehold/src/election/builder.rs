@@ -88,7 +88,7 @@ impl ElectionBuilder {
 
     /// Prepares this replica to take over, for example by filling caches or opening connections. It runs when a leader
     /// asks this replica to take over. The leader continues to lead meanwhile. If the warm-up takes more than a third of the
-    /// time for the search, the leader asks the next candidate as well, and hands over to the first that is ready.
+    /// time for the search, or 30 s, the leader asks the next candidate as well, and hands over to the first that is ready.
     ///
     /// If the warm-up returns an error or panics, this replica does not take over. If the handoff is cancelled, the
     /// future is dropped.

@@ -90,7 +90,11 @@ impl Lifecycle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{departure::Inviter, stop_plan::StopPlan, support::reply::Callback};
+    use crate::{
+        departure::{FirstChoices, Inviter},
+        stop_plan::StopPlan,
+        support::reply::Callback,
+    };
     use std::time::Duration;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -109,7 +113,10 @@ mod tests {
     }
 
     fn nobody() -> Successors {
-        Successors::Named(Vec::new(), Inviter { invite: Callback::new(drop), timeout: SECOND })
+        Successors::Named(
+            Vec::new(),
+            Inviter { invite: Callback::new(drop), timeout: SECOND, first_choices: FirstChoices::default() },
+        )
     }
 
     #[test]

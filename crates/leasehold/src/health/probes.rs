@@ -43,9 +43,12 @@ impl Probes {
         probe.clone()
     }
 
-    /// Whether a candidate may be asked.
+    /// Whether a candidate may be asked. One that fails is dialled again for its next proposal.
     pub(crate) async fn check(&self, replica: &ReplicaId) -> Result<(), Arc<str>> {
-        if self.is_fit { self.probe(replica).await } else { Ok(()) }
+        if !self.is_fit {
+            return Ok(());
+        }
+        self.probe(replica).await.inspect_err(|_| drop(lock(&self.begun).remove(replica)))
     }
 
     /// Turns the candidates, in the order of rank, into those to ask.

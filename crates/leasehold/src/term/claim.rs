@@ -31,7 +31,7 @@ pub(crate) struct ClaimState {
     /// When the renewer last showed that it runs, in nanoseconds on the node's clock.
     last_check_in: AtomicU64,
     /// How long the grant or the last successful renewal took.
-    latency: Mutex<Duration>,
+    latency: Mutex<Latency>,
     on_outranked: OnceLock<Callback<Stale>>,
 }
 
@@ -39,6 +39,12 @@ pub(crate) struct ClaimState {
 pub(crate) struct SemaphorePlace {
     pub(crate) semaphore: LeaseName,
     pub(crate) number: u32,
+}
+
+#[derive(Default)]
+struct Latency {
+    last: Duration,
+    previous: Duration,
 }
 
 impl ClaimState {
@@ -86,11 +92,18 @@ impl ClaimState {
     }
 
     pub(crate) fn latency(&self) -> Duration {
-        *lock(&self.latency)
+        lock(&self.latency).last
+    }
+
+    /// The shorter of the last two, because one late answer does not make a store slow.
+    pub(crate) fn lasting_latency(&self) -> Duration {
+        let latency = lock(&self.latency);
+        latency.last.min(latency.previous)
     }
 
     pub(crate) fn set_latency(&self, took: Duration) {
-        *lock(&self.latency) = took;
+        let mut latency = lock(&self.latency);
+        *latency = Latency { last: took, previous: latency.last };
     }
 
     pub(crate) fn on_outranked(&self, callback: impl Fn(Stale) + Send + Sync + 'static) {

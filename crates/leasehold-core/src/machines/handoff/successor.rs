@@ -209,12 +209,15 @@ impl Successor {
         let is_idle = self.engaged.is_none();
         let current = self.engaged.as_mut().filter(|e| e.handoff == message.handoff && e.with == from);
         match (&message.kind, current) {
-            // Asked again, because the answer may have been lost.
-            (MessageKind::Propose { .. }, Some(engaged)) => match engaged.warm_up {
-                WarmUp::ReportAt(_) => {}
-                WarmUp::Reported => self.reply(now, MessageKind::WarmingUp, todo),
-                WarmUp::Done => self.reply(now, MessageKind::Ready, todo),
-            },
+            // Asked again, because the answer may have been lost, or because a stop has given the handoff more time.
+            (MessageKind::Propose { .. }, Some(engaged)) => {
+                engaged.until = engaged.until.max(now.after(message.remaining));
+                match engaged.warm_up {
+                    WarmUp::ReportAt(_) => {}
+                    WarmUp::Reported => self.reply(now, MessageKind::WarmingUp, todo),
+                    WarmUp::Done => self.reply(now, MessageKind::Ready, todo),
+                }
+            }
             (MessageKind::Propose { stay }, None) => self.on_proposal(now, from, message, *stay, todo),
             (MessageKind::Yours, Some(engaged)) => {
                 engaged.is_chosen = true;

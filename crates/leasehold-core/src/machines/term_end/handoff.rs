@@ -70,7 +70,8 @@ impl Transition<'_> {
         }
         match state {
             State::Quiescing { until, handoff: Some(handoff) }
-                if handoff.ask.otherwise == Otherwise::LeadOn =>
+                if handoff.ask.otherwise == Otherwise::LeadOn
+                    || handoff.is_departure && self.now < handoff.search_until =>
             {
                 self.report(Step::Resuming);
                 self.todo.push(Action::Resume);
@@ -92,6 +93,9 @@ impl Transition<'_> {
 
     pub(super) fn on_resumed(&mut self, state: State) -> State {
         let State::Resuming { handoff, .. } = state else { return state };
+        if handoff.is_departure {
+            return self.search_again(handoff);
+        }
         self.end_handoff(&handoff, Ending::Aborted(Kept::Withdrawn));
         State::Leading
     }

@@ -15,10 +15,11 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// The pause between two reads of the roster while it has no candidate to ask.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A candidate that warms up is alone for this part of the search. So no more than this many warm up at once.
-const TURNS: u32 = 3;
-/// A leader that leaves makes so many proposals, even to one candidate. A fault that all share must not delay it for longer.
-const MIN_PROPOSALS: usize = 3;
+/// The longest time for which no further candidate is asked while one warms up.
+const LONGEST_TURN: Duration = Duration::from_secs(30);
+/// A leader that leaves makes so many proposals, even to one candidate, and so many reads that fail.
+/// A fault that all share must not delay it for longer.
+const ATTEMPTS: usize = 3;
 /// The pause before it looks for more candidates. One that has declined because it stops leaves the roster meanwhile.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -30,6 +31,8 @@ pub struct SearchLimits {
     pub within: Duration,
     /// In place of the plan's `answer`.
     pub answer: Duration,
+    /// How long a roster without a candidate is read again.
+    pub enlist: Duration,
 }
 
 impl Transition<'_> {
@@ -37,7 +40,10 @@ impl Transition<'_> {
         if matches!(state, State::Leading) {
             let within = ask.within.min(LONGEST);
             let plan = self.term.plan;
-            let limits = SearchLimits { within: within - plan.reserve(within), answer: plan.answer };
+            // A replica that was just started, or has just led, appears in the roster a moment later. Most of the time must be left
+            // to ask it. A process that is about to exit does not wait for one.
+            let enlist = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
+            let limits = SearchLimits { within: within - plan.reserve(within), answer: plan.answer, enlist };
             return self.begin_search(id, ask, limits);
         }
         let leaves = ask.otherwise == Otherwise::Leave;
@@ -54,8 +60,10 @@ impl Transition<'_> {
         match state {
             State::Searching(mut search) if leaves => {
                 search.handoff.must_end_by(self.now.after(ask.within));
-                search.until =
-                    search.until.min(search.handoff.until.before(self.term.plan.reserve(ask.within)));
+                search.handoff.search_until = search
+                    .handoff
+                    .search_until
+                    .min(search.handoff.until.before(self.term.plan.reserve(ask.within)));
                 State::Searching(search)
             }
             state if leaves => self.leave(state, ask.within),
@@ -68,35 +76,44 @@ impl Transition<'_> {
         let mut state = match state {
             State::Leading => self.begin_search(id, Ask { otherwise: Otherwise::Leave, ..ask }, limits),
             State::Searching(search) => self.redirect_search(search, ask.within, limits),
-            state => self.leave(state, ask.within),
+            mut state => {
+                if let Some(handoff) = state.handoff_mut() {
+                    self.limit_search(handoff, limits);
+                }
+                self.limit_work(state, ask.within)
+            }
         };
-        if let State::Searching(search) = &mut state {
-            search.is_departure = true;
+        if let Some(handoff) = state.handoff_mut() {
+            handoff.is_departure = true;
         }
         state
     }
 
+    /// A handoff that could fail without harm had a time of its own, which no longer counts.
+    fn limit_search(&self, handoff: &mut Handoff, limits: SearchLimits) {
+        let until = self.now.after(limits.within);
+        if handoff.ask.otherwise == Otherwise::LeadOn || until < handoff.search_until {
+            handoff.search_until = until;
+        }
+    }
+
     fn begin_search(&mut self, id: HandoffId, ask: Ask, limits: SearchLimits) -> State {
         self.report(Step::Asked(ask.to.clone()));
-        let within = ask.within.min(LONGEST);
-        // A replica that was just started, or has just led, appears in the roster a moment later. Most of the time must be left
-        // to ask it. A process that is about to exit does not wait for one.
-        let wait = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
-        let reads = self.term.plan.enlist.min(wait).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
         let to_itself = ask.to == To::Replica(self.term.me.clone());
-        let search = Box::new(Search {
-            handoff: Box::new(Handoff::new(id, ask, self.now.after(within))),
-            is_departure: false,
-            since: self.now,
-            until: self.now.after(limits.within),
+        let handoff = Handoff {
+            id,
+            successor: None,
+            proposal: id,
+            is_ready: false,
+            until: self.now.after(ask.within.min(LONGEST)),
+            has_start: false,
             answer: limits.answer.max(self.term.plan.answer),
-            roster: Roster::Reading,
-            reads_left: u32::try_from(reads).unwrap_or(0),
-            read_until: self.now.after(wait),
-            line: VecDeque::new(),
-            proposals: Vec::new(),
             asked: Vec::new(),
-        });
+            search_until: self.now.after(limits.within),
+            is_departure: false,
+            ask,
+        };
+        let search = self.new_search(Box::new(handoff), limits.enlist);
         if to_itself {
             self.give_up_search(*search, Kept::ToItself)
         } else if limits.within.is_zero() {
@@ -106,16 +123,39 @@ impl Transition<'_> {
         }
     }
 
+    fn new_search(&self, handoff: Box<Handoff>, enlist: Duration) -> Box<Search> {
+        let reads = self.term.plan.enlist.min(enlist).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
+        Box::new(Search {
+            handoff,
+            since: self.now,
+            roster: Roster::Reading,
+            reads_left: u32::try_from(reads).unwrap_or(0),
+            read_until: self.now.after(enlist),
+            line: VecDeque::new(),
+            proposals: Vec::new(),
+            failed_reads: 0,
+        })
+    }
+
+    /// The successor of a leader that leaves has withdrawn, and the worker has resumed.
+    pub(super) fn search_again(&mut self, mut handoff: Box<Handoff>) -> State {
+        handoff.is_ready = false;
+        self.read_candidates(self.new_search(handoff, Duration::ZERO))
+    }
+
     /// A search that is under way becomes that of a departure. Its warm-ups go on.
     fn redirect_search(&mut self, mut search: Box<Search>, within: Duration, limits: SearchLimits) -> State {
+        self.limit_search(&mut search.handoff, limits);
         if search.handoff.ask.otherwise == Otherwise::LeadOn {
-            // That handoff could fail without harm, so its time says nothing about how long the worker may run.
-            search.handoff.until = self.now.after(LONGEST);
-            search.until = search.handoff.until;
+            search.handoff.until = self.now.after(within.min(LONGEST));
             search.since = self.now;
+            search.reads_left = 0;
+            // The candidates would otherwise stand down at the end of the former time.
+            for proposal in &search.proposals {
+                self.propose(&search.handoff, proposal);
+            }
         }
         search.handoff.must_end_by(self.now.after(within));
-        search.until = search.until.min(self.now.after(limits.within));
         search.line.clear();
         self.read_candidates(search)
     }
@@ -128,18 +168,21 @@ impl Transition<'_> {
 
     pub(super) fn on_candidates(&mut self, state: State, roster: Option<Vec<ReplicaId>>) -> State {
         let State::Searching(mut search) = state else { return state };
-        if search.roster != Roster::Reading || self.now >= search.until {
+        if search.roster != Roster::Reading || self.now >= search.handoff.search_until {
             return State::Searching(search);
         }
         search.roster = Roster::Read;
         let is_known = roster.is_some();
+        search.failed_reads += usize::from(!is_known);
         search.line = self.line_of(&search, roster);
         if !search.line.is_empty() {
             return self.continue_search(search);
         }
         if !search.proposals.is_empty() {
-            search.roster = Roster::Due(self.now.after(search.answer / 2));
-        } else if is_known && !search.is_departure && search.reads_left > 0 && self.now < search.read_until {
+            search.roster = Roster::Due(self.now.after(search.handoff.answer / 4));
+        } else if !is_known && search.handoff.is_departure && search.failed_reads < ATTEMPTS {
+            search.roster = Roster::Due(self.now.after(RETRY_AFTER));
+        } else if is_known && search.reads_left > 0 && self.now < search.read_until {
             search.reads_left -= 1;
             search.roster = Roster::Due(self.now.after(ROSTER_POLL_INTERVAL));
         } else if search.handoff.ask.to == To::Anyone {
@@ -158,16 +201,16 @@ impl Transition<'_> {
         };
         // If the roster could not be read, a named replica is asked anyway.
         let mut roster = roster.unwrap_or_else(|| named.into_iter().cloned().collect());
-        if named.is_some() && !search.is_departure {
+        if named.is_some() && !search.handoff.is_departure {
             roster.retain(|replica| Some(replica) == named);
         }
-        let proposals = search.asked.iter().filter(|replica| roster.contains(replica)).count();
+        let proposals = search.handoff.asked.iter().filter(|replica| roster.contains(replica)).count();
         roster.retain(|replica| *replica != self.term.me && search.proposal_to(replica).is_none());
         roster.sort_by_key(|replica| (search.times_asked(replica), Some(replica) != named));
         let mut line = VecDeque::new();
         for replica in roster {
             let is_worth_asking =
-                search.times_asked(&replica) == 0 || line.is_empty() && proposals < MIN_PROPOSALS;
+                search.times_asked(&replica) == 0 || line.is_empty() && proposals < ATTEMPTS;
             // Two processes with the same id share one inbox.
             if is_worth_asking && !line.contains(&replica) {
                 line.push_back(replica);
@@ -183,7 +226,7 @@ impl Transition<'_> {
         }
         if let Some(next) = search.line.pop_front() {
             self.ask(&mut search, next);
-        } else if search.is_departure {
+        } else if search.handoff.is_departure {
             if search.roster != Roster::Reading {
                 search.roster = Roster::Due(self.now.after(RETRY_AFTER));
             }
@@ -194,20 +237,20 @@ impl Transition<'_> {
     }
 
     fn ask(&mut self, search: &mut Search, candidate: ReplicaId) {
-        if search.asked.is_empty() {
+        if search.handoff.asked.is_empty() {
             search.since = self.now;
         }
         let proposal = Proposal {
             id: search.handoff.id.of_repetition(search.times_asked(&candidate)),
             to: candidate.clone(),
             turn_since: Some(self.now),
-            repeat_at: self.now.after(search.answer),
+            repeat_at: self.now.after(search.handoff.answer),
             contact: Contact::Asked,
         };
         self.report(Step::Proposed(candidate.clone()));
         self.propose(&search.handoff, &proposal);
         search.proposals.push(proposal);
-        search.asked.push(candidate);
+        search.handoff.asked.push(candidate);
     }
 
     fn propose(&mut self, handoff: &Handoff, proposal: &Proposal) {
@@ -222,16 +265,17 @@ impl Transition<'_> {
     }
 
     pub(super) fn on_search_deadline(&mut self, mut search: Box<Search>) -> State {
-        if self.now >= search.until {
+        if self.now >= search.handoff.search_until {
             return self.give_up_search(*search, Kept::NobodyReady);
         }
         if matches!(search.roster, Roster::Due(at) if at <= self.now) {
             return self.read_candidates(search);
         }
-        let is_turn_over = search.turn_end().is_some_and(|end| end <= self.now);
+        let turn_end = search.turn_end();
+        let is_turn_over = turn_end.is_some_and(|end| end <= self.now);
         for proposal in &mut search.proposals {
             if proposal.repeat_at <= self.now {
-                proposal.repeat_at = self.now.after(search.answer);
+                proposal.repeat_at = self.now.after(search.handoff.answer);
                 let has_answered = proposal.contact == Contact::WarmingUp;
                 if has_answered || search.line.is_empty() {
                     // A message may have been lost, and a candidate that lives answers each repetition.
@@ -244,6 +288,11 @@ impl Transition<'_> {
             if is_turn_over || proposal.contact == Contact::Silent {
                 proposal.turn_since = None;
             }
+        }
+        if search.handoff.is_departure && turn_end.is_some() && search.turn_end().is_none() {
+            // Others may be the best candidates by now.
+            search.line.clear();
+            return self.read_candidates(search);
         }
         self.continue_search(search)
     }
@@ -283,7 +332,11 @@ impl Transition<'_> {
     fn on_refusal(&mut self, mut search: Box<Search>, candidate: &ReplicaId, why: Arc<str>) -> State {
         self.report(Step::Declined(candidate.clone(), why));
         search.proposals.retain(|proposal| proposal.to != *candidate);
-        if self.now >= search.until { State::Searching(search) } else { self.continue_search(search) }
+        if self.now >= search.handoff.search_until {
+            State::Searching(search)
+        } else {
+            self.continue_search(search)
+        }
     }
 
     /// No candidate is ready.
@@ -294,9 +347,10 @@ impl Transition<'_> {
             return State::Leading;
         }
         // A free lease would go to the first candidate, which is the likeliest to hang, because it has had the most time.
-        let is_better =
-            |proposal: &Proposal| proposal.is_alive() && Some(&proposal.to) != search.asked.first();
-        if let Some(at) = search.proposals.iter().rposition(is_better) {
+        let better = search.proposals.iter().enumerate().filter(|(_, proposal)| {
+            proposal.contact != Contact::Silent && Some(&proposal.to) != search.handoff.asked.first()
+        });
+        if let Some((at, _)) = better.max_by_key(|(at, proposal)| (proposal.is_alive(), *at)) {
             search.choose(at);
         }
         let handoff = self.end_search(search);
@@ -329,11 +383,11 @@ impl Search {
 
     /// Whether only this replica may take over.
     pub(super) fn is_looking_for(&self, replica: &ReplicaId) -> bool {
-        !self.is_departure && matches!(&self.handoff.ask.to, To::Replica(named) if named == replica)
+        !self.handoff.is_departure && matches!(&self.handoff.ask.to, To::Replica(named) if named == replica)
     }
 
     fn times_asked(&self, replica: &ReplicaId) -> usize {
-        self.asked.iter().filter(|asked| *asked == replica).count()
+        self.handoff.asked.iter().filter(|asked| *asked == replica).count()
     }
 
     /// Makes the candidate of this proposal the successor.
@@ -343,15 +397,18 @@ impl Search {
         self.handoff.proposal = proposal.id;
     }
 
-    /// Until when no further candidate is asked, unless the latest turns out to be silent.
+    /// Until when no further candidate is asked, unless the latest turns out to be silent. It has a third of the time that was left.
     fn turn_end(&self) -> Option<Moment> {
-        let turn = (self.until.since(self.since) / TURNS).max(self.answer / 2);
-        Some(self.proposals.last()?.turn_since?.after(turn))
+        let since = self.proposals.last()?.turn_since?;
+        let third_from = |start: Moment| self.handoff.search_until.since(start) / 3;
+        // Without it, all candidates would be asked in the last moments.
+        let shortest = third_from(self.since).min(self.handoff.answer);
+        Some(since.after(third_from(since.max(self.since)).min(LONGEST_TURN).max(shortest)))
     }
 
     pub(super) fn due(&self) -> Moment {
         let read_at = if let Roster::Due(at) = self.roster { Some(at) } else { None };
         let repetitions = self.proposals.iter().map(|proposal| proposal.repeat_at);
-        repetitions.chain(read_at).chain(self.turn_end()).fold(self.until, Moment::min)
+        repetitions.chain(read_at).chain(self.turn_end()).fold(self.handoff.search_until, Moment::min)
     }
 }

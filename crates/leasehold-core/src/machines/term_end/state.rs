@@ -64,13 +64,17 @@ pub(super) struct Handoff {
     pub(super) until: Moment,
     /// Whether the successor has announced a start that it reports on.
     pub(super) has_start: bool,
+    /// How long a candidate may take to give a sign of life.
+    pub(super) answer: Duration,
+    /// The candidate of each proposal so far.
+    pub(super) asked: Vec<ReplicaId>,
+    /// When a successor must have been found.
+    pub(super) search_until: Moment,
+    /// Whether any candidate will do, also one that appears later, has declined before, or replaces a successor.
+    pub(super) is_departure: bool,
 }
 
 impl Handoff {
-    pub(super) const fn new(id: HandoffId, ask: Ask, until: Moment) -> Self {
-        Self { id, ask, successor: None, proposal: id, is_ready: false, until, has_start: false }
-    }
-
     /// The worker must now end, even if the successor withdraws, and the process wants to exit at `end`.
     pub(super) fn must_end_by(&mut self, end: Moment) {
         self.ask.otherwise = Otherwise::Leave;
@@ -82,14 +86,8 @@ impl Handoff {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Search {
     pub(super) handoff: Box<Handoff>,
-    /// Whether any candidate will do, also one that appears later or has declined before.
-    pub(super) is_departure: bool,
     /// When the first candidate was asked.
     pub(super) since: Moment,
-    /// When a successor must have been found.
-    pub(super) until: Moment,
-    /// How long a candidate may take to give a sign of life.
-    pub(super) answer: Duration,
     pub(super) roster: Roster,
     /// How often a roster without a candidate is read again.
     pub(super) reads_left: u32,
@@ -99,8 +97,7 @@ pub(super) struct Search {
     pub(super) line: VecDeque<ReplicaId>,
     /// The open proposals, the oldest first.
     pub(super) proposals: Vec<Proposal>,
-    /// The candidate of each proposal so far.
-    pub(super) asked: Vec<ReplicaId>,
+    pub(super) failed_reads: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -244,6 +241,9 @@ impl State {
         match self {
             Self::Leading | Self::StoppingRenewer { .. } | Self::Releasing(None) | Self::Over => None,
             Self::Searching(search) => Some(search.due()),
+            Self::Resuming { until, handoff } if handoff.is_departure => {
+                Some(handoff.search_until.min(*until))
+            }
             Self::Quiescing { until, .. }
             | Self::Resuming { until, .. }
             | Self::Reporting { until, .. }

@@ -1,6 +1,6 @@
 //! The search of a leader that leaves, against candidates with scripted answers.
 
-use super::{ask, id};
+use super::{ask, id, message};
 use crate::common::{MS, at, fence, lease, replica};
 use leasehold_core::{
     handoff::{HandoffId, HandoffMessage, MessageKind, Otherwise, Plan, Step, To},
@@ -49,7 +49,7 @@ impl Game {
     }
 
     fn depart(mut self, within: u32) -> Self {
-        let limits = SearchLimits { within: MS * within / 2, answer: MS * 2000 };
+        let limits = SearchLimits { within: MS * within / 2, answer: MS * 2000, enlist: Duration::ZERO };
         let todo =
             self.leader.depart(at(self.now), id(100), ask(To::Anyone, MS * within, Otherwise::Leave), limits);
         self.perform(todo);
@@ -155,10 +155,10 @@ fn a_candidate_that_warms_up_is_alone_for_a_third_of_the_search() {
 }
 
 #[test]
-fn a_slow_candidate_still_wins_and_at_most_three_warm_up() {
+fn a_slow_candidate_still_wins_and_later_turns_are_no_shorter_than_an_answer() {
     assert_eq!(
         play(&[ReadyAfter(8900); 5]),
-        "0 ask b, 3000 ask c, 6000 ask d, drop c, drop d, 8900 stop within 9100, to b"
+        "0 ask b, 3000 ask c, 5000 ask d, 7000 ask e, drop c, drop d, drop e, 8900 stop within 9100, to b"
     );
 }
 
@@ -192,7 +192,7 @@ fn refusals_end_the_search_after_all_candidates_and_three_proposals() {
 fn a_candidate_that_joins_during_the_search_is_asked() {
     let mut game = Game::new(&[HANGS]).depart(18_000).until(5000);
     game.candidates.push(("c", ReadyAfter(1000)));
-    assert_eq!(game.finish(), "0 ask b, 5100 ask c, drop b, 6100 stop within 11900, to c");
+    assert_eq!(game.finish(), "0 ask b, 5000 ask c, drop b, 6000 stop within 12000, to c");
 }
 
 #[test]
@@ -229,4 +229,19 @@ fn of_two_stops_the_earlier_times_count() {
     let mut game = Game::new(&[HANGS]).depart(4000).until(1000);
     game.step(Event::Leave { within: MS * 8000 });
     assert_eq!(game.finish(), "0 ask b, drop b, 1000 stop within 3000");
+}
+
+#[test]
+fn a_successor_that_withdraws_is_replaced_only_while_the_search_has_time() {
+    let withdraw = |at, resume_at| {
+        let mut game = Game::new(&[SilentlyReadyAfter(100); 2]).depart(18_000).until(at);
+        game.now = at;
+        let message = message(100, 7, MessageKind::Decline { why: "it stops".into() });
+        game.step(Event::Message { from: replica("b"), message });
+        game.answers.push((resume_at, Event::Resumed));
+        game.depart(60_000).finish().replace("0 ask b, 100 stop within 17900", "")
+    };
+    assert_eq!(withdraw(1000, 2000), ", 2000 ask c, 2100 stop within 15900, to c");
+    assert_eq!(withdraw(1000, 12_000), ", 9000 stop within 9000");
+    assert_eq!(withdraw(9500, 9500), "");
 }

@@ -16,10 +16,18 @@ pub(super) struct ColdStart {
     /// The candidates that are still there, each with the reason of its last refusal.
     asked: BTreeMap<ReplicaId, Option<Arc<str>>>,
     successor: Option<ReplicaId>,
+    /// How many candidates there were at the last read.
+    candidates: usize,
     was_worker_asked: bool,
+    is_intended: bool,
 }
 
 impl ColdStart {
+    /// The term is to end without a search, such as that of a partition that was removed.
+    pub(super) const fn on_intended(&mut self) {
+        self.is_intended = true;
+    }
+
     pub(super) const fn on_slow_store(&mut self) {
         self.obstacle = Some("the store is too slow to find a successor in the time of the stop");
     }
@@ -31,12 +39,16 @@ impl ColdStart {
     /// A candidate that has left starts nothing, so replicas that all stop do not warn.
     pub(super) fn on_candidates(&mut self, candidates: &[ReplicaId]) {
         self.obstacle = None;
+        self.candidates = candidates.len();
         self.asked.retain(|asked, _| candidates.contains(asked));
     }
 
     pub(super) fn on_step(&mut self, step: &Step) {
         match step {
-            Step::Proposed(candidate) => _ = self.asked.entry(candidate.clone()).or_default(),
+            Step::Proposed(candidate) => {
+                self.successor = None;
+                self.asked.entry(candidate.clone()).or_default();
+            }
             Step::Declined(candidate, why) => _ = self.asked.insert(candidate.clone(), Some(why.clone())),
             Step::Ready(candidate) => self.successor = Some(candidate.clone()),
             Step::Quiescing => self.was_worker_asked = true,
@@ -46,6 +58,9 @@ impl ColdStart {
 
     /// `None` if no term begins cold, or if a lost lease has its own warning.
     pub(super) fn cause(&self, ending: &Ending) -> Option<String> {
+        if self.is_intended {
+            return None;
+        }
         match (ending, &self.successor) {
             (
                 Ending::Aborted(_) | Ending::Released(Vacated::Lost | Vacated::Overrun | Vacated::Unsettled),
@@ -53,7 +68,8 @@ impl ColdStart {
             )
             | (Ending::Done { .. }, Some(_)) => None,
             (Ending::Released(why), Some(successor)) => match self.asked.get(successor)? {
-                Some(refusal) => Some(format!("{successor} was ready, but {refusal}")),
+                Some(_) if self.candidates <= 1 => None,
+                Some(refusal) => Some(format!("{successor} was ready, and has then declined: {refusal}")),
                 None => Some(format!("{successor} was ready; {why}")),
             },
             (_, None) if !self.was_worker_asked => (!self.asked.is_empty())

@@ -17,7 +17,7 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{
-    LeaseRecord, LostCause, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
+    LeaseRecord, LostCause, Predecessor, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
     handoff::{
         Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, Vacated, wire,
     },
@@ -61,18 +61,25 @@ impl HeldTerm {
             trace,
         };
         let is_new = self.prepare_handoff(id, &mut ask, Occasion::Leave);
-        let latency = self.term.claim.latency();
+        let latency = self.term.claim.lasting_latency();
         let mut limits = self.settings.search_limits(latency, plan.search_until - now);
-        if is_new
-            && !limits.within.is_zero()
-            && is_too_slow_to_search(latency, within)
-            && let Some(handoff) = &mut self.observers.handoff
-        {
-            limits.within = Duration::ZERO;
-            handoff.cold_start.on_slow_store();
-        }
-        if let (Some(handoff), Successors::Named(replicas, _)) = (&mut self.observers.handoff, &successors) {
-            handoff.cold_start.on_candidates(replicas);
+        // Only the leader that has just handed over to this one is worth waiting for.
+        limits.enlist = match (&successors, self.term.predecessor()) {
+            (Successors::Candidates, Predecessor::HandedOff(_)) => {
+                self.ctx.until(self.acquired_at.after(limits.enlist))
+            }
+            _ => Duration::ZERO,
+        };
+        if let Some(handoff) = &mut self.observers.handoff {
+            if !plan.has_search() {
+                handoff.cold_start.on_intended();
+            } else if is_new && is_too_slow_to_search(latency, limits.within) {
+                limits.within = Duration::ZERO;
+                handoff.cold_start.on_slow_store();
+            }
+            if let Successors::Named(replicas, _) = &successors {
+                handoff.cold_start.on_candidates(replicas);
+            }
         }
         if let Some(proposals) = &mut self.proposals {
             proposals.successors = successors;
@@ -125,10 +132,11 @@ impl HeldTerm {
     /// Returns the answer if it is known immediately.
     pub(super) fn find_candidates(&mut self) -> Option<Event> {
         let handoff = self.observers.handoff.as_mut()?;
-        handoff.cold_start.on_read_begun();
-        let named = self.proposals.as_ref()?.find_candidates(&handoff.to)?;
-        handoff.cold_start.on_candidates(&named);
-        Some(Event::Candidates(Some(named)))
+        let named = self.proposals.as_ref()?.find_candidates(&handoff.to);
+        if named.is_none() {
+            handoff.cold_start.on_read_begun();
+        }
+        Some(Event::Candidates(Some(named?)))
     }
 
     pub(super) fn on_roster(&mut self, line: Option<Vec<ReplicaId>>) {

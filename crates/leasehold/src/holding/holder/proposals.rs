@@ -45,6 +45,7 @@ struct OpenProposal {
     /// Set until the candidate is known to campaign, and to be reachable.
     unsent: Option<HandoffMessage>,
     _task: AbortOnDrop,
+    _first_choice: Option<Arc<()>>,
 }
 
 impl Proposals {
@@ -74,7 +75,11 @@ impl Proposals {
         match &self.successors {
             Successors::Candidates => self.read_roster(to),
             Successors::Undecided => {}
-            Successors::Named(replicas, _) => return Some(replicas.clone()),
+            Successors::Named(replicas, inviter) => {
+                let is_free =
+                    |replica: &&ReplicaId| self.open.is_empty() || !inviter.first_choices.contains(replica);
+                return Some(replicas.iter().filter(is_free).cloned().collect());
+            }
         }
         None
     }
@@ -119,11 +124,18 @@ impl Proposals {
             pause: self.check_pause,
             first_at: *self.first_check_at.get_or_insert_with(|| Instant::now() + self.check_pause),
         };
+        let first_choice =
+            if self.open.is_empty() { inviter.map(|inviter| inviter.first_choices.add(to)) } else { None };
         let is_reached = inviter.is_none() && self.probes.is_none();
         let task = spawn_on(&self.ctx.own, check.run(inviter.cloned(), self.probes.clone()));
         self.open.insert(
             to.clone(),
-            OpenProposal { id: proposal.handoff, unsent: Some(proposal), _task: task.into() },
+            OpenProposal {
+                id: proposal.handoff,
+                unsent: Some(proposal),
+                _task: task.into(),
+                _first_choice: first_choice,
+            },
         );
         if is_reached { self.on_reached(to) } else { None }
     }

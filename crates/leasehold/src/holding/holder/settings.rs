@@ -13,6 +13,8 @@ use std::time::Duration;
 const REQUESTS_OF_A_MESSAGE: u32 = 6;
 /// The time to finish for a worker that lacks what it needs. It probably waits for that, and would use any time in vain.
 const STUCK_WITHIN: Duration = Duration::from_secs(5);
+/// On a nearby store, a leader that has handed over is a candidate again within this time.
+const REJOIN_WITHIN: Duration = Duration::from_millis(150);
 /// A renewal that takes less may only have met a busy host.
 const SLOW: Duration = Duration::from_secs(1);
 /// At least: the roster is read, and two messages are written and removed.
@@ -60,7 +62,8 @@ impl Settings {
 
     /// The limits of a search that may take `within`, if a renewal takes `latency`.
     pub(super) fn search_limits(&self, latency: Duration, within: Duration) -> SearchLimits {
-        SearchLimits { within, answer: self.plan(latency).answer }
+        let enlist = REJOIN_WITHIN.max(self.noticed_within).max(latency * REQUESTS_OF_A_MESSAGE * 2);
+        SearchLimits { within, answer: self.plan(latency).answer, enlist }
     }
 
     /// The time limits for the steps that end a term.
@@ -99,7 +102,7 @@ impl Settings {
     }
 }
 
-/// Whether a search could not succeed in a stop of `within`, and would take the time of the release.
+/// Whether a search could not succeed `within` its time, and would only take that from the worker and the release.
 pub(super) fn is_too_slow_to_search(latency: Duration, within: Duration) -> bool {
     latency >= SLOW && latency * REQUESTS_OF_A_SEARCH > within
 }

@@ -34,7 +34,7 @@ pub(crate) struct HeldTerm {
     pub(super) ctx: Context,
     pub(super) settings: Settings,
     pub(super) term: Term,
-    acquired_at: Moment,
+    pub(super) acquired_at: Moment,
     /// When the granted request was sent.
     sent: Moment,
     /// The time that the store has granted.
@@ -224,12 +224,12 @@ impl HeldTerm {
     }
 
     pub(super) fn perform_all(&mut self, actions: Vec<Action>) {
+        if let Some(proposals) = &mut self.proposals {
+            proposals.retain(|candidate, id| self.end.proposals().any(|open| open == (candidate, id)));
+        }
         let mut answer = None;
         for action in actions {
             answer = self.perform(action).or(answer);
-        }
-        if let Some(proposals) = &mut self.proposals {
-            proposals.retain(|candidate, id| self.end.proposals().any(|open| open == (candidate, id)));
         }
         if let Some(answer) = answer {
             self.step(answer);

@@ -3,7 +3,7 @@
 
 use super::{DEBOUNCE, Group, TICK};
 use crate::{
-    departure::{Departure, Inviter, Successors},
+    departure::{Departure, FirstChoices, Inviter, Successors},
     log_or_count,
     shards::{
         local_shard::LocalShard,
@@ -23,6 +23,7 @@ const TARGET: &str = "leasehold::shards::group";
 /// This replica leaves its group.
 pub(super) struct Leaving {
     departure: Departure,
+    first_choices: FirstChoices,
     /// Whether the others can read that.
     pub(super) is_announced: bool,
     pub(super) worst: Stopped,
@@ -150,8 +151,12 @@ impl Group {
         for shard in self.local.values() {
             shard.leave(departure.clone());
         }
-        let leaving =
-            self.leaving.get_or_insert(Leaving { departure, is_announced: false, worst: Stopped::Clean });
+        let leaving = self.leaving.get_or_insert(Leaving {
+            departure,
+            first_choices: FirstChoices::default(),
+            is_announced: false,
+            worst: Stopped::Clean,
+        });
         leaving.departure.plan = leaving.departure.plan.min(plan);
         self.moves.set_due([]);
         self.steer(now);
@@ -198,7 +203,14 @@ impl Group {
         let group = self.me.clone();
         let name = name.clone();
         let invite = Callback::new(move |member| drop(group.cast(GroupMsg::Invite(name.clone(), member))));
-        let successors = Successors::Named(members, Inviter { invite, timeout: self.invitations.valid_for });
+        let successors = Successors::Named(
+            members,
+            Inviter {
+                invite,
+                timeout: self.invitations.valid_for,
+                first_choices: leaving.first_choices.clone(),
+            },
+        );
         shard.leave(Departure { successors, ..leaving.departure.clone() });
     }
 }

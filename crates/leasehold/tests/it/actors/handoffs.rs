@@ -9,3 +9,4 @@ mod preferences;
 mod starts;
 mod stops;
 mod trouble;
+mod warmth;
