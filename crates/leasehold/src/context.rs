@@ -5,7 +5,7 @@ use crate::{
         floors::Floors, handle::StoreHandle, messenger::MessengerMsg, store_client::StoreClientMsg,
         watcher::WatcherMsg,
     },
-    observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, telemetry::Traces},
+    observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, spans::Traces},
     stop_plan::StopPlan,
     stopped::WorstEnd,
     support::alarm::Alarm,

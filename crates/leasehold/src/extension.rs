@@ -10,7 +10,7 @@ pub use crate::{
     observe::{
         cause::error_pattern,
         incidents::Incidents,
-        telemetry::{OwnedSpan, local_parent},
+        spans::{OwnedSpan, local_parent},
     },
     shards::loads::PublishedLoads,
     term::{Gate, Intercepted, panic_text},
@@ -22,7 +22,7 @@ pub use stop_request::StopRequest;
 
 use crate::{
     ElectionBuilder, Node, Term,
-    observe::{Measurement, measurement::Meters, telemetry::Traces},
+    observe::{Measurement, measurement::Meters, spans::Traces},
     term::{Interceptor, Leadership},
 };
 use leasehold_core::{LeaseName, ReplicaId, SharedStore, TraceContext};

@@ -10,6 +10,7 @@ pub(crate) mod incidents;
 pub(crate) mod measurement;
 pub(crate) mod origins;
 pub(crate) mod probe;
+pub(crate) mod spans;
 pub(crate) mod standing;
 pub(crate) mod subscriber;
 pub(crate) mod telemetry;
@@ -17,7 +18,7 @@ pub(crate) mod telemetry;
 pub use self::{
     event::{Event, Happening, WorkerOutcome},
     measurement::Measurement,
+    spans::Propagator,
     standing::{Standings, Stood},
-    telemetry::Propagator,
 };
 pub use leasehold_core::{JeopardyCause, LostCause, Standing};

@@ -19,7 +19,7 @@ pub(crate) use renewals::{Keep, LastSeen, News};
 
 use crate::{
     client::{floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
-    observe::{event::Events, measurement::Meters, telemetry::Traces},
+    observe::{event::Events, measurement::Meters, spans::Traces},
     support::reply::Reply,
 };
 use in_flight::InFlight;

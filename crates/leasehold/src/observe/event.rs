@@ -207,7 +207,8 @@ impl Event {
             ($($said:tt)*) => { log_or_count!(warn, target: TARGET, incidents, self.lease, $($said)*) };
         }
 
-        let (lease, replica) = (&self.lease, &self.replica);
+        let lease = &self.lease;
+        let replica = &self.replica;
         let fence = self.fence.map(Fence::get);
         match &self.what {
             Happening::Campaigning => routine!(%lease, %replica, "campaigning"),
@@ -251,8 +252,10 @@ impl Event {
                 routine!(%lease, %replica, fence, successor, heir = successor, "released");
             }
             Happening::Handoff { id, step, elapsed, gap } => {
-                let (to, why) = (step.partner().map(tracing::field::display), step.why());
-                let (step_word, gap) = (step.as_str(), gap.map(tracing::field::debug));
+                let to = step.partner().map(tracing::field::display);
+                let why = step.why();
+                let step_word = step.as_str();
+                let gap = gap.map(tracing::field::debug);
                 // The beginning and the end are logged like other routine events, the steps in between at level debug.
                 if matches!(step, Step::Asked(_) | Step::Ended(_)) {
                     routine!(%lease, %replica, fence, handoff = %id, step = step_word, to, why, ?elapsed, gap, "handoff");

@@ -78,7 +78,8 @@ impl Probe {
 
     /// A probe that never runs, for clocks that do not match the runtime's timers.
     pub(crate) fn idle() -> Self {
-        let (runtimes, meters) = (Vec::new(), Meters::default());
+        let runtimes = Vec::new();
+        let meters = Meters::default();
         Self(Arc::new(Probes { runtimes, workers_seen: None, meters, holding: Mutex::default() }))
     }
 
@@ -143,7 +144,8 @@ impl Drop for Probing {
 }
 
 async fn watch(probe: Probe, probed: ProbedRuntime) {
-    let (runtime, mut stalls) = (probed.name, Stalls::default());
+    let runtime = probed.name;
+    let mut stalls = Stalls::default();
     loop {
         for _ in 0..VERDICT_AFTER {
             let begun = Instant::now();

@@ -1,6 +1,6 @@
 //! What the job of a schedule receives.
 
-use crate::{observe::telemetry::SlotTry, term::Term};
+use crate::{observe::spans::SlotTry, term::Term};
 use leasehold_core::{
     Fence, Mark, NameError,
     schedule::{Slot, SlotId},

@@ -2,7 +2,7 @@
 
 use super::Notice;
 use crate::{
-    observe::telemetry::{self, Origin},
+    observe::{spans::Origin, telemetry},
     term::Term,
 };
 use leasehold_core::{Grant, sync::lock};

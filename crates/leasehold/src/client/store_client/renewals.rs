@@ -10,10 +10,7 @@ use super::{
     urgent::{Urgent, UrgentSender},
 };
 use crate::{
-    observe::{
-        probe::Probe,
-        telemetry::{self, Traces},
-    },
+    observe::{probe::Probe, spans::Traces, telemetry},
     support::{alarm::Alarm, reply::Callback},
     term::Term,
 };
