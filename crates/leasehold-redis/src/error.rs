@@ -106,8 +106,7 @@ fn describe_error(error: &RedisError) -> String {
     if said.contains("UnsupportedCertVersion") {
         return "for Redis, this applies to the client's certificate too".to_owned();
     }
-    // The client does not pass on the server's text.
-    if error.kind() == ErrorKind::AuthenticationFailed {
+    if is_wrong_login(error) {
         return "the user or the password is wrong, or the server expects none; without one in the address, REDISCLI_AUTH is used, \
                 and sentinels get sentinel_password".to_owned();
     }
@@ -118,8 +117,15 @@ fn describe_error(error: &RedisError) -> String {
     }
 }
 
+/// Any refusal of a connection comes as the reply to `AUTH`, also that of a full server or of protected mode.
+fn is_wrong_login(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::AuthenticationFailed
+        && kind(error) == StoreErrorKind::Denied
+        && code(error) != Some("DENIED")
+}
+
 /// Texts or codes of servers, and what to do.
-const ADVICE: [(&str, &str); 6] = [
+const ADVICE: [(&str, &str); 7] = [
     ("NOAUTH", "the server requires a password; put it in the address, for sentinels as sentinel_password"),
     (
         "DENIED",
@@ -136,6 +142,7 @@ const ADVICE: [(&str, &str); 6] = [
         "max number of clients reached",
         "raise maxclients, or check who uses the connections with `redis-cli client list`",
     ),
+    ("max number of clients + cluster connections reached", "raise maxclients on this node of the Cluster"),
 ];
 
 /// Parts of an address that this server does not support.
@@ -207,7 +214,8 @@ fn kind(error: &RedisError) -> StoreErrorKind {
     if let Some((_, mistake)) = ADDRESS_MISTAKES.iter().find(|(said, _)| text.contains(said)) {
         return config(mistake);
     }
-    if text.contains("max number of clients") {
+    // The second is Memorystore's limit on the rate of logins.
+    if text.contains("max number of clients") || text.contains("ERR_IAM_EXHAUSTED") {
         return StoreErrorKind::Unreachable;
     }
     if let Some(untrusted) = untrusted(&text) {

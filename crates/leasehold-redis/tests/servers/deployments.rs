@@ -81,6 +81,19 @@ async fn a_password_is_asked_for_and_never_shown() {
     assert!(!format!("{:?}", Config::parse(&server.url())).contains("canary"));
 }
 
+#[tokio::test]
+async fn a_full_server_with_a_password_is_an_outage() {
+    let server = Redis::new().password("canary").start().await.unwrap();
+    let client = redis::Client::open(format!("redis://:canary@{}", server.addr())).unwrap();
+    let mut only = client.get_connection().unwrap();
+    redis::cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut only).unwrap();
+    let error = try_open(&server.url()).await.unwrap_err();
+    assert_eq!(*error.kind(), StoreErrorKind::Unreachable, "{error}");
+    assert!(!error.to_string().contains("password"), "{error}");
+    redis::cmd("CONFIG").arg(&["SET", "maxclients", "100"]).exec(&mut only).unwrap();
+    round(&open(&server.url()).await, "job").await;
+}
+
 /// A server quotes a command that it does not know, with what stands behind it.
 async fn a_password_that_the_server_quotes_is_not_shown(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).password("canary").config("rename-command", "AUTH away");
