@@ -3,6 +3,7 @@
 //! They differ in how they wait for a lease that is held. `election/candidate.rs` leaves that to the campaign. `lease/request.rs` ends
 //! the campaign, and returns to its queue.
 
+mod campaign_trace;
 mod obstacle_log;
 
 use crate::{
@@ -13,6 +14,7 @@ use crate::{
     support::{reply::Reply, seed},
     term::ClaimState,
 };
+use campaign_trace::CampaignTrace;
 use leasehold_core::{
     AcquireRequest, AttemptId, Fence, GrantWriter, Granted, LeaseName, Moment, Timing, TraceContext, Writer,
     campaign::{Action, Campaign, Config, Event, Obstacle, Patience},
@@ -52,12 +54,22 @@ pub(crate) struct Acquisition {
     attempt: Option<AttemptId>,
     /// The trace of the last request that was answered.
     answered_in: TraceContext,
+    /// Set for an election.
+    campaign_trace: Option<Box<CampaignTrace>>,
     obstacle_log: ObstacleLog,
 }
 
 impl Acquisition {
-    /// The caller carries out the actions, here and after each step.
+    /// The campaign of an election. The caller carries out the actions, here and after each step.
     pub(crate) fn begin(ctx: Context, options: AcquireOptions, id: AttemptId) -> (Self, Vec<Action>) {
+        let trace = CampaignTrace::new(&ctx, &options.name, options.trace.clone());
+        let (mut acquisition, actions) = Self::begin_request(ctx, options, id);
+        acquisition.campaign_trace = Some(Box::new(trace));
+        (acquisition, actions)
+    }
+
+    /// The same for one request of a hold, which stays in the trace of its caller.
+    pub(crate) fn begin_request(ctx: Context, options: AcquireOptions, id: AttemptId) -> (Self, Vec<Action>) {
         let (campaign, actions) = Campaign::begin(Config {
             me: ctx.replica.clone(),
             timing: options.timing,
@@ -68,13 +80,26 @@ impl Acquisition {
         });
         let obstacle_log = ObstacleLog::default();
         (
-            Self { ctx, options, id, campaign, attempt: None, answered_in: TraceContext::NONE, obstacle_log },
+            Self {
+                ctx,
+                options,
+                id,
+                campaign,
+                attempt: None,
+                answered_in: TraceContext::NONE,
+                campaign_trace: None,
+                obstacle_log,
+            },
             actions,
         )
     }
 
     pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
-        let actions = self.campaign.step(self.ctx.now(), event);
+        let now = self.ctx.now();
+        if let Some(trace) = &mut self.campaign_trace {
+            trace.on(now, &event);
+        }
+        let actions = self.campaign.step(now, event);
         self.ctx.floors.raise(&self.options.name, self.campaign.floor());
         actions
     }
@@ -95,6 +120,10 @@ impl Acquisition {
         if is_fresh {
             self.attempt = None;
         }
+        let (mode, trace) = match &self.campaign_trace {
+            Some(campaign) => (campaign.mode(), campaign.parent(&self.options.trace)),
+            None => (mode, self.options.trace.clone()),
+        };
         let new_attempt = || {
             let attempt = queue::new_attempt(self.id);
             if matches!(mode, AcquireMode::Shared(_)) { attempt.into_shared() } else { attempt }
@@ -106,7 +135,7 @@ impl Acquisition {
             ttl: self.options.timing.ttl(),
             floor: floor.max(self.ctx.floors.get(&self.options.name)),
             crash_witness: self.options.crash_witness,
-            trace: self.options.trace.clone(),
+            trace,
         };
         StoreClientMsg::Acquire { request, mode, within: self.options.timing.trust(), done }
     }
@@ -132,6 +161,9 @@ impl Acquisition {
     pub(crate) fn win(&mut self, sent: Moment, granted: Granted) -> Win {
         self.attempt = None;
         let ctx = &self.ctx;
+        if let Some(trace) = &self.campaign_trace {
+            trace.on_won(ctx, &granted, self.options.timing.ttl(), &self.answered_in);
+        }
         let Granted { claim, remaining, predecessor, inherited } = granted;
         ctx.origins.remember(&claim.name, claim.fence, &self.answered_in);
         ctx.origins.remember_ended(&claim.name, &predecessor);

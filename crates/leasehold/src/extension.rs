@@ -9,6 +9,7 @@ pub use crate::{
     health::{Health, Ring, Witnesses},
     observe::{
         cause::error_pattern,
+        failure::{record_error, truncate},
         incidents::Incidents,
         spans::{OwnedSpan, local_parent},
     },
@@ -53,6 +54,12 @@ pub fn interrupted(term: &Term) {
     if let Some(leadership) = term.work.leadership() {
         leadership.mark_interrupted();
     }
+}
+
+/// Whether a term is that of an election, which has no foreseeable end.
+#[must_use]
+pub fn is_elected(term: &Term) -> bool {
+    term.work.leadership().is_some()
 }
 
 /// From now on, this replica is unfit for the term's election, or for its whole group, while `check` says so. This outlasts the term.

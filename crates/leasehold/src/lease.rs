@@ -6,6 +6,7 @@
 //! | `handle` | the caller's end of the task |
 //! | `task`, `inbox` | the task of one hold, and what wakes it |
 //! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
+//! | `wait_span` | the span of that half |
 //! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
 //! | `semaphore` | the same hold, with a choice of leases |
 //! | `several` | one work under several holds |
@@ -23,6 +24,7 @@ mod semaphore;
 mod several;
 mod shutdown;
 mod task;
+mod wait_span;
 mod waiting;
 
 pub(crate) use inbox::StopHandle;

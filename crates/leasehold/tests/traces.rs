@@ -88,7 +88,7 @@ async fn a_term_is_found_from_the_call_that_asked_for_it_and_from_the_term_after
     assert!(term_trace.traceparent().is_some(), "the record carries the term's trace");
     assert_eq!(next.ended().unwrap().trace, term_trace, "and the next term is told");
     let adopted = notebook.adopted.lock().unwrap();
-    assert_eq!(adopted[0], ("lease.acquire", asked_in), "the acquire belongs to the call that asked");
+    assert_eq!(adopted[0], ("lease.wait", asked_in), "the wait belongs to the call that asked");
     assert!(adopted.iter().any(|(span, parent)| *span == "lease.release" && parent.traceparent().is_some()));
     let linked = notebook.linked.lock().unwrap();
     assert!(
@@ -229,6 +229,7 @@ async fn numbers_in_spans_are_signed() {
     elections[0].hand_off(leasehold::handoff::To::Anyone, Duration::from_secs(10), "testing").await.unwrap();
     assert_eq!(
         *numbers.0.lock().unwrap(),
-        [("batch", true), ("fence", true), ("gap_us", true), ("within_ms", true)].into()
+        [("batch", true), ("fence", true), ("gap_us", true), ("holder_fence", true), ("within_ms", true)]
+            .into()
     );
 }

@@ -3,6 +3,7 @@
 
 mod recorder;
 mod rules;
+mod stories;
 
 use crate::{MS, SECOND};
 use leasehold::{
@@ -18,6 +19,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use recorder::Recorder;
 use std::sync::{Arc, Mutex};
 use tokio::time::sleep;
+use tracing::{Instrument, info_span};
 
 const LEASE: &str = "duty";
 const WARM_UP_ERROR: &str = "no cache";
@@ -30,8 +32,8 @@ const MOMENTS: [Moment; 7] = [
     Moment::HandoffReleased,
     Moment::HandoffAssumed,
 ];
-/// The seeds must reach these spans, with these errors.
-const CASES: [&str; 9] = [
+/// The seeds must reach these spans, with these errors, and these situations.
+const CASES: [&str; 11] = [
     "handoff",
     "handoff worker-killed",
     "handoff nobody-ready",
@@ -41,6 +43,8 @@ const CASES: [&str; 9] = [
     "lease.takeover",
     "lease.takeover expired",
     "lease.takeover crashed",
+    "a takeover after its own loss",
+    "a takeover after an outage",
 ];
 
 #[test]
@@ -72,7 +76,8 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let shared = dice.clone();
     cluster
         .start(rng.random_range(2..=3), async move |replica| {
-            start_election(&replica, shared.clone()).await?;
+            let deploy = info_span!(target: "leasehold::telemetry", "deploy", lease = LEASE, replica = %replica.node.replica());
+            start_election(&replica, shared.clone()).instrument(deploy).await?;
             let shards = replica.node.shards("group", 3);
             Ok(shards.lead(|_, term| async move { _ = term.quiescing().await }).await?)
         })
@@ -96,6 +101,7 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let settled = recorder.lock().spans.len();
     sleep(75 * SECOND).await;
     rules::check(&recorder.lock(), settled);
+    stories::check(&recorder.lock().spans);
     Ok(())
 }
 

@@ -40,7 +40,7 @@ impl Request<'_> {
         let end_of_wait = self.extend_patience(inbox.ctx.now());
         let released_term = self.mode.released_term();
         let id = self.ticket.map_or_else(AttemptId::random, |ticket| ticket.id);
-        let (mut acquisition, mut actions) = Acquisition::begin(inbox.ctx.clone(), self.options, id);
+        let (mut acquisition, mut actions) = Acquisition::begin_request(inbox.ctx.clone(), self.options, id);
         loop {
             let mut wake_at = None;
             for action in actions {

@@ -4,6 +4,7 @@ use super::{
     holding::{Holding, WorkSite},
     inbox::{Inbox, Msg},
     request::Abandoned,
+    wait_span::WaitSpan,
     waiting::{Waiting, WonPlace},
 };
 use crate::{
@@ -63,8 +64,26 @@ impl HoldTask {
 
     /// Each half is boxed, so that a waiter does not carry the memory of a holder, and the reverse.
     async fn wait_and_hold(&mut self, site: WorkSite) -> Result<HoldReport, Abandoned> {
-        let waiting = Waiting::new(&mut self.inbox, &self.wanted, &self.options, self.access, self.priority);
-        let won = Box::pin(waiting.acquire(&mut self.ticket)).await?;
+        let mut span = None;
+        if self.ticket.is_some() {
+            span = WaitSpan::begin(&self.inbox.ctx, &self.wanted, self.access, &mut self.options.trace);
+        }
+        let waiting = Waiting::new(
+            &mut self.inbox,
+            &self.wanted,
+            &self.options,
+            self.access,
+            self.priority,
+            span.as_deref_mut(),
+        );
+        let won = Box::pin(waiting.acquire(&mut self.ticket)).await;
+        if let Some(mut span) = span {
+            match &won {
+                Ok(won) => span.on_granted(&self.inbox.ctx, &won.win),
+                Err(abandoned) => span.on_abandoned(&self.inbox.ctx, &self.wanted, abandoned),
+            }
+        }
+        let won = won?;
         let name = self.wanted.places[won.place].clone();
         let _count = self.access.is_shared().then(|| SharedHoldCount::new(&self.inbox.ctx.meters, &name));
 

@@ -3,6 +3,7 @@
 use super::{
     inbox::{Inbox, Msg, earliest},
     request::{Abandoned, Answer, Request, next_unless_stopped},
+    wait_span::WaitSpan,
 };
 use crate::{
     acquisition::{AcquireOptions, Win},
@@ -41,6 +42,7 @@ pub(super) struct Waiting<'a> {
     first_answer_within: Option<Duration>,
     /// The places that this caller has asked for, with their holders.
     refusals: BTreeMap<usize, Held>,
+    span: Option<&'a mut WaitSpan>,
 }
 
 impl<'a> Waiting<'a> {
@@ -50,6 +52,7 @@ impl<'a> Waiting<'a> {
         options: &'a AcquireOptions,
         access: Access,
         priority: i32,
+        span: Option<&'a mut WaitSpan>,
     ) -> Self {
         let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
         let within = time_for_answer(inbox, options);
@@ -63,6 +66,7 @@ impl<'a> Waiting<'a> {
             end,
             first_answer_within: is_short.then_some(within),
             refusals: BTreeMap::new(),
+            span,
         }
     }
 
@@ -96,7 +100,11 @@ impl<'a> Waiting<'a> {
     async fn wait_in_queue(&mut self, ticket: &Ticket) -> Result<Option<WonPlace>, Abandoned> {
         let mut log_at = Some(self.options.begun.after(LONG_WAIT));
         loop {
-            if let Msg::Offer(offer) = next_unless_stopped(self.inbox, earliest([self.end, log_at])).await?
+            let msg = next_unless_stopped(self.inbox, earliest([self.end, log_at])).await;
+            if let Some(span) = &mut self.span {
+                span.on_obstacle(ticket.obstacle().as_ref());
+            }
+            if let Msg::Offer(offer) = msg?
                 && let Some(won) = self.accept(offer, ticket).await?
             {
                 return Ok(Some(won));
@@ -117,6 +125,11 @@ impl<'a> Waiting<'a> {
 
     async fn accept(&mut self, offer: Offer, ticket: &Ticket) -> Result<Option<WonPlace>, Abandoned> {
         let Offer { place, mode } = offer;
+        if let Some(span) = &mut self.span
+            && let Some(fence) = mode.released_term()
+        {
+            span.on_holder(&self.inbox.ctx.replica, fence);
+        }
         let request = Request { mode, ticket: Some(ticket), ..self.request(place) };
         match request.send(self.inbox).await {
             Ok(Answer::Granted(win)) => return Ok(Some(WonPlace { place, win })),

@@ -2,7 +2,7 @@
 
 use crate::{
     log_or_count,
-    observe::{incidents::Incidents, subscriber, telemetry},
+    observe::{failure::truncate, incidents::Incidents, subscriber, telemetry},
 };
 use leasehold_core::{
     Claim, EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
@@ -227,13 +227,14 @@ impl Event {
             }
             Happening::Lost { cause } => warn_or_count!(cause: cause, "lost", %replica, fence, %cause),
             Happening::Quiescing { by, reason } => {
-                routine!(%lease, %replica, fence, by = &**by, reason = &**reason, "quiescing");
+                routine!(%lease, %replica, fence, by = &**by, reason = &*truncate(reason), "quiescing");
             }
             Happening::WorkerEnded { outcome } => {
                 let why = match outcome {
-                    WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => Some(&**why),
+                    WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => Some(truncate(why)),
                     WorkerOutcome::Finished | WorkerOutcome::Killed => None,
                 };
+                let why = why.as_deref();
                 let outcome_word = outcome.as_str();
                 match outcome {
                     WorkerOutcome::Finished => {
@@ -253,7 +254,7 @@ impl Event {
             }
             Happening::Handoff { id, step, elapsed, gap } => {
                 let to = step.partner().map(tracing::field::display);
-                let why = step.why();
+                let why = step.why().map(|why| truncate(&why).into_owned());
                 let step_word = step.as_str();
                 let gap = gap.map(tracing::field::debug);
                 // The beginning and the end are logged like other routine events, the steps in between at level debug.
@@ -276,7 +277,7 @@ impl Event {
                         info!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, "slot run");
                     }
                     SlotOutcome::Failed(why) => {
-                        warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, why = &**why, again = is_open, "slot run");
+                        warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, why = &*truncate(why), again = is_open, "slot run");
                     }
                     SlotOutcome::Crashed | SlotOutcome::Interrupted => {
                         warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, again = is_open, "slot run");

@@ -10,12 +10,20 @@ use tracing::Span;
 /// The longest reason or message in a span, in bytes.
 const MAX_TEXT: usize = 1024;
 
-/// Cuts a text for a span. A collector may refuse a whole batch for one large value.
-pub(crate) fn truncate(text: &str) -> Cow<'_, str> {
+/// Cuts a text for a span or a log line, which becomes an event of a span. A collector may refuse a whole batch for one large value.
+#[must_use]
+pub fn truncate(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_TEXT {
         return text.into();
     }
     format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT - '…'.len_utf8())]).into()
+}
+
+/// Gives a span an error with this `error.type`, and with a message that is cut to the limit.
+pub fn record_error(span: &Span, kind: &'static str, message: &dyn fmt::Display) {
+    if !span.is_disabled() {
+        Failure::new(kind, message).record(span);
+    }
 }
 
 /// The error of a span.

@@ -1,6 +1,6 @@
-//! The traces in which the terms of a lease were acquired, for span links.
+//! The traces in which the terms of a lease were acquired and lost, for span links.
 
-use leasehold_core::{Fence, LeaseName, Predecessor, TraceContext, sync::lock};
+use leasehold_core::{Fence, LeaseName, Moment, Predecessor, TraceContext, sync::lock};
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex},
@@ -13,7 +13,18 @@ pub(crate) const REMEMBERED: usize = 1 << 14;
 /// The traces of the latest terms of each lease, as far as this process knows them. A stale write is linked to the trace of
 /// its term. Empty without a propagator.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Origins(Arc<Mutex<HashMap<LeaseName, RecentTerms>>>);
+pub(crate) struct Origins {
+    terms: Arc<Mutex<HashMap<LeaseName, RecentTerms>>>,
+    losses: Arc<Mutex<HashMap<LeaseName, Loss>>>,
+}
+
+/// An elected term that this node has lost.
+#[derive(Debug, Clone)]
+pub(crate) struct Loss {
+    pub(crate) fence: Fence,
+    pub(crate) at: Moment,
+    pub(crate) trace: TraceContext,
+}
 
 type RecentTerms = VecDeque<(Fence, TraceContext)>;
 
@@ -25,7 +36,7 @@ impl Origins {
         if trace.traceparent().is_none() {
             return;
         }
-        let mut origins = lock(&self.0);
+        let mut origins = lock(&self.terms);
         if origins.len() >= REMEMBERED && !origins.contains_key(name) {
             origins.clear();
         }
@@ -45,8 +56,24 @@ impl Origins {
         }
     }
 
+    pub(crate) fn remember_loss(&self, name: &LeaseName, loss: Loss) {
+        let mut losses = lock(&self.losses);
+        if losses.len() >= REMEMBERED {
+            losses.clear();
+        }
+        losses.insert(name.clone(), loss);
+    }
+
+    pub(crate) fn last_loss(&self, name: &LeaseName) -> Option<Loss> {
+        lock(&self.losses).get(name).cloned()
+    }
+
+    pub(crate) fn take_loss(&self, name: &LeaseName) -> Option<Loss> {
+        lock(&self.losses).remove(name)
+    }
+
     pub(crate) fn of(&self, name: &LeaseName, fence: Fence) -> TraceContext {
-        let origins = lock(&self.0);
+        let origins = lock(&self.terms);
         let known = origins.get(name).and_then(|terms| terms.iter().find(|(known, _)| *known == fence));
         known.map(|(_, trace)| trace.clone()).unwrap_or_default()
     }

@@ -1,6 +1,7 @@
 //! The spans of leases. `docs/telemetry.md` lists their names.
 //!
 //! No span lives as long as a term, because a killed holder could not end it. Each span covers one request, or one step of a change of leader.
+//! A span that can begin a replica's part of such a change has `leader_change` from its start, for samplers.
 
 use super::{
     failure::{Failure, WorkerEnd, truncate},
@@ -8,7 +9,8 @@ use super::{
     telemetry::TARGET,
 };
 use leasehold_core::{
-    Claim, Fence, LeaseName, Predecessor, Renew, ReplicaId, ResourceName, Stale, TraceContext,
+    AcquireRequest, Claim, Fence, Granted, LeaseName, Predecessor, Renew, ReplicaId, ResourceName, Stale,
+    StoreError, TraceContext,
     handoff::{Ask, HandoffId, Step},
     schedule::{SlotId, SlotOutcome},
 };
@@ -48,6 +50,9 @@ pub trait Propagator: Send + Sync + fmt::Debug + 'static {
     fn end(&self, span: &Span) {
         let _ = span;
     }
+    /// The span of a request for a lease has no context, so no exporter gets it.
+    #[doc(hidden)]
+    fn on_span_missing(&self) {}
 }
 
 /// A span that ends when this is dropped. Without it, a loop of messages that began in the span would keep it open.
@@ -118,7 +123,14 @@ pub(crate) fn record_cancelled(span: &Span, message: &str) {
 /// For `parent:` of a span that gets the parent `sent`. A span keeps its local parent open, so it has one only in place of that.
 #[must_use]
 pub fn local_parent(sent: &TraceContext) -> Option<Id> {
-    sent.is_none().then(Span::current)?.id()
+    sent.is_none().then(current_span)?.id()
+}
+
+/// The span of the caller's operation. That of an actor is none, because it lasts as long as the actor.
+fn current_span() -> Span {
+    let span = Span::current();
+    let is_actor = span.metadata().is_some_and(|metadata| metadata.target().starts_with("ractor::"));
+    if is_actor { Span::none() } else { span }
 }
 
 /// Connects the spans of the user's code to a trace.
@@ -180,7 +192,7 @@ impl Traces {
 
     /// The context of the caller's span.
     pub(crate) fn here(&self) -> TraceContext {
-        self.of(&Span::current())
+        self.0.as_ref().map_or(TraceContext::NONE, |p| p.inject(&current_span()))
     }
 
     pub(crate) fn of(&self, span: &Span) -> TraceContext {
@@ -212,12 +224,47 @@ impl Traces {
         Origin { traces: self.clone(), trace, is_parent: false }
     }
 
-    pub(crate) fn acquire(&self, name: &LeaseName, replica: &ReplicaId, parent: &TraceContext) -> Span {
+    pub(crate) fn on_span_missing(&self) {
+        if let Some(propagator) = &self.0 {
+            catch_subscriber_panic(|| propagator.on_span_missing());
+        }
+    }
+
+    /// The wait of a hold. `None` without a propagator, and in a trace that is not sampled.
+    pub(crate) fn wait(
+        &self,
+        lease: &LeaseName,
+        replica: &ReplicaId,
+        is_shared: bool,
+        parent: &TraceContext,
+    ) -> Option<Span> {
+        if self.0.is_none() || parent.traceparent().is_some_and(|parent| parent.ends_with("-00")) {
+            return None;
+        }
         let span = fallible_span!(
-            "lease.acquire", lease = %name, %replica, shared = Empty,
-            outcome = Empty, fence = Empty, predecessor = Empty,
+            "lease.wait", %lease, %replica, shared = is_shared.then_some(true), outcome = Empty, holder = Empty, holder_fence = Empty,
         );
-        self.child(span, parent)
+        Some(self.child(span, parent))
+    }
+
+    /// A request of a hold.
+    pub(crate) fn acquire(&self, request: &AcquireRequest) -> Span {
+        let span = fallible_span!(
+            "lease.acquire", lease = %request.name, replica = %request.replica, shared = Empty,
+            outcome = Empty, fence = Empty, predecessor = Empty, holder = Empty, holder_fence = Empty,
+        );
+        self.child(span, &request.trace)
+    }
+
+    /// A request of an election. It has no other parent than that of the request.
+    pub(crate) fn acquire_for_election(&self, request: &AcquireRequest, link: &TraceContext) -> Span {
+        let span = fallible_span!(
+            parent: None, "lease.acquire", lease = %request.name, replica = %request.replica, leader_change = true,
+            outcome = Empty, fence = Empty, predecessor = Empty, holder = Empty, holder_fence = Empty,
+        );
+        let span = self.child(span, &request.trace);
+        self.link(&span, link);
+        span
     }
 
     /// One request with renewals. Only failed or slow renewals also have their own spans.
@@ -274,8 +321,8 @@ impl Traces {
     pub(crate) fn handoff(&self, claim: &Claim, id: HandoffId, ask: &Ask) -> PendingSpan {
         let span = fallible_span!(
             parent: local_parent(&ask.trace), "handoff", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            handoff = %id, by = &*ask.by, reason = &*truncate(&ask.reason), within_ms = integer(ask.within.as_millis()),
-            outcome = Empty, to = Empty, gap_us = Empty, warm = Empty, worker = Empty,
+            handoff = %id, by = &*truncate(&ask.by), reason = &*truncate(&ask.reason), within_ms = integer(ask.within.as_millis()),
+            leader_change = true, outcome = Empty, to = Empty, gap_us = Empty, warm = Empty, worker = Empty,
         );
         self.pending(span, &ask.trace, "the election was killed before the handoff had ended")
     }
@@ -311,7 +358,7 @@ impl Traces {
         parent: &TraceContext,
     ) -> PendingSpan {
         let span = fallible_span!(
-            parent: local_parent(parent), "handoff.warm_up", %lease, %replica, handoff = %id, outcome = Empty,
+            parent: local_parent(parent), "handoff.warm_up", %lease, %replica, handoff = %id, leader_change = true, outcome = Empty,
         );
         self.pending(span, parent, "the handoff did not wait for the end of the warm-up")
     }
@@ -324,7 +371,7 @@ impl Traces {
         parent: &TraceContext,
     ) -> PendingSpan {
         let span = fallible_span!(
-            parent: None, "handoff.assume", %lease, %replica, fence = Empty, warm = Empty, outcome = Empty,
+            parent: None, "handoff.assume", %lease, %replica, leader_change = true, fence = Empty, warm = Empty, outcome = Empty,
         );
         self.pending(span, parent, "the successor gave the takeover up")
     }
@@ -337,7 +384,8 @@ impl Traces {
         acquired_in: &TraceContext,
     ) -> PendingSpan {
         let span = fallible_span!(
-            parent: None, "term.start", lease = %claim.name, replica = %claim.replica, fence = Empty, warm = Empty, outcome = Empty,
+            parent: None, "term.start", lease = %claim.name, replica = %claim.replica, leader_change = true,
+            fence = Empty, warm = Empty, outcome = Empty,
         );
         let parent = match predecessor {
             Predecessor::Released(ended) | Predecessor::HandedOff(ended) if !ended.trace.is_none() => {
@@ -360,7 +408,7 @@ impl Traces {
     ) -> TraceContext {
         let span = fallible_span!(
             parent: None, "term.end", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            reason = &*truncate(reason), worker = Empty,
+            reason = &*truncate(reason), leader_change = true, worker = Empty,
         );
         let span = self.child(span, parent);
         self.link(&span, acquired_in);
@@ -369,43 +417,46 @@ impl Traces {
     }
 
     /// A new leader reports a term that was not released, because its holder may never do that.
-    pub(crate) fn record_takeover(
-        &self,
-        claim: &Claim,
-        predecessor: &Predecessor,
-        ttl: Duration,
-        acquired_in: &TraceContext,
-    ) {
-        let (Predecessor::Expired(ended) | Predecessor::Crashed(ended) | Predecessor::Forced { ended, .. }) =
-            predecessor
-        else {
-            return;
+    pub(crate) fn takeover(&self, takeover: &Takeover<'_>) {
+        let Granted { claim, predecessor, .. } = takeover.granted;
+        let had_trouble = takeover.store_error.is_some() || takeover.lost_in.is_some();
+        let (from, cause) = match (predecessor.ended(), takeover.last_holder) {
+            (Some(ended), _) if !predecessor.has_stopped() => {
+                (&ended.replica, predecessor.end_reason().as_str())
+            }
+            (None, Some(holder)) if had_trouble => (holder, "vanished"),
+            _ => return,
         };
-        let from = &ended.replica;
-        let cause = predecessor.end_reason().as_str();
         let span = fallible_span!(
             parent: None, "lease.takeover", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            %from, cause, by = Empty, reason = Empty, ttl_ms = Empty,
+            %from, cause, leader_change = true, by = Empty, reason = Empty, ttl_ms = Empty,
+            unseen_ms = takeover.unseen_for.map(|time| integer(time.as_millis())),
+            store_error = takeover.store_error.map(|error| error.kind().as_str()),
         );
-        let span = self.child(span, acquired_in);
-        match predecessor {
-            Predecessor::Forced { by, reason, .. } => {
-                span.record("by", by.as_str()).record("reason", &*truncate(reason));
-            }
-            Predecessor::Crashed(_) => {
-                Failure::new(cause, format_args!("the process of {from} ended while it held the lease"))
-                    .record(&span);
-            }
-            _ => {
-                span.record("ttl_ms", integer(ttl.as_millis()));
-                let message = format!(
-                    "{from} did not renew the lease for a whole ttl: it has died, stalled, or lost the store"
-                );
-                Failure::new(cause, message).record(&span);
-            }
+        let span = self.child(span, takeover.acquired_in);
+        for other in predecessor.ended().map(|ended| &ended.trace).into_iter().chain(takeover.lost_in) {
+            self.link(&span, other);
         }
         let _entered = span.enter();
+        let message = match predecessor {
+            Predecessor::Forced { by, reason, .. } => {
+                span.record("by", by.as_str()).record("reason", &*truncate(reason));
+                return;
+            }
+            Predecessor::Crashed(_) => format!("the process of {from} ended while it held the lease"),
+            Predecessor::None => format!("the store has no record of the term of {from}"),
+            _ => {
+                span.record("ttl_ms", integer(takeover.ttl.as_millis()));
+                let guess = if had_trouble { "" } else { ": it has died, stalled, or lost the store" };
+                format!("{from} did not renew the lease for a whole ttl{guess}")
+            }
+        };
+        let with_outage =
+            takeover.store_error.map(|error| format!("{message}; meanwhile, the store has failed: {error}"));
+        Failure::new(cause, with_outage.unwrap_or(message)).record(&span);
     }
+
+    pub(crate) fn record_takeover(&self, _: &Claim, _: &Predecessor, _: Duration, _: &TraceContext) {}
 
     /// One attempt to run a slot. It has no parent, because the schedule starts it, and is linked to the acquire of its
     /// lease.
@@ -423,9 +474,12 @@ impl Traces {
         self.link(&span, acquired_in);
         let outcome = job.instrument(span.clone()).await;
         span.record("outcome", outcome.as_str());
-        if outcome != SlotOutcome::Done {
-            Failure::new(outcome.as_str(), "").record(&span);
-        }
+        let message = match &outcome {
+            SlotOutcome::Done => return outcome,
+            SlotOutcome::Failed(why) if !why.is_empty() => why,
+            _ => "the job did not finish",
+        };
+        Failure::new(outcome.as_str(), message).record(&span);
         outcome
     }
 
@@ -446,6 +500,20 @@ impl Traces {
         Failure::new(cause, message).record(&span);
         span.in_scope(|| self.of(&span))
     }
+}
+
+/// What a new leader knows of the time before its grant.
+pub(crate) struct Takeover<'a> {
+    pub(crate) granted: &'a Granted,
+    pub(crate) ttl: Duration,
+    pub(crate) acquired_in: &'a TraceContext,
+    pub(crate) last_holder: Option<&'a ReplicaId>,
+    /// The time since it last saw a leader.
+    pub(crate) unseen_for: Option<Duration>,
+    /// Its last error in that time.
+    pub(crate) store_error: Option<&'a StoreError>,
+    /// Set if it has itself lost the previous term.
+    pub(crate) lost_in: Option<&'a TraceContext>,
 }
 
 /// The fields of a slot's span.

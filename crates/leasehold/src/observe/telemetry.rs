@@ -3,7 +3,7 @@
 pub(crate) use super::spans::{
     Origin, OwnedSpan, PendingSpan, Propagator, Traces, integer, record_cancelled,
 };
-use super::{incidents::Incidents, subscriber::catch_subscriber_panic};
+use super::{failure::truncate, incidents::Incidents, subscriber::catch_subscriber_panic};
 use crate::log_or_count;
 use leasehold_core::{
     Claim, LeaseName, Message, Release, ReplicaId, Retry, Scope, StoreError, Timing,
@@ -104,7 +104,7 @@ pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: std::time::Durati
 }
 
 pub(crate) fn actor_not_started(why: &str) {
-    warn!(why, "an actor of a term did not start; start it with `spawn_child` to be told");
+    warn!(why = &*truncate(why), "an actor of a term did not start; start it with `spawn_child` to be told");
 }
 
 pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt::Display) {

@@ -10,6 +10,7 @@ use std::{
     fmt,
     sync::{Arc, Mutex, MutexGuard},
 };
+use tokio::time::Instant;
 use tracing::{
     Dispatch, Level, Metadata,
     field::{Field, Visit},
@@ -34,6 +35,9 @@ pub(super) struct Span {
     pub(super) name: &'static str,
     /// The index of the root of its trace.
     pub(super) trace: usize,
+    pub(super) parent: Option<usize>,
+    pub(super) links: Vec<usize>,
+    pub(super) began: Instant,
     pub(super) state: State,
     pub(super) fields: BTreeMap<&'static str, String>,
 }
@@ -126,9 +130,17 @@ impl Layer<Registry> for Recorder {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, Registry>) {
         let parent = context.span(id).unwrap().parent().map(|parent| parent.id().into_u64());
         let Recording { spans, indexes, .. } = &mut *self.lock();
-        let trace = parent.map_or(spans.len(), |parent| spans[indexes[&parent]].trace);
-        let mut span =
-            Span { name: attributes.metadata().name(), trace, state: State::Open, fields: BTreeMap::new() };
+        let parent = parent.map(|parent| indexes[&parent]);
+        let trace = parent.map_or(spans.len(), |parent| spans[parent].trace);
+        let mut span = Span {
+            name: attributes.metadata().name(),
+            trace,
+            parent,
+            links: Vec::new(),
+            began: Instant::now(),
+            state: State::Open,
+            fields: BTreeMap::new(),
+        };
         attributes.record(&mut span);
         indexes.insert(id.into_u64(), spans.len());
         spans.push(span);
@@ -155,17 +167,27 @@ impl Propagator for Recorder {
     }
 
     fn adopt(&self, span: &tracing::Span, parent: &TraceContext) {
-        let trace: usize = parent.traceparent().unwrap().split('-').nth(1).unwrap().parse().unwrap();
-        if let Some(id) = span.id() {
-            self.lock().open_span(&id).unwrap().trace = trace - 1;
-        }
+        let Some(id) = span.id() else { return };
+        let mut recording = self.lock();
+        let trace = recording.spans[index_of(parent)].trace;
+        let span = recording.open_span(&id).unwrap();
+        span.trace = trace;
+        span.parent = Some(index_of(parent));
     }
 
-    fn link(&self, _: &tracing::Span, _: &TraceContext) {}
+    fn link(&self, span: &tracing::Span, other: &TraceContext) {
+        if let Some(id) = span.id() {
+            self.lock().open_span(&id).unwrap().links.push(index_of(other));
+        }
+    }
 
     fn end(&self, span: &tracing::Span) {
         if let Some(id) = span.id() {
             self.lock().end(&id);
         }
     }
+}
+
+fn index_of(context: &TraceContext) -> usize {
+    context.traceparent().unwrap().split('-').nth(2).unwrap().parse::<usize>().unwrap() - 1
 }

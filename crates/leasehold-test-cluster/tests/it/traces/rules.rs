@@ -46,7 +46,7 @@ fn check_span(span: &Span) {
     require(span.error().is_none() == span.get("error.type").is_empty(), "status and type disagree");
     require(span.error() != Some(""), "an error has no message");
     require(span.get("error.type") != "_OTHER", "an error has no type of its own");
-    if span.name.starts_with("handoff") || span.name == "term.start" {
+    if span.name.starts_with("handoff") || ["term.start", "lease.wait"].contains(&span.name) {
         require(!span.get("outcome").is_empty(), "there is no outcome");
     }
     if span.name == "handoff" || span.name == "term.end" {
@@ -54,6 +54,7 @@ fn check_span(span: &Span) {
     }
     match span.get("outcome") {
         "warm" | "ready" | "started" | "released" => require(span.error().is_none(), "a success is an error"),
+        "cancelled" if span.name == "lease.wait" => {}
         "not-started" | "cancelled" | "silent" => require(span.error().is_some(), "a failure is no error"),
         "unfit" => {
             let is_told = |why: &str| why.starts_with(WARM_UP_ERROR) || why.contains("too long");

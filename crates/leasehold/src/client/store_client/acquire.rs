@@ -18,6 +18,8 @@ const SLOW_GRANT: Duration = Duration::from_secs(3);
 pub(crate) enum AcquireMode {
     #[default]
     Plain,
+    /// Like `Plain`, by an election. Its span has this link.
+    Candidate { link: TraceContext },
     /// By a caller that has not read the roster, and so may only begin the first term of the lease.
     IfNew,
     /// By one of several holders.
@@ -36,6 +38,7 @@ impl AcquireMode {
     /// Leaves the mode of a repetition. That must not overtake waiters either, but a release is sent only once.
     pub(crate) fn take_for_request(&mut self) -> Self {
         match self {
+            Self::Candidate { link } => Self::Candidate { link: link.clone() },
             Self::IfNew => Self::IfNew,
             Self::Shared(mode) => Self::Shared(*mode),
             Self::Plain | Self::After(..) => std::mem::take(self),
@@ -59,15 +62,20 @@ pub(super) async fn run(
     within: Duration,
     done: impl FnOnce(Option<Acquired>),
 ) {
-    let span = shared.traces.acquire(&request.name, &request.replica, &request.trace);
+    let span = match &mode {
+        AcquireMode::Candidate { link } => shared.traces.acquire_for_election(&request, link),
+        _ => shared.traces.acquire(&request),
+    };
     let own = shared.traces.of(&span);
-    if own.traceparent().is_some() {
+    if own.is_none() {
+        shared.traces.on_span_missing();
+    } else {
         // The record stores the acquire's own context, so that a successor can link to it.
         request.trace = own;
     }
     let task = AcquireTask { shared, request, within, span };
     match mode {
-        AcquireMode::Plain => done(task.send(false).await),
+        AcquireMode::Plain | AcquireMode::Candidate { .. } => done(task.send(false).await),
         AcquireMode::IfNew => done(task.send(true).await),
         AcquireMode::Shared(mode) => done(Some(task.share(mode).await)),
         AcquireMode::After(release, reported) => Box::pin(task.send_after(*release, reported, done)).await,
@@ -143,6 +151,9 @@ impl AcquireTask<'_> {
         span.record("outcome", outcome);
         if let Acquire::Refused(error) | Acquire::Unknown(error) = &answer {
             Failure::of_store(error).record(&span);
+        }
+        if let Acquire::Held(held) = &answer {
+            span.record("holder", held.by.as_str()).record("holder_fence", held.fence.get().cast_signed());
         }
         if let Acquire::Granted(granted) = &answer {
             span.record("fence", granted.claim.fence.get().cast_signed());

@@ -1,0 +1,80 @@
+//! The trace that a request of an election belongs to. A campaign may last for months, and no trace may last with it.
+
+use crate::{
+    client::store_client::AcquireMode,
+    context::Context,
+    observe::{
+        sightings::{Sighting, Sightings},
+        spans::Takeover,
+    },
+};
+use leasehold_core::{Acquire, Granted, LeaseName, LeaseState, Moment, TraceContext, campaign::Event};
+use std::time::Duration;
+
+pub(super) struct CampaignTrace {
+    begun_in: TraceContext,
+    /// Whether the lease was found held, which ends the operation that has begun the campaign.
+    is_standby: bool,
+    /// The trace of the release that has left the lease vacant.
+    released_in: TraceContext,
+    sightings: Sightings,
+}
+
+impl CampaignTrace {
+    pub(super) fn new(ctx: &Context, name: &LeaseName, begun_in: TraceContext) -> Self {
+        let last_held = ctx.origins.last_loss(name).map(|loss| Sighting {
+            at: loss.at,
+            holder: ctx.replica.clone(),
+            fence: loss.fence,
+        });
+        let sightings = Sightings { last_held, outage: None };
+        Self { begun_in, is_standby: false, released_in: TraceContext::NONE, sightings }
+    }
+
+    pub(super) fn on(&mut self, now: Moment, event: &Event) {
+        self.sightings.on(now, event);
+        match event {
+            Event::Answered { answer: Acquire::Held(_), .. } => {
+                self.is_standby = true;
+                self.released_in = TraceContext::NONE;
+            }
+            Event::Observed(record) => {
+                let is_released = record.state == LeaseState::Vacant && record.predecessor.has_stopped();
+                self.released_in = match record.predecessor.ended() {
+                    Some(ended) if is_released => ended.trace.clone(),
+                    _ => TraceContext::NONE,
+                };
+            }
+            _ => {}
+        }
+    }
+
+    /// The parent of the next request. `asked_in` is the beginning of the campaign, or a handoff to this replica.
+    pub(super) fn parent(&self, asked_in: &TraceContext) -> TraceContext {
+        let is_over = self.is_standby && *asked_in == self.begun_in;
+        if is_over || asked_in.is_none() { self.released_in.clone() } else { asked_in.clone() }
+    }
+
+    pub(super) fn mode(&self) -> AcquireMode {
+        AcquireMode::Candidate {
+            link: if self.is_standby { self.begun_in.clone() } else { TraceContext::NONE },
+        }
+    }
+
+    pub(super) fn on_won(&self, ctx: &Context, granted: &Granted, ttl: Duration, acquired_in: &TraceContext) {
+        let last_held = self.sightings.last_held.as_ref();
+        let ended = granted.predecessor.fence().or(last_held.map(|held| held.fence));
+        let own_loss = ctx.origins.take_loss(&granted.claim.name).filter(|loss| Some(loss.fence) == ended);
+        // The store shows a lease as held for a while after its holder has given it up.
+        let seen_at = own_loss.as_ref().map(|loss| loss.at).or(last_held.map(|held| held.at));
+        ctx.traces.takeover(&Takeover {
+            granted,
+            ttl,
+            acquired_in,
+            last_holder: last_held.map(|held| &held.holder),
+            unseen_for: seen_at.map(|at| ctx.now().since(at)),
+            store_error: self.sightings.outage.as_ref().map(|outage| &outage.last_error),
+            lost_in: own_loss.as_ref().map(|loss| &loss.trace),
+        });
+    }
+}

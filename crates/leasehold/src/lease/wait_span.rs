@@ -1,0 +1,94 @@
+//! The span of a wait in a queue: how it has ended, and who was in the way.
+
+use super::request::Abandoned;
+use crate::{
+    acquisition::Win,
+    context::Context,
+    observe::{failure::Failure, spans::integer, subscriber::catch_subscriber_panic},
+    queue::{Access, LeaseChoice},
+};
+use leasehold_core::{
+    Fence, ReplicaId, TraceContext,
+    campaign::{Defeat, Obstacle},
+};
+use tracing::Span;
+
+pub(super) struct WaitSpan {
+    span: Span,
+    outcome: &'static str,
+    /// The last term that is known to have been in the way.
+    holder: Option<(ReplicaId, Fence)>,
+}
+
+impl WaitSpan {
+    /// Makes itself the parent in `trace`. `None` for a hold that nobody traces.
+    pub(super) fn begin(
+        ctx: &Context,
+        wanted: &LeaseChoice,
+        access: Access,
+        trace: &mut TraceContext,
+    ) -> Option<Box<Self>> {
+        let span = ctx.traces.wait(&wanted.name, &ctx.replica, access.is_shared(), trace)?;
+        let own = ctx.traces.of(&span);
+        if own.is_none() {
+            return None;
+        }
+        *trace = own;
+        Some(Box::new(Self { span, outcome: "cancelled", holder: None }))
+    }
+
+    pub(super) fn on_obstacle(&mut self, obstacle: Option<&Obstacle>) {
+        if let Some(Obstacle::Held(held)) = obstacle {
+            self.on_holder(&held.by, held.fence);
+        }
+    }
+
+    pub(super) fn on_holder(&mut self, holder: &ReplicaId, fence: Fence) {
+        self.holder = Some((holder.clone(), fence));
+    }
+
+    pub(super) fn on_granted(&mut self, ctx: &Context, win: &Win) {
+        self.outcome = "granted";
+        // A queue may remember an obstacle from before this caller came, or one of another place.
+        if let Some((_, fence)) = self.holder.take()
+            && let Some(ended) = win.claim.predecessor.ended()
+            && ended.fence == fence
+        {
+            self.on_holder(&ended.replica, fence);
+            ctx.traces.link(&self.span, &ended.trace);
+        }
+    }
+
+    /// A lease that is held is no error, but trouble with the store is one.
+    pub(super) fn on_abandoned(&mut self, ctx: &Context, wanted: &LeaseChoice, abandoned: &Abandoned) {
+        match abandoned {
+            Abandoned::Stopped => {}
+            Abandoned::Defeat(
+                Defeat::Store(error) | Defeat::TimedOut { last: Some(Obstacle::Store(error)) },
+            ) => {
+                self.outcome = "failed";
+                Failure::of_store(error).record(&self.span);
+            }
+            Abandoned::Defeat(defeat) => {
+                self.outcome = "timed-out";
+                if let Defeat::TimedOut { last } = defeat {
+                    self.on_obstacle(last.as_ref());
+                }
+            }
+        }
+        if let Some((_, fence)) = &self.holder {
+            ctx.traces.link(&self.span, &ctx.origins.of(&wanted.name, *fence));
+        }
+    }
+}
+
+impl Drop for WaitSpan {
+    fn drop(&mut self) {
+        catch_subscriber_panic(|| {
+            self.span.record("outcome", self.outcome);
+            if let Some((holder, fence)) = &self.holder {
+                self.span.record("holder", holder.as_str()).record("holder_fence", integer(fence.get()));
+            }
+        });
+    }
+}
