@@ -8,6 +8,7 @@ use leasehold::store::{
     driver::address::{Tls, decode},
     name::masked,
 };
+use opentelemetry_sdk::trace::Sampler;
 use std::{
     collections::HashMap,
     fmt,
@@ -132,6 +133,57 @@ impl Environment {
         let exporters = self.choices("OTEL_METRICS_EXPORTER", &["otlp", "prometheus", "none"], ignored);
         let prometheus = exporters.contains(&"prometheus").then(|| self.prometheus()).transpose()?;
         Ok((exporters.is_empty() || exporters.contains(&"otlp"), prometheus))
+    }
+
+    /// The sampler that the variables choose. The SDK would ignore a mistake in them without a word.
+    pub(crate) fn sampler(&self, ignored: &mut IgnoredValues) -> Sampler {
+        const KNOWN: [&str; 6] = [
+            "always_on",
+            "always_off",
+            "traceidratio",
+            "parentbased_always_on",
+            "parentbased_always_off",
+            "parentbased_traceidratio",
+        ];
+        let name = self
+            .choices("OTEL_TRACES_SAMPLER", &KNOWN, ignored)
+            .first()
+            .copied()
+            .unwrap_or("parentbased_always_on");
+        let root = match name.trim_start_matches("parentbased_") {
+            "always_off" => Sampler::AlwaysOff,
+            "traceidratio" => Sampler::TraceIdRatioBased(self.ratio(ignored)),
+            _ => Sampler::AlwaysOn,
+        };
+        if name.starts_with("parentbased_") { Sampler::ParentBased(Box::new(root)) } else { root }
+    }
+
+    fn ratio(&self, ignored: &mut IgnoredValues) -> f64 {
+        let Some(text) = self.get("OTEL_TRACES_SAMPLER_ARG") else { return 1.0 };
+        text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)).unwrap_or_else(|| {
+            ignored.push(format!(
+                "`{}` in OTEL_TRACES_SAMPLER_ARG is ignored; it must be a number from 0 to 1",
+                masked(&text)
+            ));
+            1.0
+        })
+    }
+
+    pub(crate) fn keeps_leader_changes(&self, ignored: &mut IgnoredValues) -> bool {
+        let chosen = self.choices("LEASEHOLD_KEEP_LEADER_CHANGES", &["true", "false", "1", "0"], ignored);
+        matches!(chosen.first(), Some(&("true" | "1")))
+    }
+
+    /// We compile no compression, but another crate of the build may.
+    pub(crate) fn check_compression(&self, signal: Signal, ignored: &mut IgnoredValues) {
+        if let Some((name, value)) = self.first(variables!(signal, "COMPRESSION"))
+            && !value.eq_ignore_ascii_case("none")
+        {
+            ignored.push(format!(
+                "`{}` in {name} is ignored, unless this build has added that feature to opentelemetry-otlp",
+                masked(&value)
+            ));
+        }
     }
 
     /// Whether a variable names the collector of a signal.

@@ -43,7 +43,7 @@ macro_rules! exporter {
                 .with_endpoint(endpoint)
                 .with_timeout(*timeout)
                 .with_headers(headers.clone())
-                .with_http_client(http::client(config, *timeout, $on))
+                .with_http_client(http::client($signal, config, *timeout, $on))
                 .build(),
         };
         built.map_err(|error| build_error($signal, &error))

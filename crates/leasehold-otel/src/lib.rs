@@ -22,6 +22,10 @@
 //!
 //! [`Telemetry::run`] shuts both down for you, also on SIGTERM and after a panic.
 //!
+//! # With providers of your own
+//! A service that has opentelemetry 0.33 and tracing-opentelemetry 0.34 keeps its exporters. It calls [`Setup::external_traces`] and
+//! [`Setup::external_metrics`], wraps its span processor in a [`Processor`], and its sampler in [`KeepLeaderChanges`].
+//!
 //! # Collectors cannot affect leases
 //! Spans and metrics are passed to this crate's threads through bounded queues, which drop what does not fit. A collector that
 //! is dead, refuses, or does not answer only loses data, and delays the end by at most the time that was given to
@@ -34,6 +38,7 @@
 //!   at collection. `labels`: limits the number of names.
 //! * `install`: a subscriber with both layers and a log (feature `install`, on by default).
 //! * `propagator`: traces across processes. `layer`: spans for the exporter, refusals for a counter.
+//! * `sampler`, `processor`: the parts for a provider of traces, ours or yours.
 //! * `page`: the HTTP endpoint for Prometheus. `exporters`: OTLP over gRPC and HTTP. `flush`: the final flush.
 //! * [`opentelemetry`], [`opentelemetry_sdk`]: re-exported, so that your own spans and metrics use the same versions.
 
@@ -53,7 +58,9 @@ mod layer;
 mod meter;
 mod page;
 mod positions;
+mod processor;
 mod propagator;
+mod sampler;
 mod schedules;
 mod setup;
 mod shared_holds;
@@ -62,6 +69,8 @@ mod telemetry;
 pub use error::{InstallError, SetupError, Undelivered};
 pub use opentelemetry;
 pub use opentelemetry_sdk;
+pub use processor::Processor;
 pub use propagator::{context_of, trace_of};
+pub use sampler::KeepLeaderChanges;
 pub use setup::{Protocol, Setup};
 pub use telemetry::Telemetry;

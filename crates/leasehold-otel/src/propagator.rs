@@ -3,16 +3,12 @@
 use leasehold::{observe::Propagator, store::TraceContext};
 use opentelemetry::{
     Context, SpanId, TraceFlags, TraceId,
-    trace::{Span as _, SpanContext, TraceContextExt, TraceState},
-};
-use opentelemetry_sdk::{
-    Resource,
-    error::OTelSdkResult,
-    trace::{Span as SdkSpan, SpanData, SpanProcessor},
+    trace::{SpanContext, TraceContextExt, TraceState},
 };
 use std::{
+    io::{self, Write},
     panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
+    sync::atomic::{AtomicBool, Ordering},
 };
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -43,8 +39,14 @@ pub fn trace_of(context: &SpanContext) -> TraceContext {
 
 /// The propagator for nodes. A span that is disabled, closed, or unknown to the exporter has no context. Neither that nor
 /// a panic in the exporter may cost a lease.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct W3c;
+#[derive(Debug)]
+pub(crate) struct W3c {
+    /// Whether a missing span is still to be reported.
+    pub(crate) warns: AtomicBool,
+}
+
+const SPANS_MISSING: &str = "the spans of leasehold are not exported: a filter must let `leasehold=info` reach the layer of \
+                             OpenTelemetry, which must be `Telemetry::layer` or that of tracing-opentelemetry 0.34";
 
 impl Propagator for W3c {
     fn inject(&self, span: &Span) -> TraceContext {
@@ -72,6 +74,18 @@ impl Propagator for W3c {
         run();
     }
 
+    fn on_span_missing(&self) {
+        if !self.warns.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        if tracing::event_enabled!(tracing::Level::WARN) {
+            tracing::warn!("{SPANS_MISSING}");
+        } else {
+            // The same filter would hide the warning.
+            let _ = writeln!(io::stderr(), "warning: {SPANS_MISSING}");
+        }
+    }
+
     fn end(&self, span: &Span) {
         drop(catch_unwind(AssertUnwindSafe(|| span.context().span().end())));
     }
@@ -81,37 +95,8 @@ impl Propagator for W3c {
     }
 }
 
-/// A value of a context, for [`Linking`].
-struct LinkTo(TraceContext);
-
-/// Adds the links of [`Propagator::linked_to`]. It wraps the exporting processor, because a second one would copy each span.
-#[derive(Debug)]
-pub(crate) struct Linking<P>(pub(crate) P);
-
-impl<P: SpanProcessor> SpanProcessor for Linking<P> {
-    fn on_start(&self, span: &mut SdkSpan, parent: &Context) {
-        if let Some(LinkTo(other)) = parent.get().filter(|_| !parent.has_active_span()) {
-            span.add_link(context_of(other), Vec::new());
-        }
-        self.0.on_start(span, parent);
-    }
-
-    fn on_end(&self, span: SpanData) {
-        self.0.on_end(span);
-    }
-
-    fn force_flush(&self) -> OTelSdkResult {
-        self.0.force_flush()
-    }
-
-    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
-        self.0.shutdown_with_timeout(timeout)
-    }
-
-    fn set_resource(&mut self, resource: &Resource) {
-        self.0.set_resource(resource);
-    }
-}
+/// A value of a context, for the [`Processor`](crate::Processor).
+pub(crate) struct LinkTo(pub(crate) TraceContext);
 
 #[cfg(test)]
 mod tests {

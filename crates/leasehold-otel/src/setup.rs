@@ -2,6 +2,7 @@
 
 use crate::{
     Telemetry,
+    catalogue::SCOPE,
     environment::{Environment, IgnoredValues, Route, Signal},
     error::SetupError,
 };
@@ -9,7 +10,10 @@ use leasehold::{
     ReplicaId,
     store::{BootClock, Clock},
 };
-use opentelemetry::KeyValue;
+use opentelemetry::{
+    KeyValue,
+    metrics::{Meter, MeterProvider},
+};
 use opentelemetry_sdk::{Resource, resource::TelemetryResourceDetector, trace::ShouldSample};
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tracing::level_filters::LevelFilter;
@@ -41,6 +45,9 @@ pub struct Setup {
     pub(crate) names: usize,
     pub(crate) level: LevelFilter,
     pub(crate) sampler: Option<Box<dyn ShouldSample>>,
+    pub(crate) keeps_leader_changes: bool,
+    pub(crate) has_external_traces: bool,
+    pub(crate) external_meter: Option<Meter>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
     pub(crate) ignored: IgnoredValues,
@@ -62,6 +69,9 @@ impl Setup {
             names: 200,
             level: LevelFilter::INFO,
             sampler: None,
+            keeps_leader_changes: false,
+            has_external_traces: false,
+            external_meter: None,
             clock: Arc::new(BootClock),
             ready: Box::new(|| true),
             ignored: IgnoredValues::new(),
@@ -156,6 +166,30 @@ impl Setup {
     /// origin applies.
     pub fn sampler(mut self, sampler: impl ShouldSample + 'static) -> Self {
         self.sampler = Some(Box::new(sampler));
+        self
+    }
+
+    /// Wraps the sampler in [`KeepLeaderChanges`](crate::KeepLeaderChanges), as `LEASEHOLD_KEEP_LEADER_CHANGES=true` does. Default:
+    /// changes of leader are sampled like all traces.
+    pub const fn keep_leader_changes(mut self) -> Self {
+        self.keeps_leader_changes = true;
+        self
+    }
+
+    /// Leaves the export of spans to the layer of tracing-opentelemetry 0.34 in your own subscriber. Nodes then only join their
+    /// traces across processes, and the collector, the level and the sampler of this setup do not apply to spans.
+    ///
+    /// Give that layer a filter with `leasehold=info,ractor=off`, and its provider a [`Processor`](crate::Processor). Shut the provider
+    /// down after the node.
+    pub const fn external_traces(mut self) -> Self {
+        self.has_external_traces = true;
+        self
+    }
+
+    /// Records all metrics with your provider, and exports none itself. [`prometheus`](Self::prometheus) then serves the probes,
+    /// and an empty `/metrics`. Shut the provider down after the node.
+    pub fn external_metrics(mut self, provider: &(impl MeterProvider + ?Sized)) -> Self {
+        self.external_meter = Some(provider.meter(SCOPE));
         self
     }
 

@@ -3,14 +3,16 @@
 use crate::{
     Setup,
     catalogue::SCOPE,
-    environment::{IgnoredValues, Route, Signal},
+    environment::{Environment, IgnoredValues, Route, Signal},
     error::{SetupError, Undelivered},
     exporters::{self, Delivery, TrackedExporter},
     flush::{Engine, Flush},
     layer,
     meter::Meter,
     page::{self, Page},
-    propagator::{Linking, W3c},
+    processor::Processor,
+    propagator::W3c,
+    sampler::KeepLeaderChanges,
 };
 use futures_util::FutureExt;
 use leasehold::{Node, NodeBuilder, shutdown::Signals};
@@ -24,7 +26,7 @@ use std::{
     net::SocketAddr,
     panic::{AssertUnwindSafe, resume_unwind},
     sync::{
-        Arc, Once,
+        Arc, Once, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -41,6 +43,8 @@ use tracing_subscriber::{Layer, registry::LookupSpan};
 /// The time limit of a flush without an explicit one.
 const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 
+type ReadyCheck = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// Exports traces and metrics until it ends, and then flushes them.
 ///
 /// End it with [`shutdown`](Self::shutdown) after the node's shutdown: leases first, telemetry second. [`run`](Self::run) does
@@ -48,12 +52,16 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 #[must_use = "telemetry ends when this is dropped"]
 pub struct Telemetry {
     tracer: Option<SdkTracer>,
+    propagator: Option<Arc<W3c>>,
     meter: Option<Arc<Meter>>,
     level: LevelFilter,
     address: Option<SocketAddr>,
     flush: Flush,
     ignored: IgnoredValues,
+    /// Ignored values that lose no data. The program reports them only as a daemon.
+    harmless: IgnoredValues,
     warned: Once,
+    replica_ready: Arc<OnceLock<ReadyCheck>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -74,17 +82,27 @@ impl Telemetry {
     pub(crate) fn start(mut setup: Setup) -> Result<Self, SetupError> {
         let mut telemetry = Self {
             tracer: None,
+            propagator: None,
             meter: None,
             level: setup.level,
             address: None,
             flush: Flush::default(),
             ignored: std::mem::take(&mut setup.ignored),
+            harmless: IgnoredValues::new(),
             warned: Once::new(),
+            replica_ready: Arc::default(),
             is_stopping: watch::Sender::new(false),
         };
         // Probes must still be answered.
-        setup.traces &= !setup.disabled;
-        setup.metrics &= !setup.disabled;
+        setup.traces &= !setup.disabled && !setup.has_external_traces;
+        setup.metrics &= !setup.disabled && setup.external_meter.is_none();
+        if setup.traces || setup.has_external_traces {
+            let expects_spans = !setup.disabled && setup.level >= LevelFilter::INFO;
+            telemetry.propagator = Some(Arc::new(W3c { warns: expects_spans.into() }));
+        }
+        if let Some(meter) = &setup.external_meter {
+            telemetry.meter = Some(Arc::new(Meter::new(meter, setup.names, setup.clock.clone())));
+        }
         if !(setup.traces || setup.metrics || setup.prometheus.is_some()) {
             return Ok(telemetry);
         }
@@ -103,13 +121,17 @@ impl Telemetry {
             let delivery = Delivery::new(Signal::Traces);
             let batches =
                 BatchSpanProcessor::builder(TrackedExporter { exporter, delivery: delivery.clone() });
-            let mut provider = SdkTracerProvider::builder()
-                .with_resource(resource.clone())
-                .with_span_processor(Linking(batches.build()));
-            if let Some(sampler) = setup.sampler.take() {
-                provider = provider.with_sampler(sampler);
+            let environment = Environment::of_process();
+            let mut sampler =
+                setup.sampler.take().unwrap_or_else(|| environment.sampler(&mut self.harmless).into());
+            if setup.keeps_leader_changes || environment.keeps_leader_changes(&mut self.ignored) {
+                sampler = KeepLeaderChanges::new(sampler).into();
             }
-            let provider = provider.build();
+            let provider = SdkTracerProvider::builder()
+                .with_resource(resource.clone())
+                .with_span_processor(Processor::new(batches.build()))
+                .with_sampler(sampler)
+                .build();
             self.tracer = Some(provider.tracer(SCOPE));
             self.flush.traces = Some((provider, Some(delivery)));
         }
@@ -122,8 +144,11 @@ impl Telemetry {
     fn route(&mut self, setup: &mut Setup, signal: Signal) -> Result<Route, SetupError> {
         let route = setup.route(signal);
         self.ignored.append(&mut setup.ignored);
+        Environment::of_process().check_compression(signal, &mut self.harmless);
         // Both signals read the general variables.
         self.ignored.dedup();
+        self.harmless.sort();
+        self.harmless.dedup();
         route
     }
 
@@ -145,7 +170,8 @@ impl Telemetry {
             provider = provider.with_reader(reader.build());
         }
         let registry = prometheus::Registry::new();
-        if setup.prometheus.is_some() && !setup.disabled {
+        let is_exported = !setup.disabled && setup.external_meter.is_none();
+        if setup.prometheus.is_some() && is_exported {
             let reader = opentelemetry_prometheus::exporter().with_registry(registry.clone());
             let reader = reader.scope_info_enabled(false).build();
             provider = provider.with_reader(reader.map_err(|error| SetupError::Exporter {
@@ -154,15 +180,23 @@ impl Telemetry {
             })?);
         }
         let provider = provider.build();
-        let meter = Arc::new(Meter::new(&provider.meter(SCOPE), setup.names, setup.clock));
-        self.flush.metrics = (!setup.disabled).then_some((provider, delivery));
+        let meter = self
+            .meter
+            .take()
+            .unwrap_or_else(|| Arc::new(Meter::new(&provider.meter(SCOPE), setup.names, setup.clock)));
+        self.flush.metrics = is_exported.then_some((provider, delivery));
         if let Some(address) = setup.prometheus {
             let (is_stopping, is_ready) = (self.is_stopping.clone(), setup.ready);
+            let replica_ready = self.replica_ready.clone();
             let page = Page {
                 registry,
                 positions: meter.positions().clone(),
                 reload_failed: meter.reload_failed().clone(),
-                ready: Box::new(move || !*is_stopping.borrow() && is_ready()),
+                ready: Box::new(move || {
+                    !*is_stopping.borrow()
+                        && is_ready()
+                        && replica_ready.get().is_none_or(|is_ready| is_ready())
+                }),
             };
             self.address = Some(page::serve(page, address, on)?);
         }
@@ -171,12 +205,17 @@ impl Telemetry {
     }
 
     /// Exports the traces, events and measurements of a node. You can call this for any number of nodes.
+    ///
+    /// If the span of a request for a lease reaches no exporter, that is logged once as a warning. If warnings are disabled too, it is
+    /// written to standard error.
     pub fn observe(&self, mut node: NodeBuilder) -> NodeBuilder {
         // By now the process has its subscriber.
-        self.warned
-            .call_once(|| self.ignored.iter().for_each(|text| tracing::warn!(target: "leasehold", "{text}")));
-        if self.tracer.is_some() {
-            node = node.propagator(Arc::new(W3c));
+        self.warned.call_once(|| {
+            self.ignored.iter().for_each(|text| tracing::warn!(target: "leasehold", "{text}"));
+            self.harmless.iter().for_each(|text| tracing::warn!("{text}"));
+        });
+        if let Some(propagator) = &self.propagator {
+            node = node.propagator(propagator.clone());
         }
         if let Some(meter) = &self.meter {
             let (events, measurements) = (meter.clone(), meter.clone());
@@ -188,7 +227,7 @@ impl Telemetry {
     }
 
     /// A layer for your own `tracing` subscriber. It exports all spans, including yours, and counts refused writes that no node
-    /// sees.
+    /// sees. With [`Setup::external_traces`], it only counts.
     ///
     /// ractor keeps a span open for the life of each actor. These spans are not exported, but in another layer they also keep
     /// the span open in which a node was started. Give that layer the filter `ractor=off`.
@@ -204,6 +243,12 @@ impl Telemetry {
             (None, Some(refusals)) => Box::new(refusals),
             (None, None) => Box::new(tracing_subscriber::layer::Identity::new()),
         }
+    }
+
+    /// For `Replica`: a further condition of `/readyz`. The first call counts.
+    #[doc(hidden)]
+    pub fn require_ready(&self, is_ready: impl Fn() -> bool + Send + Sync + 'static) {
+        self.replica_ready.get_or_init(|| Box::new(is_ready));
     }
 
     /// For the program: shows in a metric and at `/healthz` whether its crontab could be reloaded.

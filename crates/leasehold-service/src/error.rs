@@ -124,7 +124,9 @@ pub enum Reason {
 
 impl Reason {
     /// The `error.type` in spans and metrics.
-    pub(crate) const fn kind(&self) -> &'static str {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
         match self {
             Self::NoLeader => "no-leader",
             Self::Store(_) => "store",

@@ -66,7 +66,8 @@ impl Replica {
     ///
     /// With the feature `telemetry`, it first starts that for the name `service`, as the `OTEL_*` variables say, and installs a
     /// `tracing` subscriber with a log. Traces and metrics are sent only if a variable names their collector. If your service
-    /// has a subscriber of its own, use `from_env_with_subscriber`, or no spans are exported.
+    /// has a subscriber of its own, use `from_env_with_subscriber`, or no spans are exported. If it has OpenTelemetry
+    /// too, use `from_env_with_telemetry`.
     ///
     /// # Errors
     /// If a variable is empty or invalid, or lacks another; if the store cannot be opened; or if the network cannot start.
@@ -100,6 +101,31 @@ impl Replica {
         install: impl FnOnce(&leasehold_otel::Telemetry) -> Result<(), E>,
     ) -> Result<Self, BoxError> {
         Ok(Self::from_env_with_subscriber_and(service, install, async { Ok(()) }).await?.0)
+    }
+
+    /// Like [`from_env`](Self::from_env), with telemetry that you have started, for example with
+    /// [your own providers](leasehold_otel::Setup::external_traces). It installs no subscriber. Shut your providers down after
+    /// [`run`](Self::run). This needs the feature `telemetry`.
+    ///
+    /// # Errors
+    /// Like [`from_env`](Self::from_env).
+    #[cfg(feature = "telemetry")]
+    pub async fn from_env_with_telemetry(
+        service: &str,
+        telemetry: leasehold_otel::Telemetry,
+    ) -> Result<Self, BoxError> {
+        Ok(Self::from_env_with_telemetry_and(service, telemetry, async { Ok(()) }).await?.0)
+    }
+
+    /// For `leasehold-entity`: both `from_env_with_telemetry` and `from_env_with`.
+    #[doc(hidden)]
+    #[cfg(feature = "telemetry")]
+    pub async fn from_env_with_telemetry_and<T>(
+        service: &str,
+        telemetry: leasehold_otel::Telemetry,
+        open: impl Future<Output = Result<T, BoxError>>,
+    ) -> Result<(Self, T), BoxError> {
+        Self::start(service, Startup::with_telemetry(telemetry), open).await
     }
 
     /// For `leasehold-entity`: awaits `open` while the probes answer, and before the store learns of this replica.

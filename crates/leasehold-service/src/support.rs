@@ -15,7 +15,5 @@ pub(crate) const CANCELLED: &str = "cancelled";
 pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 
 pub(crate) fn record_error(span: &tracing::Span, error: &CallError) {
-    span.record("error.type", error.reason().kind());
-    span.record("otel.status_code", "ERROR");
-    span.record("otel.status_description", tracing::field::display(error));
+    leasehold::extension::record_error(span, error.reason().kind(), error);
 }

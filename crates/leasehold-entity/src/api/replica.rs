@@ -44,6 +44,23 @@ impl Replica {
         Ok(Self { storage, service })
     }
 
+    /// Like [`from_env`](Self::from_env), with telemetry that you have started, as
+    /// [for a service](service::Replica::from_env_with_telemetry). This needs the feature `telemetry`.
+    ///
+    /// # Errors
+    /// Like [`from_env`](Self::from_env).
+    #[cfg(feature = "telemetry")]
+    pub async fn from_env_with_telemetry(
+        service: &str,
+        telemetry: service::extension::Telemetry,
+    ) -> Result<Self, BoxError> {
+        let database = database_address(service)?;
+        let open = async { Ok(Storage::connect(&database).await?) };
+        let (service, storage) =
+            service::Replica::from_env_with_telemetry_and(service, telemetry, open).await?;
+        Ok(Self { storage, service })
+    }
+
     /// A replica of parts that you have started yourself. It has no telemetry, and 20 s to stop.
     #[must_use]
     pub fn new(node: Node, network: Network, storage: Storage) -> Self {

@@ -235,7 +235,7 @@ impl<'a> Batcher<'a> {
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.commit",
             turns = turns as i64, shards = parts.len() as i64,
-            otel.kind = "client", otel.status_code = Empty, otel.status_description = Empty,
+            otel.kind = "client", otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
         let sent = Instant::now();
         let answer = self.queue.check.wait(self.database.commit(parts)).instrument(span.clone()).await;
@@ -243,7 +243,7 @@ impl<'a> Batcher<'a> {
             change.span.follows_from(&span);
         }
         if let Err(fault) = &answer {
-            span.record("otel.status_code", "ERROR").record("otel.status_description", &fault.why);
+            leasehold::extension::record_error(&span, "database", &fault.why);
         }
         // The success of an empty request is not counted, because it can succeed while all real ones fail.
         let is_counted = answer.is_err() || !changes.is_empty();

@@ -350,7 +350,7 @@ impl Driver {
         let span = tracing::info_span!(
             target: TARGET, parent: work.call().and_then(|call| call.parent.id()), "entity.turn",
             kind = &*kind.name, lease = %owner.term.name(), trigger = trigger_of(work), outcome = Empty,
-            key = kind.key_for_span(&self.lineage.key), otel.status_code = Empty, otel.status_description = Empty,
+            key = kind.key_for_span(&self.lineage.key), otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
         match work {
             Work::Row(row) if !row.is_alarm() => kind.continue_trace(span, row, row::continues_trace(row)),
@@ -388,8 +388,7 @@ impl Driver {
             Ok(_) | Err(Reason::NotReady | Reason::Database(_)) => return,
             Err(reason) => reason,
         };
-        span.record("otel.status_code", "ERROR");
-        span.record("otel.status_description", tracing::field::display(reason));
+        leasehold::extension::record_error(span, reason.kind(), reason);
         self.report(work, span, "failed", took);
     }
 

@@ -190,7 +190,7 @@ impl TaskRun {
             }
             Err(TaskError::Failed(error)) => error,
             Err(TaskError::Unreadable(error)) => {
-                span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
+                leasehold::extension::record_error(span, "unreadable", &error);
                 log_put_off(&self.keys.shard, row, &error);
                 let pause = row::unreadable_pause(row, kind.backend.database.clock().time());
                 self.commit_pause(|| row::put_off(key, row, &error, pause, AttemptId::random)).await;
@@ -199,7 +199,7 @@ impl TaskRun {
         };
         let lease = owner.term.name();
         let failures = row.failures.saturating_add(1);
-        span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
+        leasehold::extension::record_error(span, "failed", &error);
         let cause = format!("{task}: {error}");
         leasehold::log_or_count!(warn, target: TARGET, kind.instruments.incidents(), lease, cause: cause, "a task has failed, and will run again", task, error, failures);
         let failure = || match pause {
@@ -239,7 +239,7 @@ impl TaskRun {
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.task",
             kind = &*kind.name, lease = %owner.term.name(), task, key = kind.key_for_span(&self.key), outcome = Empty,
-            otel.status_code = Empty, otel.status_description = Empty,
+            otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
         kind.continue_trace(span, &self.row, self.row.failures == 0)
     }

@@ -25,6 +25,7 @@ use tracing_subscriber::prelude::*;
 
 const ROLE: &str = "telemetry::role_of_traced";
 const CHAIN: &str = "telemetry::role_of_chain";
+const OWN_PROVIDER: &str = "telemetry::role_of_own_provider";
 const OWN_SUBSCRIBER: &str = "telemetry::role_of_own_subscriber";
 
 /// In a process of its own, because it needs the global subscriber.
@@ -68,6 +69,7 @@ async fn role_of_traced() {
     let commit = spans.iter().find(|span| span.id == turn.links[0].1).unwrap();
     assert!(commit.name == "entity.commit" && commit.began <= turn.ended, "{commit:?}");
     assert_eq!(child("", "entity.turn").attributes["trigger"], "alarm");
+    assert!(spans.iter().all(|span| span.error.is_some() == span.attributes.contains_key("error.type")));
     assert!(!collector.has_seen("secret"));
     assert_eq!(entries[0].trace_id.as_ref(), Some(&turn.trace));
 
@@ -283,4 +285,36 @@ async fn role_of_own_subscriber() {
     let election = election.await.unwrap();
     eventually("it leads", async || election.leading().is_some()).await;
     let _ = replica.run(|_| async {}).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replica_uses_the_providers_of_its_service_and_leaves_them_running() {
+    let mut command = Process::role(OWN_PROVIDER);
+    command.env("LEASEHOLD_STORE", "memory:").env("LEASEHOLD_DATABASE", "memory:");
+    let mut service = Process::spawn(&mut command).unwrap();
+    assert!(service.exit(MINUTE).await.success(), "{}", service.report());
+}
+
+#[tokio::test]
+#[ignore = "a process that another test starts"]
+async fn role_of_own_provider() {
+    if !is_role(OWN_PROVIDER) {
+        return;
+    }
+    let collector = Collector::start().unwrap();
+    // It observes no node, and only stands for the service's SDK.
+    let own = Telemetry::builder("shop").otlp(collector.url()).start().unwrap();
+    tracing_subscriber::registry().with(own.layer()).init();
+    let setup = Telemetry::builder("shop").external_traces().external_metrics(own.meter_provider().unwrap());
+    let replica = Replica::from_env_with_telemetry("shop", setup.start().unwrap()).await.unwrap();
+    let election = replica.node.election("l").lead(|term| async move { _ = term.quiescing().await });
+    let election = election.await.unwrap();
+    eventually("it leads", async || election.leading().is_some()).await;
+    let _ = replica.run(|_| async {}).await.unwrap();
+    own.shutdown(MINUTE).await.unwrap();
+
+    let spans = collector.spans();
+    let trace_of = |name| &spans.iter().find(|span| span.name == name).expect(name).trace;
+    assert_eq!(trace_of("lease.release"), trace_of("handoff"));
+    assert!(collector.points().iter().any(|point| point.name == "leasehold.transitions"));
 }

@@ -1,29 +1,69 @@
 //! An HTTP client whose connections run on this crate's runtime, because the SDK calls it from threads
 //! without one.
 
+use crate::environment::Signal;
 use async_trait::async_trait;
 use hyper_rustls::HttpsConnectorBuilder;
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response, hyper::HyperClient};
+use opentelemetry_proto::tonic::collector::{
+    metrics::v1::ExportMetricsServiceResponse, trace::v1::ExportTraceServiceResponse,
+};
+use prost::Message;
 use rustls::ClientConfig;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 use tokio::runtime::Handle;
 
 #[derive(Debug)]
 struct OnRuntime {
     client: Arc<dyn HttpClient>,
     runtime: Handle,
+    signal: Signal,
+    warned: Once,
 }
 
 /// A client for `http://` and `https://`. The certificate authorities of this host are read only when they are needed.
-pub(super) fn client(tls: ClientConfig, timeout: Duration, on: &Handle) -> impl HttpClient + 'static {
+pub(super) fn client(
+    signal: Signal,
+    tls: ClientConfig,
+    timeout: Duration,
+    on: &Handle,
+) -> impl HttpClient + 'static {
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
-    OnRuntime { client: Arc::new(HyperClient::new(connector, timeout, None)), runtime: on.clone() }
+    OnRuntime {
+        client: Arc::new(HyperClient::new(connector, timeout, None)),
+        runtime: on.clone(),
+        signal,
+        warned: Once::new(),
+    }
 }
 
 #[async_trait]
 impl HttpClient for OnRuntime {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let client = self.client.clone();
-        self.runtime.spawn(async move { client.send_bytes(request).await }).await?
+        let response = self.runtime.spawn(async move { client.send_bytes(request).await }).await??;
+        if response.status().is_success()
+            && let Some(rejected @ 1..) = rejected(self.signal, response.body())
+        {
+            let signal = self.signal.name();
+            // The collector's message is left out, because it may quote a header.
+            self.warned.call_once(|| {
+                tracing::warn!(signal, rejected, "the collector rejects a part of the telemetry; see its log")
+            });
+        }
+        Ok(response)
     }
+}
+
+/// The spans or points that a successful answer rejects. The SDK does not pass that on.
+fn rejected(signal: Signal, body: &[u8]) -> Option<i64> {
+    Some(match signal {
+        Signal::Traces => ExportTraceServiceResponse::decode(body).ok()?.partial_success?.rejected_spans,
+        Signal::Metrics => {
+            ExportMetricsServiceResponse::decode(body).ok()?.partial_success?.rejected_data_points
+        }
+    })
 }

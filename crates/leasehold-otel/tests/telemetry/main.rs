@@ -4,6 +4,7 @@
 
 mod collectors;
 mod ending;
+mod external;
 mod metrics;
 mod page;
 mod rig;

@@ -3,7 +3,7 @@
 use leasehold::{Election, MemoryStore, Node, NodeBuilder, Position, store::TestWallClock};
 use leasehold_otel::{Setup, Telemetry};
 use leasehold_testkit::{
-    RuntimeClock,
+    Faults, FaultyStore, RuntimeClock,
     steps::{PATIENCE, within},
 };
 use std::{
@@ -69,6 +69,13 @@ impl Rig {
 
     pub(crate) async fn node(&self, id: &str) -> Node {
         self.builder().replica(id).start().await.unwrap()
+    }
+
+    /// A node whose own way to the store can fail.
+    pub(crate) async fn faulty_node(&self, id: &str) -> (Node, Faults) {
+        let (store, faults) = FaultyStore::new(Arc::new(self.store.clone()));
+        let node = self.telemetry.observe(Node::builder(store)).clock(self.clock.clone());
+        (node.replica(id).start().await.unwrap(), faults)
     }
 
     pub(crate) fn page(&self) -> SocketAddr {

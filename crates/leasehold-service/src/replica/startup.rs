@@ -28,11 +28,19 @@ impl Startup {
     pub(super) fn new(service: &str) -> Result<Self, BoxError> {
         Self::with_subscriber(service, |telemetry| {
             if telemetry.install().is_err() && telemetry.tracer().is_some() {
-                let remedy = "install it in `Replica::from_env_with_subscriber`";
+                let remedy = "install it in `Replica::from_env_with_subscriber`, or use `Replica::from_env_with_telemetry`";
                 tracing::warn!(target: crate::TARGET, remedy, "no spans are exported, because this process already has a `tracing` subscriber");
             }
             Ok::<_, BoxError>(())
         })
+    }
+
+    /// Uses telemetry that the service has started.
+    pub(super) fn with_telemetry(telemetry: Telemetry) -> Self {
+        let probe = Arc::<Probe>::default();
+        let probed = probe.clone();
+        telemetry.require_ready(move || probed.is_ready());
+        Self { probe, telemetry }
     }
 
     /// Starts telemetry, and lets `install` set the subscriber.

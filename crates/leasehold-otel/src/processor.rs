@@ -1,0 +1,93 @@
+//! What leasehold's spans need on their way to an exporter.
+
+use crate::{
+    propagator::{LinkTo, context_of},
+    sampler::{FORCED_ROOT, is_of_change},
+};
+use leasehold::extension::truncate;
+use opentelemetry::{
+    Context, KeyValue, SpanId, Value,
+    trace::{Event, Span as _, TraceContextExt},
+};
+use opentelemetry_sdk::{
+    Resource,
+    error::OTelSdkResult,
+    trace::{Span as SdkSpan, SpanData, SpanProcessor},
+};
+use std::{borrow::Cow, time::Duration};
+
+/// Wraps the span processor that exports, in a provider of your own.
+///
+/// * It links the traces that begin in a worker to the start of its term.
+/// * It cuts each text in leasehold's span events at 1,024 bytes. Your own events stay as they are.
+/// * With [`KeepLeaderChanges`](crate::KeepLeaderChanges), it makes a change the root of its trace if its parent was not sampled,
+///   and drops the requests that were kept for a change, but have not won the lease.
+#[derive(Debug)]
+pub struct Processor<P>(P);
+
+impl<P: SpanProcessor> Processor<P> {
+    /// `exporting` is usually a `BatchSpanProcessor`.
+    pub const fn new(exporting: P) -> Self {
+        Self(exporting)
+    }
+}
+
+impl<P: SpanProcessor> SpanProcessor for Processor<P> {
+    fn on_start(&self, span: &mut SdkSpan, parent: &Context) {
+        if let Some(LinkTo(other)) = parent.get()
+            && !parent.has_active_span()
+        {
+            span.add_link(context_of(other), Vec::new());
+        }
+        self.0.on_start(span, parent);
+    }
+
+    fn on_end(&self, mut span: SpanData) {
+        if is_of_change(span.span_context.trace_state()) && value_of(&span.attributes, FORCED_ROOT).is_some()
+        {
+            // The sampler had to decide before the store answered.
+            let is_granted =
+                value_of(&span.attributes, "outcome").is_some_and(|outcome| outcome.as_str() == "granted");
+            if span.name == "lease.acquire" && !is_granted {
+                return;
+            }
+            span.parent_span_id = SpanId::INVALID;
+            span.parent_span_is_remote = false;
+        }
+        span.events.events.iter_mut().for_each(limit_texts);
+        self.0.on_end(span);
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        self.0.force_flush()
+    }
+
+    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
+        self.0.shutdown_with_timeout(timeout)
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.0.set_resource(resource);
+    }
+}
+
+fn value_of<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a Value> {
+    attributes.iter().find(|pair| pair.key.as_str() == key).map(|pair| &pair.value)
+}
+
+/// Each log line within a span is an event, and many quote an error of the user's code.
+fn limit_texts(event: &mut Event) {
+    if !value_of(&event.attributes, "target").is_some_and(|target| target.as_str().starts_with("leasehold")) {
+        return;
+    }
+    if let Cow::Owned(cut) = truncate(&event.name) {
+        event.name = cut.into();
+    }
+    for pair in &mut event.attributes {
+        if let Value::String(text) = &pair.value
+            && let Cow::Owned(cut) = truncate(text.as_str())
+        {
+            pair.value = cut.into();
+        }
+    }
+}
