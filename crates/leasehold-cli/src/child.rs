@@ -230,6 +230,11 @@ impl Child {
         }
     }
 
+    /// The id of its process, and of its group.
+    pub(crate) fn pid(&self) -> i32 {
+        self.group.id().as_raw_nonzero().get()
+    }
+
     /// Whether nothing of its group is left.
     #[must_use]
     pub fn is_gone(&self) -> bool {

@@ -167,6 +167,7 @@ impl Duty {
                 return DutyEnd::NotStarted(error.into());
             }
         };
+        span.set_pid(child.pid());
         let kill_report = KillReport::new(term);
         // The guard needs new deadlines until the whole group is gone.
         let sending_deadlines = child.keep_trusted(move || trust.trusted_until());
@@ -185,7 +186,10 @@ impl Duty {
             never = self.report_load(term, notes.as_ref()) => match never {},
         };
         kill_report.cancel();
-        span.set_exited(ended.status);
+        span.set_exited(
+            ended.status,
+            matches!(why, Some(StopReason::Quiesce(_))) || passed == Some(Signal::TERM),
+        );
         if left_some && self.is_slot {
             tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }

@@ -110,7 +110,12 @@ fn program() -> Exit {
             observed::Observed::none()
         }
     };
-    log::start_with(common.log, findings(&parsed.cli.verb), observed.telemetry());
+    log::start_with(
+        common.log,
+        findings(&parsed.cli.verb),
+        observed.telemetry(),
+        parsed.cli.verb.is_daemon(),
+    );
     if parsed.cli.verb.holds_leases() || matches!(parsed.cli.verb, cli::Verb::Run(_)) {
         observed.warn_of_shared_port(common);
     }
@@ -130,7 +135,7 @@ fn program() -> Exit {
             return Exit::Internal;
         }
     };
-    let root = observed.run(parsed.cli.verb.span());
+    let root = observed.run(&parsed.cli.verb);
     let exit = runtime.block_on(verbs::perform(parsed.cli, &observed));
     // A request that hangs must not delay the exit.
     runtime.shutdown_background();

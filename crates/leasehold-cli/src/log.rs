@@ -104,10 +104,10 @@ pub(crate) enum Findings {
 /// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others would repeat the
 /// warning on each call, and `doctor` prints it itself.
 pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
-    start_with(wanted, if findings { Findings::All } else { Findings::None }, telemetry);
+    start_with(wanted, if findings { Findings::All } else { Findings::None }, telemetry, false);
 }
 
-pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&Telemetry>) {
+pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&Telemetry>, is_daemon: bool) {
     let level = wanted.level;
     // Ractor logs each step of an actor's life, and intended stops as errors. The library logs what matters.
     let mut filter = Targets::new().with_default(level.filter()).with_target("ractor", LevelFilter::OFF);
@@ -122,7 +122,7 @@ pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&
     if findings != Findings::All && level < Level::Info {
         filter = filter.with_target(Finding::LOG_TARGET, LevelFilter::OFF);
     }
-    if telemetry.is_some() && level < Level::Info {
+    if telemetry.is_some() && !is_daemon && level < Level::Info {
         // A collector that is out of reach is no reason for a mail from cron.
         filter = filter.with_target("leasehold_otel", LevelFilter::OFF);
     }

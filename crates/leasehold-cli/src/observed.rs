@@ -2,7 +2,7 @@
 
 use crate::{
     child::{self, ChildStatus},
-    cli::Common,
+    cli::{Common, Verb},
     exit::Exit,
     say,
 };
@@ -11,11 +11,12 @@ use leasehold_otel::{
     Setup, Telemetry, context_of,
     opentelemetry::{
         Context, ContextGuard, KeyValue,
-        trace::{Span, SpanContext, Status, TraceContextExt, Tracer},
+        trace::{Link, Span, SpanContext, Status, TraceContextExt, Tracer},
     },
     opentelemetry_sdk::trace::SdkTracer,
     trace_of,
 };
+use rustix::process::Signal;
 use std::{env, ffi::OsStr, time::Duration, time::SystemTime};
 
 /// How long the end of the program may wait for a collector. Leases are released by then.
@@ -102,18 +103,35 @@ impl Observed {
         Commands(self.0.as_ref().and_then(Telemetry::tracer).cloned())
     }
 
-    /// Begins the span of the whole run, as a child of `TRACEPARENT`, and makes it current on this thread. With `None`,
-    /// only the parent is made current: a run without a foreseeable end has no span.
-    pub(crate) fn run(&self, verb: Option<&'static str>) -> Root {
-        let [parent, state] = ["TRACEPARENT", "TRACESTATE"].map(|name| env::var(name).unwrap_or_default());
-        let inherited = TraceContext::parse(&parent).with_tracestate(&state);
-        let mut context = parent_context(&inherited);
+    /// Begins the span of the whole run, if the verb has one, as a child of `TRACEPARENT`, and makes it current on this thread. A daemon
+    /// outlives the operation that has started it, so it stays out of that trace.
+    pub(crate) fn run(&self, verb: &Verb) -> Root {
+        let mut context = if verb.is_daemon() { Context::new() } else { parent_context(&inherited_trace()) };
         let tracer = self.0.as_ref().and_then(Telemetry::tracer);
-        if let (Some(verb), Some(tracer)) = (verb, tracer) {
-            let span = tracer.span_builder(verb).start_with_context(tracer, &context);
+        if let (Some(name), Some(tracer)) = (verb.span(), tracer) {
+            let mut attributes = vec![KeyValue::new("process.pid", i64::from(std::process::id()))];
+            if matches!(verb, Verb::Handoff(_)) {
+                attributes.push(KeyValue::new("leader_change", true));
+            }
+            let span =
+                tracer.span_builder(name).with_attributes(attributes).start_with_context(tracer, &context);
             context = context.with_span(span);
         }
-        Root { has_span: verb.is_some() && tracer.is_some(), _attached: context.clone().attach(), context }
+        Root {
+            has_span: verb.span().is_some() && tracer.is_some(),
+            _attached: context.clone().attach(),
+            context,
+        }
+    }
+
+    /// The span in which `elect` starts its election, so that its first request belongs to `TRACEPARENT`.
+    pub(crate) fn election_start(&self) -> tracing::Span {
+        let inherited = inherited_trace();
+        if self.0.is_none() || inherited.is_none() {
+            return tracing::Span::none();
+        }
+        let _attached = parent_context(&inherited).attach();
+        tracing::info_span!("leasehold elect", process.pid = i64::from(std::process::id()))
     }
 
     /// Flushes, for at most 2 s.
@@ -160,6 +178,11 @@ const fn error_type(exit: Exit) -> Option<&'static str> {
     }
 }
 
+fn inherited_trace() -> TraceContext {
+    let [parent, state] = ["TRACEPARENT", "TRACESTATE"].map(|name| env::var(name).unwrap_or_default());
+    TraceContext::parse(&parent).with_tracestate(&state)
+}
+
 /// The current trace, for a request to another replica.
 pub(crate) fn current_trace() -> TraceContext {
     trace_of(Context::current().span().span_context())
@@ -179,7 +202,7 @@ impl Commands {
             program: child::display_program(program).rsplit('/').next().unwrap_or_default().to_owned(),
             term: term.clone(),
         });
-        Command { pending, end: Outcome::Killed }
+        Command { pending, pid: None, end: Outcome::Killed }
     }
 }
 
@@ -187,6 +210,7 @@ impl Commands {
 /// whole term would be lost in a crash, and orphan the command's own spans.
 pub(crate) struct Command {
     pending: Option<PendingSpan>,
+    pid: Option<i32>,
     end: Outcome,
 }
 
@@ -197,6 +221,8 @@ enum Outcome {
     Killed,
     NotStarted,
     Exited(ChildStatus),
+    /// It has died of the TERM that asked it to stop, which is no error.
+    Terminated(ChildStatus),
 }
 
 struct PendingSpan {
@@ -207,8 +233,13 @@ struct PendingSpan {
 }
 
 impl Command {
-    pub(crate) const fn set_exited(&mut self, status: ChildStatus) {
-        self.end = Outcome::Exited(status);
+    pub(crate) const fn set_pid(&mut self, pid: i32) {
+        self.pid = Some(pid);
+    }
+
+    pub(crate) fn set_exited(&mut self, status: ChildStatus, was_asked_to_stop: bool) {
+        let is_orderly = was_asked_to_stop && i32::from(status.code()) == 128 + Signal::TERM.as_raw();
+        self.end = if is_orderly { Outcome::Terminated(status) } else { Outcome::Exited(status) };
     }
 
     pub(crate) const fn set_not_started(&mut self) {
@@ -225,17 +256,25 @@ impl Drop for Command {
             KeyValue::new("process.executable.name", program),
         ];
         attributes.extend(term.is_shared().then(|| KeyValue::new("shared", true)));
+        attributes.extend(self.pid.map(|pid| KeyValue::new("process.pid", i64::from(pid))));
+        if let Outcome::Exited(status) | Outcome::Terminated(status) = self.end {
+            attributes.push(KeyValue::new("process.exit.code", i64::from(status.code())));
+        }
         let error_type = match self.end {
-            Outcome::Exited(status) => {
-                attributes.push(KeyValue::new("process.exit.code", i64::from(status.code())));
-                (status.code() != 0).then(|| status.code().to_string())
-            }
+            Outcome::Exited(status) => (status.code() != 0).then(|| status.code().to_string()),
+            Outcome::Terminated(_) => None,
             Outcome::Killed => Some("killed".to_owned()),
             Outcome::NotStarted => Some("not-started".to_owned()),
         };
         attributes.extend(error_type.clone().map(|kind| KeyValue::new("error.type", kind)));
         let builder = tracer.span_builder("command").with_start_time(began).with_attributes(attributes);
-        let mut span = builder.start_with_context(&tracer, &parent_context(term.trace()));
+        let mut span = if leasehold::extension::is_elected(&term) {
+            // As a child, it would stretch the trace of a handoff over the whole next term.
+            let links = vec![Link::with_context(context_of(term.trace()))];
+            builder.with_links(links).start_with_context(&tracer, &Context::new())
+        } else {
+            builder.start_with_context(&tracer, &parent_context(term.trace()))
+        };
         if let Some(kind) = error_type {
             span.set_status(Status::error(kind));
         }

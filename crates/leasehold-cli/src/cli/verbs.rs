@@ -159,6 +159,11 @@ impl Verb {
         }
     }
 
+    /// Whether it runs until it is stopped.
+    pub(crate) const fn is_daemon(&self) -> bool {
+        matches!(self, Self::Elect(_) | Self::Cron(_) | Self::Crontab(_) | Self::Ui(_))
+    }
+
     /// The name of the span for the whole run, for commands that do one thing and exit.
     #[must_use]
     pub const fn span(&self) -> Option<&'static str> {

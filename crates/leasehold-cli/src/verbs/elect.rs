@@ -32,6 +32,7 @@ use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
 };
+use tracing::Instrument;
 
 /// Why an election ends.
 enum StopReason {
@@ -78,7 +79,7 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
         .grace(timing.grace())
         .crash_witness(holding.crash_witness)
         .priority(waiting.priority);
-    let mut election = match builder.lead(lead).await {
+    let mut election = match builder.lead(lead).instrument(observed.election_start()).await {
         Ok(election) => election,
         Err(error) => {
             say::note(&error);

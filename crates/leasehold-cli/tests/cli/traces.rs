@@ -9,6 +9,7 @@ use leasehold_testkit::{
 use rustix::process::Signal;
 use std::{
     collections::{BTreeSet, HashSet},
+    io::{self, Write},
     net::{Ipv4Addr, TcpListener},
     process::Command,
 };
@@ -44,18 +45,26 @@ fn named<'a>(spans: &'a [Span], name: &str) -> &'a Span {
     spans.iter().find(|span| span.name == name).unwrap()
 }
 
-const ALL: [&str; 4] = ["command", "lease.acquire", "lease.release", "leasehold run"];
+const ALL: [&str; 5] = ["command", "lease.acquire", "lease.release", "lease.wait", "leasehold run"];
 
 #[test]
 fn several_names_have_sibling_spans_that_tell_their_mode() {
     let store = Store::new();
     let collector = Collector::start().unwrap();
     assert_eq!(output(&mut traced(store.run(&["--shared", "--and=other"], "true"), &collector)).0, 0);
-    let names =
-        ["command", "lease.acquire", "lease.acquire", "lease.release", "lease.release", "leasehold run"];
+    let names = [
+        "command",
+        "lease.acquire",
+        "lease.acquire",
+        "lease.release",
+        "lease.release",
+        "lease.wait",
+        "lease.wait",
+        "leasehold run",
+    ];
     let spans = whole(&collector, &names);
-    for span in spans.iter().filter(|span| span.name == "lease.acquire") {
-        assert_eq!(span.parent, named(&spans, "leasehold run").id);
+    for span in spans.iter().filter(|span| ["lease.wait", "lease.acquire"].contains(&&*span.name)) {
+        assert_eq!(span.parent == named(&spans, "leasehold run").id, span.name == "lease.wait");
         assert_eq!(span.attributes.contains_key("shared"), span.attributes["lease"] == JOB, "{span:?}");
     }
     assert_eq!(named(&spans, "command").attributes["shared"], "true");
@@ -78,8 +87,9 @@ fn a_run_is_one_trace_however_it_ends() {
             let [root, acquire, command] =
                 ["leasehold run", "lease.acquire", "command"].map(|name| named(&spans, name));
             assert_eq!((named(&spans, span).error.as_deref(), root.error.is_some()), (fault, status == 127));
-            assert_eq!([&acquire.parent, &command.parent], [&root.id, &acquire.id]);
+            assert_eq!([&acquire.parent, &command.parent], [&named(&spans, "lease.wait").id, &acquire.id]);
             if status == 0 {
+                assert_ne!(root.attributes["process.pid"], command.attributes["process.pid"]);
                 assert_eq!([&said, &command.attributes["process.exit.code"]], ["", "0"]);
                 assert!(command.began >= acquire.began && command.ended > command.began, "{spans:#?}");
             }
@@ -113,7 +123,7 @@ fn a_run_that_is_told_to_end_is_one_trace() {
     store.wait_for_candidates(1);
     waiting.signal(Signal::TERM);
     assert_eq!(waiting.code(), 128 + 15);
-    let spans = whole(&second, &["lease.acquire", "leasehold run"]);
+    let spans = whole(&second, &["lease.acquire", "lease.wait", "leasehold run"]);
     assert!(spans.iter().all(|span| span.error.is_none()), "a lease that is held is no error");
 
     working.signal(Signal::TERM);
@@ -199,6 +209,10 @@ fn a_handoff_belongs_to_the_trace_in_which_it_was_asked_for() {
         replica.stop();
     }
     let spans = collector.spans();
+    assert_eq!(spans.iter().find(|span| span.error.is_some()), None, "a clean deploy has no error");
+    for command in spans.iter().filter(|span| span.name == "command") {
+        assert!(command.parent.is_empty() && command.links.len() == 1, "{command:?}");
+    }
     let ours: Vec<_> = spans.into_iter().filter(|span| ABOVE.contains(&span.trace)).collect();
     assert_eq!(named(&ours, "handoff").parent, named(&ours, "leasehold handoff").id);
     for step in ["handoff.propose", "handoff.quiesce", "handoff.commit", "handoff.assume"] {
@@ -208,6 +222,76 @@ fn a_handoff_belongs_to_the_trace_in_which_it_was_asked_for() {
     assert_eq!(processes.len(), 3, "{ours:#?}");
     let handoff = named(&ours, "handoff");
     assert_eq!((&*handoff.attributes["worker"], &handoff.error), ("terminated", &None));
+}
+
+#[test]
+fn the_takeover_of_a_standby_is_kept_although_its_start_was_not_sampled() {
+    let store = Store::new();
+    let collector = Collector::start().unwrap();
+    let leader = Running::until(store.elect(&["--crash-witness"], "echo leads; exec sleep 100"), "leads");
+    let mut elect = traced(store.elect(&[], "echo leads; exec sleep 100"), &collector);
+    elect.env("TRACEPARENT", ABOVE.replace("-01", "-00")).env("LEASEHOLD_KEEP_LEADER_CHANGES", "True");
+    elect.env("OTEL_TRACES_SAMPLER", "parentbased_traceidratio").env("OTEL_TRACES_SAMPLER_ARG", "0");
+    let mut standby = Running::start(elect);
+    store.wait_for_candidates(1);
+    leader.signal(Signal::KILL);
+    standby.expect_line("leads");
+    standby.stop();
+    let spans = collector.spans();
+    assert!(spans.iter().all(|span| !ABOVE.contains(&span.trace) && span.name != "command"), "{spans:#?}");
+    let acquire = named(&spans, "lease.acquire");
+    assert_eq!(named(&spans, "lease.takeover").parent, acquire.id);
+    assert!(acquire.links.iter().any(|(trace, _)| ABOVE.contains(trace)), "{acquire:?}");
+}
+
+#[test]
+fn a_failed_health_check_is_the_reason_of_the_end() {
+    let store = Store::new();
+    let collector = Collector::start().unwrap();
+    let mut elect = traced(
+        store.elect(
+            &["--health-cmd=false", "--health-interval=100ms", "--health-retries=1"],
+            "exec sleep 100",
+        ),
+        &collector,
+    );
+    elect.env("OTEL_BSP_SCHEDULE_DELAY", "10");
+    let mut leader = Running::start(elect);
+    let spans = collector.wait_for("the end", |spans| spans.iter().any(|span| span.name == "term.end"));
+    leader.stop();
+    let end = named(&spans, "term.end");
+    assert_eq!(end.attributes["by"], "health-cmd");
+    assert_eq!(end.attributes.get("reason"), end.error.as_ref());
+}
+
+#[test]
+fn a_daemon_warns_once_of_refused_spans_and_of_ignored_settings() {
+    // The body is a `partial_success` with one rejected span.
+    for (status, body, warning) in
+        [("401 No", "", "not being delivered"), ("200 OK", "\x0a\x02\x08\x01", "rejects a part")]
+    {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let otlp = format!("--otlp=http://{}", listener.local_addr().unwrap());
+        let answer =
+            format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let _ = stream.peek(&mut [0]);
+                let _ = stream.write_all(answer.as_bytes());
+                let _ = io::copy(&mut stream, &mut io::sink());
+            }
+        });
+        let store = Store::new();
+        let mut elect = store.elect(&[&otlp], "exec sleep 100");
+        elect.env("OTEL_BSP_SCHEDULE_DELAY", "10").env("OTEL_METRICS_EXPORTER", "none");
+        elect.env("OTEL_TRACES_SAMPLER", "allways_on").env("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip");
+        let mut daemon = Running::start(elect);
+        daemon.expect_error(warning);
+        daemon.stop();
+        for said in [warning, "allways_on", "gzip"] {
+            assert_eq!(daemon.stderr().matches(said).count(), 1, "{}", daemon.stderr());
+        }
+    }
 }
 
 #[test]
