@@ -286,6 +286,7 @@ impl Duty {
         for term in self.terms(term) {
             self.events.put_of(&term, &event);
         }
+        leasehold::extension::set_end_reason(term, by, &reason);
         StopReason::GaveUp(reason)
     }
 

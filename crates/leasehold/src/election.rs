@@ -441,13 +441,6 @@ impl Electing {
         self.record_change(fence, win.claim.predecessor.end_reason());
         let ctx = &self.args.ctx;
         ctx.store.incidents().on_elected(&self.args.options.name, &ctx.replica, &win.claim.predecessor);
-        let ttl = self.args.settings.timing.ttl();
-        ctx.traces.record_takeover(
-            win.claim.grant.claim(),
-            &win.claim.predecessor,
-            ttl,
-            &win.claim.acquired_in,
-        );
         let warmed = self.succession.take_warmed();
         let assumed_in = self.succession.on_acquired(&win.claim, warmed.is_some());
         let owner = me.clone();

@@ -56,6 +56,13 @@ pub fn interrupted(term: &Term) {
     }
 }
 
+/// Names what makes an elected worker end by itself, for the span `term.end`. The first call counts.
+pub fn set_end_reason(term: &Term, by: &str, reason: &str) {
+    if let Some(leadership) = term.work.leadership() {
+        leadership.set_own_end(by, reason);
+    }
+}
+
 /// Whether a term is that of an election, which has no foreseeable end.
 #[must_use]
 pub fn is_elected(term: &Term) -> bool {

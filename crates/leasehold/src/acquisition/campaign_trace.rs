@@ -67,7 +67,7 @@ impl CampaignTrace {
         let own_loss = ctx.origins.take_loss(&granted.claim.name).filter(|loss| Some(loss.fence) == ended);
         // The store shows a lease as held for a while after its holder has given it up.
         let seen_at = own_loss.as_ref().map(|loss| loss.at).or(last_held.map(|held| held.at));
-        ctx.traces.takeover(&Takeover {
+        ctx.traces.record_takeover(&Takeover {
             granted,
             ttl,
             acquired_in,

@@ -4,11 +4,7 @@ use super::{ElectionArgs, ElectionMsg, Health, alarm};
 use crate::{
     client::messenger::MessengerMsg,
     context::Context,
-    observe::{
-        event::Happening,
-        failure::Failure,
-        telemetry::{self, PendingSpan},
-    },
+    observe::{event::Happening, failure::Failure, spans::PendingSpan, spans::integer, telemetry},
     support::alarm::Alarm,
     term::{ClaimState, WarmUpOutput, panic_text},
     worker::{BoxError, WorkResult},
@@ -194,7 +190,7 @@ impl Succession {
         let uninvited = || traces.term_start(claim.grant.claim(), &claim.predecessor, &claim.acquired_in);
         let starting = self.assuming.take().unwrap_or_else(uninvited);
         let is_warm = has_warmed_up || (self.warm_up.is_none() && self.machine.handoff().is_some());
-        starting.record("fence", telemetry::integer(fence.get())).record("warm", is_warm);
+        starting.record("fence", integer(fence.get())).record("warm", is_warm);
         self.starting = Some(starting);
         self.trace = TraceContext::NONE;
         if self.has_start {

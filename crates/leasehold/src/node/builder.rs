@@ -15,7 +15,7 @@ use crate::{
         measurement::{Measurement, Meter, Meters},
         origins::Origins,
         probe::Probe,
-        telemetry::{Propagator, Traces},
+        spans::{Propagator, Traces},
     },
     queue::Queues,
     stopped::WorstEnd,

@@ -401,6 +401,7 @@ impl Traces {
     pub(crate) fn record_term_end(
         &self,
         claim: &Claim,
+        by: Option<&str>,
         reason: &str,
         worker: &WorkerEnd,
         parent: &TraceContext,
@@ -408,7 +409,7 @@ impl Traces {
     ) -> TraceContext {
         let span = fallible_span!(
             parent: None, "term.end", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            reason = &*truncate(reason), leader_change = true, worker = Empty,
+            by, reason = &*truncate(reason), leader_change = true, worker = Empty,
         );
         let span = self.child(span, parent);
         self.link(&span, acquired_in);
@@ -417,7 +418,7 @@ impl Traces {
     }
 
     /// A new leader reports a term that was not released, because its holder may never do that.
-    pub(crate) fn takeover(&self, takeover: &Takeover<'_>) {
+    pub(crate) fn record_takeover(&self, takeover: &Takeover<'_>) {
         let Granted { claim, predecessor, .. } = takeover.granted;
         let had_trouble = takeover.store_error.is_some() || takeover.lost_in.is_some();
         let (from, cause) = match (predecessor.ended(), takeover.last_holder) {
@@ -456,8 +457,6 @@ impl Traces {
         Failure::new(cause, with_outage.unwrap_or(message)).record(&span);
     }
 
-    pub(crate) fn record_takeover(&self, _: &Claim, _: &Predecessor, _: Duration, _: &TraceContext) {}
-
     /// One attempt to run a slot. It has no parent, because the schedule starts it, and is linked to the acquire of its
     /// lease.
     pub(crate) async fn slot_run(
@@ -487,14 +486,19 @@ impl Traces {
     pub(crate) fn record_loss(
         &self,
         claim: &Claim,
+        is_elected: bool,
         cause: &'static str,
         message: &str,
         parent: &TraceContext,
         acquired_in: &TraceContext,
     ) -> TraceContext {
-        let span = fallible_span!(
-            "lease.lost", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()), cause,
-        );
+        let Claim { name: lease, replica, .. } = claim;
+        let fence = integer(claim.fence.get());
+        let span = if is_elected {
+            fallible_span!(parent: None, "lease.lost", %lease, %replica, fence, cause, leader_change = true,)
+        } else {
+            fallible_span!("lease.lost", %lease, %replica, fence, cause,)
+        };
         let span = self.child(span, parent);
         self.link(&span, acquired_in);
         Failure::new(cause, message).record(&span);

@@ -1,8 +1,5 @@
 //! The log lines of the target `leasehold::telemetry`. Those of [events](crate::Event) have their own.
 
-pub(crate) use super::spans::{
-    Origin, OwnedSpan, PendingSpan, Propagator, Traces, integer, record_cancelled,
-};
 use super::{failure::truncate, incidents::Incidents, subscriber::catch_subscriber_panic};
 use crate::log_or_count;
 use leasehold_core::{

@@ -9,10 +9,7 @@ use super::{
     supervised::Supervised,
 };
 use crate::{
-    observe::{
-        event::WorkerOutcome,
-        telemetry::{self, Origin},
-    },
+    observe::{event::WorkerOutcome, spans::Origin, telemetry},
     support::{
         reply::{Callback, Reply},
         supervision::join_actor,

@@ -6,7 +6,7 @@ use leasehold_core::{TraceContext, WorkEnd, sync::lock};
 use std::{
     any::Any,
     sync::{
-        Mutex, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -14,6 +14,12 @@ use tracing::Span;
 
 /// The result of a warm-up, for the worker.
 pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
+
+/// Why a worker ends its term without being asked.
+pub(crate) struct OwnEnd {
+    pub(crate) by: Arc<str>,
+    pub(crate) reason: Arc<str>,
+}
 
 pub(crate) struct Leadership {
     /// Tells the election of something that its workers cannot do without.
@@ -25,6 +31,7 @@ pub(crate) struct Leadership {
     /// Tells the holder that the root of a tree has begun to stop.
     pub(crate) on_root_stopping: OnceLock<Callback<()>>,
     pub(crate) interceptor: OnceLock<Interceptor>,
+    pub(crate) own_end: OnceLock<OwnEnd>,
     /// The last report of the worker.
     pub(super) load: Mutex<Option<f64>>,
     warmed: Mutex<Option<WarmUpOutput>>,
@@ -46,6 +53,7 @@ impl Leadership {
             on_started,
             on_root_stopping: OnceLock::new(),
             interceptor: OnceLock::new(),
+            own_end: OnceLock::new(),
             load: Mutex::new(None),
             warmed: Mutex::new(warmed),
             is_actor_starting: AtomicBool::new(false),
@@ -84,6 +92,10 @@ impl Leadership {
     /// Work was cut off, although the worker may have stopped in time.
     pub(crate) fn mark_interrupted(&self) {
         self.is_interrupted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_own_end(&self, by: &str, reason: &str) {
+        self.own_end.get_or_init(|| OwnEnd { by: by.into(), reason: reason.into() });
     }
 
     pub(crate) fn is_interrupted(&self) -> bool {

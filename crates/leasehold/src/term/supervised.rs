@@ -9,7 +9,7 @@ use super::{
     panic::{panic_message, panic_text},
 };
 use crate::{
-    observe::{event::WorkerOutcome, telemetry::Origin},
+    observe::{event::WorkerOutcome, spans::Origin},
     support::{reply::Callback, supervision::is_kill},
 };
 use futures_util::FutureExt;

@@ -3,7 +3,7 @@
 use crate::observe::{
     event::WorkerOutcome,
     failure::{Failure, WorkerEnd, truncate},
-    telemetry::{OwnedSpan, PendingSpan, Traces, integer, record_cancelled},
+    spans::{OwnedSpan, PendingSpan, Traces, integer, record_cancelled},
 };
 use leasehold_core::{
     Claim, ReplicaId, WorkEnd,

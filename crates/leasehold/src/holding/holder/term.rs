@@ -12,6 +12,7 @@ use crate::{
     observe::{
         event::{Happening, WorkerOutcome},
         measurement::Measurement,
+        origins::Loss,
     },
     queue::Ticket,
     stopped::Stopped,
@@ -333,9 +334,19 @@ impl HeldTerm {
         };
         let parent = self.observers.handoff.as_ref().map(|handoff| handoff.trace.clone()).unwrap_or_default();
         let acquired_in = &self.term.claim.acquired_in;
-        let lost = self.ctx.traces.record_loss(self.claim(), cause.as_str(), &message, &parent, acquired_in);
+        let is_elected = self.term.work.leadership().is_some();
+        let lost = self.ctx.traces.record_loss(
+            self.claim(),
+            is_elected,
+            cause.as_str(),
+            &message,
+            &parent,
+            acquired_in,
+        );
         // The release of a hold stays in the trace of its caller.
-        if self.term.work.leadership().is_some() && !lost.is_none() {
+        if is_elected && !lost.is_none() {
+            let loss = Loss { fence: self.claim().fence, at: self.ctx.now(), trace: lost.clone() };
+            self.ctx.origins.remember_loss(&self.claim().name, loss);
             self.stop_trace = lost;
         }
     }
@@ -351,16 +362,24 @@ impl HeldTerm {
             // A loss always kills the worker, and has an error of its own.
             worker.failure = None;
         }
-        let reason: Arc<str> = match (&self.cause, &self.stop_request) {
-            (Some(_), _) => "the lease was lost".into(),
-            (None, Some(asked)) => asked.reason.clone(),
+        let own_end = self.term.work.leadership().and_then(|leadership| leadership.own_end.get());
+        let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, own_end) {
+            (Some(_), ..) => (None, "the lease was lost".into()),
+            (None, _, Some(own)) => (Some(&*own.by), own.reason.clone()),
+            (None, Some(asked), None) => (Some(&*asked.by), asked.reason.clone()),
             // A worker may see a signal before the shutdown has reached its election.
-            (None, None) if self.ctx.shutdown_trigger.get().is_some() => self.ctx.shutdown_reason().into(),
-            (None, None) => "the worker has ended by itself".into(),
+            _ if self.ctx.shutdown_trigger.get().is_some() => (None, self.ctx.shutdown_reason().into()),
+            _ => (None, "the worker has ended by itself".into()),
         };
         let acquired_in = &self.term.claim.acquired_in;
-        self.stop_trace =
-            self.ctx.traces.record_term_end(self.claim(), &reason, &worker, &self.stop_trace, acquired_in);
+        self.stop_trace = self.ctx.traces.record_term_end(
+            self.claim(),
+            by,
+            &reason,
+            &worker,
+            &self.stop_trace,
+            acquired_in,
+        );
     }
 
     /// Why the term will be over, if nothing else ends it first.
