@@ -132,6 +132,11 @@ pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::DatabaseDown { hangs });
 }
 
+/// Cuts a replica off from the store until it restarts or the cluster heals.
+pub fn cut_off_store(cluster: &Cluster, replica: &str) {
+    cluster.begin_fault(replica, Kind::StoreDown { hangs: false });
+}
+
 /// Lets nobody reach a replica until it restarts or the cluster heals.
 pub fn put_behind_firewall(cluster: &Cluster, replica: &str, is_silent: bool) {
     cluster.begin_fault(replica, Kind::Firewall { is_silent, stops_itself: false, breaks_connections: true });

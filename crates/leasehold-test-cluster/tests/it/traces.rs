@@ -13,7 +13,7 @@ use leasehold::{
 };
 use leasehold_test_cluster::{
     Cluster, Replica,
-    extension::{Moment, disturb_at, search_and_shrink},
+    extension::{Moment, cut_off_store, disturb_at, search_and_shrink},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use recorder::Recorder;
@@ -38,7 +38,7 @@ const CASES: [&str; 11] = [
     "handoff worker-killed",
     "handoff nobody-ready",
     "handoff.warm_up unfit",
-    "handoff.warm_up cancelled",
+    "handoff.warm_up",
     "term.end worker-failed",
     "lease.takeover",
     "lease.takeover expired",
@@ -74,8 +74,9 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 0x33);
     let dice = Dice(Arc::new(Mutex::new(Some(StdRng::seed_from_u64(rng.random())))));
     let shared = dice.clone();
+    let replicas = rng.random_range(2..=3);
     cluster
-        .start(rng.random_range(2..=3), async move |replica| {
+        .start(replicas, async move |replica| {
             let deploy = info_span!(target: "leasehold::telemetry", "deploy", lease = LEASE, replica = %replica.node.replica());
             start_election(&replica, shared.clone()).instrument(deploy).await?;
             let shards = replica.node.shards("group", 3);
@@ -90,6 +91,11 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         cluster.heal().await;
         cluster.restart("r1").await;
         cluster.crash("r2").await;
+        cluster.heal().await;
+        for number in 1..=replicas {
+            cut_off_store(cluster, &format!("r{number}"));
+        }
+        sleep(15 * SECOND).await;
     };
     tokio::select! {
         () = faults => {}

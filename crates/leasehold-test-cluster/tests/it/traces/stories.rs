@@ -64,6 +64,8 @@ fn check_takeover(spans: &[Span], index: usize) {
         let since = takeover.began - request.began;
         let has_seen_leader = unseen.is_some_and(|unseen| unseen <= since + tolerance(since));
         require(has_seen_leader || !takeover.get("store_error").is_empty(), "the outage is missing");
+    }
+    if !takeover.get("store_error").is_empty() {
         reach("a takeover after an outage");
     }
 }
