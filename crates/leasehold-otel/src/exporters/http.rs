@@ -51,7 +51,11 @@ impl HttpClient for OnRuntime {
             let signal = self.signal.name();
             // The collector's message is left out, because it may quote a header.
             self.warned.call_once(|| {
-                tracing::warn!(signal, rejected, "the collector rejects a part of the telemetry; see its log")
+                tracing::warn!(
+                    signal,
+                    rejected,
+                    "the collector rejects a part of the telemetry; see its log"
+                );
             });
         }
         Ok(response)

@@ -63,10 +63,10 @@ impl CampaignTrace {
 
     pub(super) fn on_won(&self, ctx: &Context, granted: &Granted, ttl: Duration, acquired_in: &TraceContext) {
         let last_held = self.sightings.last_held.as_ref();
-        let ended = granted.predecessor.fence().or(last_held.map(|held| held.fence));
+        let ended = granted.predecessor.fence().or_else(|| last_held.map(|held| held.fence));
         let own_loss = ctx.origins.take_loss(&granted.claim.name).filter(|loss| Some(loss.fence) == ended);
         // The store shows a lease as held for a while after its holder has given it up.
-        let seen_at = own_loss.as_ref().map(|loss| loss.at).or(last_held.map(|held| held.at));
+        let seen_at = own_loss.as_ref().map(|loss| loss.at).or_else(|| last_held.map(|held| held.at));
         ctx.traces.record_takeover(&Takeover {
             granted,
             ttl,
