@@ -6,12 +6,14 @@
 //!                              ├─ subscription   the driver's stream of events
 //!                              ├─ topics         what it is subscribed to, and what the store refuses
 //!                              ├─ watches        the watched leases, and the state that was last reported of each
+//!                              ├─ expiries       when each of them must be read, unless an event comes first
 //!                              └─ inboxes        the replicas that receive messages
 //! ```
 //!
 //! Subscribing and reading fail independently, and each is retried by itself. A lease that is unreadable or refused does not
 //! affect the watches of other leases. A refused topic is polled.
 
+mod expiries;
 mod inboxes;
 mod refusals;
 mod requests;
@@ -26,6 +28,7 @@ use crate::{
     backoff::{Retry, now, until},
     driver::{Collection, DriverError, Entry, Event, Key, Liveness, SessionId, Topic},
 };
+use expiries::Expiries;
 use inboxes::Inboxes;
 use requests::{Request, Requests};
 use std::{
@@ -33,7 +36,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{Instant, interval};
+use tokio::time::interval;
 use topics::Topics;
 use watches::Watches;
 
@@ -54,8 +57,7 @@ struct Subscriber {
     unreadable: BTreeMap<ReplicaId, DriverError>,
     /// Leases whose holder's session the store did not see. No event reports when it sees the session again.
     orphaned: BTreeSet<LeaseName>,
-    /// When the reported leases expire unless they are renewed. No event reports that either.
-    expiring: BTreeMap<Instant, BTreeSet<LeaseName>>,
+    expiries: Expiries,
     retry: Retry,
 }
 
@@ -75,7 +77,7 @@ impl Subscriber {
             inboxes: Inboxes::default(),
             unreadable: BTreeMap::new(),
             orphaned: BTreeSet::new(),
-            expiring: BTreeMap::new(),
+            expiries: Expiries::default(),
             retry: Retry::new(),
         }
     }
@@ -86,7 +88,7 @@ impl Subscriber {
         let mut checks = interval(CHECK_EVERY);
         let mut batch = Vec::new();
         loop {
-            let (retry, expiry) = (self.retry.due(), self.expiring.keys().next().copied());
+            let (retry, expiry) = (self.retry.due(), self.expiries.earliest());
             let is_subscribed = self.subscription.is_some();
             tokio::select! {
                 () = requests.receive(&mut batch, BATCH) => self.serve(batch.drain(..)).await,
@@ -322,11 +324,10 @@ impl Subscriber {
 
     /// Some watched leases may have expired.
     async fn on_expiry(&mut self) {
-        let later = self.expiring.split_off(&(now() + MIN_EXPIRY_INTERVAL));
-        for name in std::mem::replace(&mut self.expiring, later).into_values().flatten() {
-            if self.watches.watches(&name) {
-                self.watches.reread(name);
-            }
+        // Leases that expire at nearly the same time are read together.
+        let limit = now() + MIN_EXPIRY_INTERVAL;
+        while let Some(name) = self.expiries.pop_before(limit) {
+            self.watches.reread(name);
         }
         self.read_again().await;
     }
@@ -389,14 +390,15 @@ impl Subscriber {
 
     fn publish(&mut self, name: &LeaseName, seen: Snapshot, session: Option<SessionId>) {
         let record = self.shared.to_record(name, &seen);
-        match seen.liveness {
+        let expiry = match seen.liveness {
             Liveness::Live(left) if self.watches.needs_expiry(name) => {
-                // Leases that expire at nearly the same time are read together.
-                let end = now() + left.max(MIN_EXPIRY_INTERVAL);
-                self.expiring.entry(end).or_default().insert(name.clone());
+                Some(now() + left.max(MIN_EXPIRY_INTERVAL))
             }
-            Liveness::Orphaned => _ = self.orphaned.insert(name.clone()),
-            Liveness::Live(_) | Liveness::Expired => {}
+            Liveness::Live(_) | Liveness::Orphaned | Liveness::Expired => None,
+        };
+        self.expiries.set(name, expiry);
+        if seen.liveness == Liveness::Orphaned {
+            self.orphaned.insert(name.clone());
         }
         let session = session.filter(|_| matches!(record.state, LeaseState::Held { .. }));
         self.shared.cache.remember(name, seen);

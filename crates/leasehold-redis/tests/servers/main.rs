@@ -20,6 +20,7 @@ mod partial;
 mod proxies;
 mod repeats;
 mod replicas;
+mod requests;
 mod restricted;
 mod sentinels;
 mod sharded;

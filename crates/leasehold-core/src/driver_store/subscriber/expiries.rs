@@ -1,0 +1,39 @@
+//! When the watched leases expire unless they are renewed. No event reports that, so they are read then.
+
+use crate::LeaseName;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// At most one time for each lease. With one for each term, every watcher would read a busy lease once for every hold.
+#[derive(Debug, Default)]
+pub(super) struct Expiries {
+    by_name: BTreeMap<LeaseName, Instant>,
+    by_time: BTreeSet<(Instant, LeaseName)>,
+}
+
+impl Expiries {
+    /// Replaces the expiry of a lease. `None` removes it.
+    pub(super) fn set(&mut self, name: &LeaseName, expiry: Option<Instant>) {
+        if let Some((name, earlier)) = self.by_name.remove_entry(name) {
+            self.by_time.remove(&(earlier, name));
+        }
+        if let Some(expiry) = expiry {
+            self.by_name.insert(name.clone(), expiry);
+            self.by_time.insert((expiry, name.clone()));
+        }
+    }
+
+    pub(super) fn earliest(&self) -> Option<Instant> {
+        self.by_time.first().map(|(expiry, _)| *expiry)
+    }
+
+    /// Removes and returns a lease that expires before `limit`.
+    pub(super) fn pop_before(&mut self, limit: Instant) -> Option<LeaseName> {
+        if self.earliest()? >= limit {
+            return None;
+        }
+        let (_, name) = self.by_time.pop_first()?;
+        self.by_name.remove(&name);
+        Some(name)
+    }
+}

@@ -1,0 +1,30 @@
+//! How many requests and round trips a store needs.
+
+use crate::common::{behind_a_proxy, lease, open, request, won};
+use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, ReleaseOptions, Scope};
+use leasehold_testkit::{faults::Framing, steps::until};
+use std::time::Duration;
+
+#[tokio::test]
+async fn a_watcher_reads_at_the_expiry_of_the_last_term_and_not_of_those_before() {
+    const TERMS: u64 = 40;
+    let (server, proxy, watcher) = behind_a_proxy(Framing::Resp).await;
+    let holder = open(&server.url()).await;
+    let mut watch = watcher.watch(Scope::Names(vec![lease("job")])).await.unwrap();
+    let before = proxy.commands();
+    let acquire = async |term| {
+        // Terms that expire together would share a read.
+        let ttl = Duration::from_millis(1_000 + 10 * term);
+        won(holder.acquire(&AcquireRequest { ttl, ..request("job", "me") }).await).claim
+    };
+    for term in 0..TERMS {
+        // After a stall, the term has expired instead.
+        let _ = holder.release(&acquire(term).await, &ReleaseOptions::default()).await;
+    }
+    let last = acquire(TERMS).await;
+    until(&mut watch, |record| record.counter == Some(last.fence) && record.state == LeaseState::Vacant)
+        .await;
+    // The watcher also checks its connection once a second.
+    let requests = proxy.commands() - before;
+    assert!(requests < TERMS / 2, "{requests} requests for {TERMS} released terms");
+}
