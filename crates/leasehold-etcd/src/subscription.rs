@@ -118,6 +118,7 @@ impl EtcdSubscription {
     /// The events of one transaction arrive together.
     fn queue(&mut self, events: Vec<WatchEvent>) {
         let mut ended = Vec::new();
+        let mut last_write = None;
         for WatchEvent { kind, kv } in events {
             let Some(kv) = kv else { continue };
             let Some((key, part)) = self.keys.read(&kv.key) else { continue };
@@ -125,6 +126,7 @@ impl EtcdSubscription {
             match part {
                 Part::Value if !is_removed => {
                     ended.retain(|other| *other != key);
+                    last_write = Some((key.clone(), kv.mod_revision));
                     self.events.push_back(match entry::read(&kv.key, &kv.value) {
                         Ok(entry) => Event::Changed(key, entry),
                         Err(_) => Event::Touched(key),
@@ -132,6 +134,8 @@ impl EtcdSubscription {
                 }
                 // A message was read, or has expired.
                 Part::Value if key.collection == Collection::Message => {}
+                // A release writes the value and then removes this key, so it is reported already.
+                Part::Time if last_write == Some((key.clone(), kv.mod_revision)) => {}
                 // The entry has expired, unless it was written again; or someone removed it by hand.
                 _ if is_removed => ended.push(key),
                 // Extended with another etcd lease.

@@ -9,6 +9,7 @@ mod doctor;
 mod leases;
 mod outages;
 mod quota;
+mod requests;
 mod restores;
 
 use leasehold_testkit::{etcd::Etcd, run_cases};
@@ -23,6 +24,7 @@ async fn on_a_plain_server_all_cases_hold() {
         leases::two_processes_renew_one_claim_in_turns(&server),
         leases::whoever_waits_for_the_end_of_a_claim_does_not_prolong_it(&server),
         leases::the_end_of_an_etcd_lease_is_told(&server),
+        requests::a_watcher_reads_nothing_after_a_release(&server),
         access::a_login_is_left_out_where_there_is_no_authentication(&server),
         doctor::a_usual_cluster_keeps_short_leases(&server),
         outages::a_change_whose_answer_was_lost_is_found_to_be_made(&server),
