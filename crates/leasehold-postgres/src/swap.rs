@@ -33,7 +33,7 @@ use tokio_postgres::{Row, types::ToSql};
 const TRIES: usize = 3;
 /// How long each attempt waits for a locked row. Normally a row is locked for one change.
 const PAUSES_MS: [u64; 6] = [0, 1, 2, 5, 10, 30];
-/// How long a change waits for its notification to be sent. It is sent in any case.
+/// How long a change other than a grant waits for its notification to be sent. It is sent in any case.
 const NOTIFY_TIMEOUT: Duration = Duration::from_millis(200);
 
 type Answers = Vec<Result<Swapped, DriverError>>;
@@ -216,8 +216,10 @@ impl PostgresDriver {
 
     /// Notifies listeners. If that fails, they find the change later by themselves.
     async fn notify(&self, swap: &Swap, put: &Put, version: &Version) {
-        if let Some(notifying) = self.start_notifying(swap, put, version) {
-            // Wait for it, because a process may end right after its last release.
+        let Some(notifying) = self.start_notifying(swap, put, version) else { return };
+        let is_grant = swap.key.collection == Collection::Lease && swap.confirmed;
+        // A process may end right after its last release or message. After a grant, it has its work to do.
+        if !is_grant {
             timeout(NOTIFY_TIMEOUT, notifying).await.ok();
         }
     }

@@ -14,6 +14,7 @@ mod notifications;
 mod outages;
 mod pooled;
 mod relayed;
+mod round_trips;
 mod sessions;
 mod standbys;
 mod standstill;

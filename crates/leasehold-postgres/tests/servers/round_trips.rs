@@ -1,0 +1,30 @@
+//! How many round trips a caller waits for.
+//!
+//! The store and the proxy share one thread. So requests that are sent together arrive as one chunk, which the proxy counts as one
+//! command, and no task runs between an answer and the count.
+
+use crate::common::{fresh, lease, open, round, until, win};
+use leasehold_core::{LeaseStore, Scope};
+use leasehold_testkit::{
+    Proxy,
+    postgres::{Postgres, PostgresServer},
+};
+
+#[tokio::test]
+async fn every_case_holds() {
+    let server = Postgres::new().start().await.unwrap();
+    leasehold_testkit::run_cases!(a_grant_does_not_wait_for_its_notification(fresh(&server).await),);
+}
+
+async fn a_grant_does_not_wait_for_its_notification(server: &PostgresServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open(&server.url_at(proxy.addr())).await;
+    round(&store, "job").await;
+    let watcher = open(&server.url()).await;
+    let mut watch = watcher.watch(Scope::Names(vec![lease("job")])).await.unwrap();
+    let before = proxy.commands();
+    let claim = win(&store, "job").await.claim;
+    assert_eq!(proxy.commands() - before, 1);
+    until(&mut watch, |record| record.claim() == Some(&claim)).await;
+    assert_eq!(proxy.commands() - before, 2, "the notification follows");
+}
