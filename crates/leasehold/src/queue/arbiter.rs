@@ -8,8 +8,9 @@
 //!
 //! A sharer counts only the exclusive waiters before it, and takes a place with a shared term for free.
 //!
-//! Two cases save a round trip. A lease that may be new is asked for without the roster, on the condition that it is new. And if the
-//! next waiter is on this node, its request carries the release before it: see [`Arbiter::pass_on`].
+//! Three cases save a round trip. A lease that may be new is asked for without the roster, on the condition that it is new. A node that
+//! becomes the first in line reads the roster while the holder still works. And if the next waiter is on this node, its request
+//! carries the release before it: see [`Arbiter::pass_on`].
 
 #[cfg(test)]
 mod tests;
@@ -281,7 +282,12 @@ impl Arbiter {
                 let longer = self.own_window.on_overtaken(now, self.reads.latency);
                 self.actions.extend(longer.map(Action::Extend));
             }
+            let was_first = self.first_in_line().is_some();
             self.record_grant(now, claim.attempt, idle, is_shared);
+            if !was_first && self.first_in_line().is_some() {
+                // If this term is short, the read still counts at its release.
+                self.read_roster(now);
+            }
         }
         if let Some(held) = held_in(record) {
             self.obstacle = Some(Obstacle::Held(held));
@@ -339,10 +345,8 @@ impl Arbiter {
 
     /// This queue is about to release a term. Returns the waiter that may ask for the place in the same step.
     pub(super) fn pass_on(&mut self, now: Moment, place: usize, fence: Fence) -> Option<Key> {
-        let key = self.next_waiter()?;
-        if self.waiters[&key].access.is_shared()
-            || !self.roster.is_first(key.priority(), self.listed_before(key))
-        {
+        let key = self.first_in_line()?;
+        if self.waiters[&key].access.is_shared() {
             return None;
         }
         let freshness = self.freshness(now, key);
@@ -517,6 +521,11 @@ impl Arbiter {
     /// The first waiter without an offer.
     fn next_waiter(&self) -> Option<Key> {
         self.waiters.iter().find(|(_, waiter)| !waiter.has_offer).map(|(key, _)| *key)
+    }
+
+    /// The next waiter, if no other node is before it.
+    fn first_in_line(&self) -> Option<Key> {
+        self.next_waiter().filter(|key| self.roster.is_first(key.priority(), self.listed_before(*key)))
     }
 
     /// How many of this queue's waiters before this one are in the roster.

@@ -141,6 +141,27 @@ async fn after_long_work_the_roster_is_read_beside_the_release() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_next_node_reads_the_roster_while_the_one_before_it_works() {
+    let stage = Stage::new();
+    // Unlike a late answer, this also delays the event of a release.
+    stage.faults.everything(&Fault::Slow(MS));
+    let mut calls = Vec::new();
+    for at in 0..8 {
+        let node = stage.node(&format!("n{at}")).await;
+        calls.push(call(node.lease("l"), if at == 0 { SECOND } else { 5 * MS }));
+        sleep(10 * MS).await;
+    }
+    let before = stage.faults.count(Verb::Candidates);
+    let mut starts = Vec::new();
+    for call in calls {
+        starts.push(finish(call).await.output.at);
+    }
+    let gaps: Vec<_> = starts[1..].windows(2).map(|two| two[1] - (two[0] + 5 * MS)).collect();
+    assert_eq!(gaps, [2 * MS; 6], "the release and the grant");
+    assert_eq!(stage.faults.count(Verb::Candidates) - before, 7, "one read for each waiter");
+}
+
+#[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
 async fn another_node_gets_its_turn_from_callers_that_never_leave_the_lease_free() {
     let stage = far_stage();

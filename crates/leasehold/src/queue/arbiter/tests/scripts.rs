@@ -249,6 +249,17 @@ fn a_served_waiter_is_gone_although_the_roster_still_shows_it() {
 }
 
 #[test]
+fn only_the_grant_that_makes_us_first_causes_a_read_however_young_the_last_one_is() {
+    let mut script = Script::new(1, &[entry(1, 1), entry(2, 1), entry(ME, 1)]);
+    script.join();
+    for (term, node, reads) in [(1, 1, 0), (2, 2, 1), (2, 2, 0), (3, 9, 0)] {
+        script.actions.clear();
+        script.see(&held(term, &entry(node, 1), TTL));
+        assert_eq!(script.count(Action::ReadRoster), reads, "term {term}");
+    }
+}
+
+#[test]
 fn a_term_that_went_unseen_is_checked_by_a_read() {
     for has_left in [true, false] {
         let mut script = Script::new(1, &[entry(1, 1)]);
