@@ -10,7 +10,7 @@ use crate::{
     rpc::{KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
     subscription::EtcdSubscription,
 };
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::join, stream};
 use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
     driver::{
@@ -31,6 +31,13 @@ pub struct EtcdDriver {
     config: Config,
     address: String,
     capabilities: Capabilities,
+}
+
+/// What the write of a free entry has found before its transaction.
+enum Prepared {
+    /// The result of [`Leases::lease_for`].
+    Lease((i64, bool)),
+    Conflict(Option<Entry>),
 }
 
 impl EtcdDriver {
@@ -99,22 +106,28 @@ impl EtcdDriver {
 
     async fn put(&self, swap: &Swap, text: &str) -> Result<Swapped, DriverError> {
         let key = &swap.key;
-        // Creating an etcd lease is a write of the whole cluster. If the entry is taken, do not create one.
+        let asked = BootClock.now();
         let is_free = matches!(swap.condition, Condition::Absent | Condition::Unchanged { live: false, .. });
-        if is_free && swap.ttl.is_some() && key.collection != Collection::Message {
-            let entry = self.read(key).await?;
-            if !swap.condition.holds(entry.as_ref()) {
-                return Ok(Swapped::Conflict(entry));
+        let mut prepared = None;
+        if let Some(ttl) = swap.ttl
+            && is_free
+            && key.collection != Collection::Message
+        {
+            // Boxed, because every renewal would carry room for its two requests.
+            match Box::pin(self.prepare_claim(swap, ttl)).await? {
+                Prepared::Lease(lease) => prepared = Some(lease),
+                Prepared::Conflict(entry) => return Ok(Swapped::Conflict(entry)),
             }
         }
         let version = entry::write(text, swap.ttl);
         let mut lives = swap.ttl;
         loop {
-            let asked = BootClock.now();
-            let (lease, is_new) = match lives {
-                Some(ttl) => self.leases.lease_for(key, ttl).await.map_err(read_error)?,
-                None => (0, false),
+            let (lease, is_new) = match (prepared.take(), lives) {
+                (Some(lease), _) => lease,
+                (None, Some(ttl)) => self.leases.lease_for(key, ttl).await.map_err(read_error)?,
+                (None, None) => (0, false),
             };
+            let write = self.leases.begin_write(key);
             let answer = self.transact(swap, self.write_operations(swap, &version, lease)).await;
             // The etcd lease was known, but has ended since, because it was revoked or a backup was restored.
             if !is_new && answer.as_ref().is_err_and(Failure::is_lease_not_found) {
@@ -134,8 +147,40 @@ impl EtcdDriver {
                 (_, Some(_)) => self.leases.revoke(lease),
                 (_, None) => {}
             }
+            if let (Swapped::Done(_), None, Some(write)) = (&swapped, swap.ttl, write) {
+                self.leases.on_released(key, write);
+            }
             return Ok(swapped);
         }
+    }
+
+    /// Checks that an entry is still free, and gets an etcd lease for it.
+    ///
+    /// Creating an etcd lease is a write of the whole cluster, so the read comes first if the caller only guesses that the
+    /// entry is missing or has expired. If the caller has seen a release, both share a round trip.
+    async fn prepare_claim(&self, swap: &Swap, ttl: Duration) -> Result<Prepared, DriverError> {
+        let key = &swap.key;
+        let is_released =
+            matches!(&swap.condition, Condition::Unchanged { version, .. } if entry::is_released(version));
+        let early_lease = async {
+            if is_released && !self.leases.may_be_attached(key) {
+                Some(self.leases.lease_for(key, ttl).await)
+            } else {
+                None
+            }
+        };
+        let (found, early_lease) = join(self.read(key), early_lease).await;
+        if !found.as_ref().is_ok_and(|entry| swap.condition.holds(entry.as_ref())) {
+            if let Some(Ok((new_lease, true))) = early_lease {
+                self.leases.revoke(new_lease);
+            }
+            return found.map(Prepared::Conflict);
+        }
+        let lease = match early_lease {
+            Some(lease) => lease,
+            None => self.leases.lease_for(key, ttl).await,
+        };
+        lease.map(Prepared::Lease).map_err(read_error)
     }
 
     fn write_operations(&self, swap: &Swap, version: &str, lease: i64) -> Vec<Operation> {

@@ -18,6 +18,11 @@ pub(crate) fn write(text: &str, ttl: Option<Duration>) -> Version {
     format!("{text}\n{} {millis}", AttemptId::random().to_hex()).into()
 }
 
+/// Whether this version was written without a ttl, as by a release.
+pub(crate) fn is_released(version: &str) -> bool {
+    version.ends_with(" 0")
+}
+
 /// The ttl at the time of the write.
 pub(crate) fn read(path: &[u8], value: &[u8]) -> Result<Entry, DriverError> {
     let read = || {

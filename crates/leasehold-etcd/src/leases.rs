@@ -46,6 +46,17 @@ struct Lease {
     seconds: i64,
     /// When it ends, unless it was kept alive since.
     until: Moment,
+    /// How many writes of its entry this process has begun since it was remembered.
+    writes: u64,
+    /// Whether the last of them is a confirmed release, so that no claim uses it.
+    is_detached: bool,
+}
+
+/// Tells one write of an entry from the later ones of this process.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct WriteId {
+    lease: i64,
+    number: u64,
 }
 
 /// Servers count whole seconds. An entry never lives shorter than requested.
@@ -69,8 +80,8 @@ impl Leases {
     /// Returns an etcd lease for an entry that is about to be written, and whether it is new. A new one belongs to no
     /// entry until it is [remembered](Self::remember).
     ///
-    /// If the entry had one, that is used again, with its full time. Do not call this for an entry that may be live if
-    /// the write requires that it is not: the waiting replicas would keep it alive forever.
+    /// If the entry had one, that is used again, with its full time. If it [may be attached](Self::may_be_attached), and
+    /// the write requires an entry that is not live, read first: the waiting replicas would keep it alive forever.
     pub(crate) async fn lease_for(&self, key: &Key, ttl: Duration) -> Result<(i64, bool), Failure> {
         if key.collection == Collection::Message {
             return Ok((self.share(key, ttl).await?, false));
@@ -133,7 +144,32 @@ impl Leases {
             // So that later calls do not look for them in vain.
             granted.limit = granted.by_entry.len() * 2;
         }
-        granted.by_entry.insert(slot(key), Lease { id, seconds: seconds(ttl), until: now.after(ttl) });
+        let lease = Lease { id, seconds: seconds(ttl), until: now.after(ttl), writes: 0, is_detached: false };
+        granted.by_entry.insert(slot(key), lease);
+    }
+
+    /// Whether [`lease_for`](Self::lease_for) could prolong a claim, such as one whose grant was never answered (I7).
+    pub(crate) fn may_be_attached(&self, key: &Key) -> bool {
+        self.get_cached(key).is_some_and(|lease| !lease.is_detached)
+    }
+
+    /// Call this before a value is sent. `None` if the entry has no etcd lease here.
+    pub(crate) fn begin_write(&self, key: &Key) -> Option<WriteId> {
+        let mut granted = lock(&self.granted);
+        let lease = granted.by_entry.get_mut(key)?;
+        lease.writes += 1;
+        lease.is_detached = false;
+        Some(WriteId { lease: lease.id, number: lease.writes })
+    }
+
+    /// This write has left the entry without an etcd lease. Its answer may come after the next grant was sent.
+    pub(crate) fn on_released(&self, key: &Key, write: WriteId) {
+        if let Some(lease) = lock(&self.granted).by_entry.get_mut(key)
+            && lease.id == write.lease
+            && lease.writes == write.number
+        {
+            lease.is_detached = true;
+        }
     }
 
     pub(crate) fn forget(&self, key: &Key) {
@@ -182,5 +218,31 @@ impl Leases {
             // It has ended since.
             Err(_) => Liveness::Expired,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn a_release_that_is_answered_after_the_next_grant_was_sent_detaches_nothing() {
+        // A link connects only for a request.
+        let link = Link::new(&Config::parse("etcd://127.0.0.1").unwrap()).unwrap();
+        let leases = Leases::new(Arc::new(link));
+        let key = Key::new(Collection::Lease, "feed", "");
+        for has_new_lease in [false, true] {
+            leases.remember(&key, 1, Duration::from_secs(60));
+            let late = leases.begin_write(&key).unwrap();
+            if has_new_lease {
+                leases.remember(&key, 2, Duration::from_secs(60));
+            }
+            let last = leases.begin_write(&key).unwrap();
+            leases.on_released(&key, late);
+            assert!(leases.may_be_attached(&key), "I7");
+            leases.on_released(&key, last);
+            assert!(!leases.may_be_attached(&key));
+        }
     }
 }

@@ -25,6 +25,8 @@ async fn on_a_plain_server_all_cases_hold() {
         leases::whoever_waits_for_the_end_of_a_claim_does_not_prolong_it(&server),
         leases::the_end_of_an_etcd_lease_is_told(&server),
         requests::a_watcher_reads_nothing_after_a_release(&server),
+        requests::a_released_lease_is_acquired_in_two_round_trips(&server),
+        requests::a_request_on_an_outdated_state_prolongs_no_claim_and_leaves_no_etcd_lease(&server),
         access::a_login_is_left_out_where_there_is_no_authentication(&server),
         doctor::a_usual_cluster_keeps_short_leases(&server),
         outages::a_change_whose_answer_was_lost_is_found_to_be_made(&server),

@@ -1,12 +1,24 @@
 //! How many requests and round trips a store needs, as the server counts them.
 
-use crate::common::{lease, open_at, release, win};
-use leasehold_core::{LeaseState, LeaseStore, Scope};
-use leasehold_testkit::{etcd::EtcdServer, steps::until};
+use crate::common::{eventually, lease, open, open_at, release, request, win, won};
+use leasehold_core::{
+    AcquireRequest, LeaseState, LeaseStore, Scope,
+    driver::{Condition, Driver, Key, Swap, Swapped},
+};
+use leasehold_testkit::{
+    Proxy,
+    etcd::EtcdServer,
+    faults::Direction,
+    steps::{TTL, until},
+};
 use std::{
     io::{Read, Write},
     net::TcpStream,
+    time::Duration,
 };
+
+/// The longest ttl whose etcd lease is kept for the next term.
+const REUSED: Duration = Duration::from_secs(60);
 
 /// How many calls of this gRPC method have reached the server.
 fn calls(server: &EtcdServer, method: &str) -> u64 {
@@ -17,6 +29,25 @@ fn calls(server: &EtcdServer, method: &str) -> u64 {
     let counter = format!("grpc_server_started_total{{grpc_method=\"{method}\"");
     let line = metrics.lines().find(|line| line.starts_with(&counter)).unwrap();
     line.rsplit_once(' ').unwrap().1.parse().unwrap()
+}
+
+/// Withholds all answers until so many calls of these methods have arrived, which therefore share a round trip.
+async fn sent_together<T>(
+    server: &EtcdServer,
+    proxy: &Proxy,
+    wanted: &[(&str, u64)],
+    operation: impl Future<Output = T>,
+) -> T {
+    let totals: Vec<_> =
+        wanted.iter().map(|(method, count)| (method, calls(server, method) + count)).collect();
+    let have_arrived = async || totals.iter().all(|(method, total)| calls(server, method) >= *total);
+    let mut operation = Box::pin(operation);
+    proxy.hold(Direction::Down);
+    tokio::select! {
+        _ = &mut operation => panic!("{wanted:?} were not sent together"),
+        () = eventually("the calls arrive", have_arrived) => proxy.heal(),
+    }
+    operation.await
 }
 
 pub(crate) async fn a_watcher_reads_nothing_after_a_release(server: &EtcdServer) {
@@ -34,4 +65,48 @@ pub(crate) async fn a_watcher_reads_nothing_after_a_release(server: &EtcdServer)
     // The holder reads once for each grant. A stall may repeat a read.
     let reads = calls(server, "Range") - before;
     assert!(reads < 15, "{reads} reads for 10 terms");
+}
+
+pub(crate) async fn a_released_lease_is_acquired_in_two_round_trips(server: &EtcdServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open(&format!("etcd://{}?prefix=leasehold/trips/", proxy.addr())).await;
+    for (ttl, method) in [(REUSED, "LeaseKeepAlive"), (TTL, "LeaseGrant")] {
+        let acquire =
+            async || won(store.acquire(&AcquireRequest { ttl, ..request(method, "me") }).await).claim;
+        release(&store, &acquire().await).await;
+        let before = calls(server, "Txn");
+        sent_together(server, &proxy, &[("Range", 1), (method, 1)], acquire()).await;
+        assert_eq!(calls(server, "Txn") - before, 1);
+    }
+}
+
+pub(crate) async fn a_request_on_an_outdated_state_prolongs_no_claim_and_leaves_no_etcd_lease(
+    server: &EtcdServer,
+) {
+    let store = open_at(server, "outdated").await;
+    let other = open_at(server, "outdated").await;
+    let put = async |by: &leasehold_etcd::EtcdStore, condition, ttl| {
+        let swap = Swap::put(Key::lease(&lease("feed")), condition, "{}", ttl);
+        match by.driver().compare_and_swap(&[swap]).await.remove(0).unwrap() {
+            Swapped::Done(version) => Some(version),
+            _ => None,
+        }
+    };
+    let version = put(&store, Condition::Absent, Some(REUSED)).await.unwrap();
+    let version = put(&store, Condition::Unchanged { version, live: true }, None).await.unwrap();
+    let released = Condition::Unchanged { version, live: false };
+    let version = put(&store, released.clone(), Some(REUSED)).await.unwrap();
+
+    // A caller that has left before the answer to that grant still remembers the release.
+    let before = calls(server, "LeaseKeepAlive");
+    assert_eq!(put(&store, released.clone(), Some(REUSED)).await, None);
+    assert_eq!(calls(server, "LeaseKeepAlive"), before, "I7");
+
+    let before = calls(server, "LeaseGrant");
+    assert_eq!(put(&other, Condition::Unchanged { version, live: false }, Some(REUSED)).await, None);
+    assert_eq!(calls(server, "LeaseGrant"), before, "an expiry is only a guess");
+
+    let before = calls(server, "LeaseRevoke");
+    assert_eq!(put(&other, released, Some(REUSED)).await, None, "I3");
+    eventually("its etcd lease is revoked", async || calls(server, "LeaseRevoke") > before).await;
 }
