@@ -10,7 +10,11 @@ use crate::{
     rpc::{KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
     subscription::EtcdSubscription,
 };
-use futures_util::{StreamExt, future::join, stream};
+use futures_util::{
+    StreamExt, TryFutureExt,
+    future::{join, try_join},
+    stream,
+};
 use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
     driver::{
@@ -432,13 +436,20 @@ impl Connect for EtcdDriver {
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let (link, keys) = (Arc::new(Link::new(config)?), Keys::new(config.prefix.clone()));
         // Checks that the user may read there, and that the cluster has a leader.
-        link.call(keys.any()).await.map_err(read_error)?;
-        diagnose::warn(link.clone(), config);
+        let access = link.call(keys.any()).map_err(read_error);
         let mut capabilities = Capabilities::new("etcd", Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = MIN_TTL;
         let leases = Leases::new(link.clone());
-        let driver =
-            Self { link, keys, leases, config: config.clone(), address: config.address(), capabilities };
-        leasehold_core::driver::check_layout(driver).await
+        let driver = Self {
+            link: link.clone(),
+            keys,
+            leases,
+            config: config.clone(),
+            address: config.address(),
+            capabilities,
+        };
+        let (_, driver) = Box::pin(try_join(access, leasehold_core::driver::check_layout(driver))).await?;
+        diagnose::warn(link, config);
+        Ok(driver)
     }
 }

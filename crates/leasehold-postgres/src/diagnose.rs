@@ -37,12 +37,11 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     let mut facts = HashMap::new();
     let sequence =
         format!("SELECT 'lagging-sequence', ids {}", lagging_sequence(pool.server.config.schema()));
-    for sql in [SETTINGS, CONDITIONS, NOTIFY_QUEUE_SQL, &sequence] {
-        for row in pool.ask(pool.quick(), &Statements::read(sql.to_owned()), &[]).await?.rows {
-            let (name, value): (String, Option<String>) =
-                (row.try_get(0).map_err(Fault::from)?, row.try_get(1).map_err(Fault::from)?);
-            facts.insert(name, value.unwrap_or_default());
-        }
+    let sql = format!("{SETTINGS} UNION ALL {CONDITIONS} UNION ALL {NOTIFY_QUEUE_SQL} UNION ALL {sequence}");
+    for row in pool.ask(pool.quick(), &Statements::read(sql), &[]).await?.rows {
+        let (name, value): (String, Option<String>) =
+            (row.try_get(0).map_err(Fault::from)?, row.try_get(1).map_err(Fault::from)?);
+        facts.insert(name, value.unwrap_or_default());
     }
     let mut findings = check_facts(&facts);
     match is_pooled(pool).await {
@@ -60,13 +59,6 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
-}
-
-/// Logs the findings above the level of information, once, when a store is opened.
-pub(crate) async fn warn(pool: &Pool) {
-    for finding in diagnose(pool).await.unwrap_or_default() {
-        finding.log(&pool.server.config.address());
-    }
 }
 
 /// Whether a pooler switches sessions between transactions.

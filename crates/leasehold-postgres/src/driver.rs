@@ -14,7 +14,7 @@ use crate::{
     session::Session,
     statements::Statement,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join};
 use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
@@ -276,13 +276,17 @@ impl Connect for PostgresDriver {
         if config.migrates {
             layout::lay_out(&pool.server).await?;
         }
-        layout::check(&pool).await?;
+        layout::check_tables(&pool).await?;
+        // This also finds a pooler. It is sent second, so that it cannot delay the check that must succeed.
+        let findings = async { Ok(diagnose::diagnose(&pool).await.unwrap_or_default()) };
+        let ((), findings) = Box::pin(try_join(layout::check_version(&pool), findings)).await?;
+        for finding in findings {
+            finding.log(&config.address());
+        }
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
         capabilities.crash_witness = true;
         // A promoted standby may lack the latest changes, unless replication is synchronous.
         capabilities.failover_may_lose = true;
-        // This also finds a pooler.
-        diagnose::warn(&pool).await;
         capabilities.wake_up = match pool.server.has_notifications() {
             // Measured on one host: a notification takes about a millisecond. This value leaves room for a network.
             true => Duration::from_millis(5),

@@ -119,11 +119,18 @@ pub(crate) fn lagging_sequence(schema: &Schema) -> String {
     )
 }
 
-/// Checks whether the store can be used.
-pub(crate) async fn check(pool: &Pool) -> Result<(), DriverError> {
+/// Checks that the schema has the tables of a store. It can be used if [`check_version`] then succeeds too.
+pub(crate) async fn check_tables(pool: &Pool) -> Result<(), DriverError> {
     let connection = pool.quick().connection(&pool.server).await?;
     let schema = pool.server.config.schema();
-    Ok(find(&connection, schema).await?.check(schema)?)
+    Ok(read_catalog(&connection, schema).await?.map_or(Ok(()), |content| content.check(schema))?)
+}
+
+/// Checks that the tables have the layout of this program.
+pub(crate) async fn check_version(pool: &Pool) -> Result<(), DriverError> {
+    let connection = pool.quick().connection(&pool.server).await?;
+    let schema = pool.server.config.schema();
+    Ok(read_version(&connection, schema).await?.check(schema)?)
 }
 
 /// What the database contains under the name of the schema.
@@ -167,6 +174,14 @@ impl SchemaContent {
 /// Reads the catalog first, which every role may do. So a role without rights on an earlier layout gets the right
 /// error.
 async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaContent, Fault> {
+    match read_catalog(connection, schema).await? {
+        Some(content) => Ok(content),
+        None => read_version(connection, schema).await,
+    }
+}
+
+/// `None` if the schema has the tables of a store, whose version must be read.
+async fn read_catalog(connection: &Arc<Connection>, schema: &Schema) -> Result<Option<SchemaContent>, Fault> {
     let eq = "OPERATOR(pg_catalog.=)";
     let tables = Statement {
         sql: format!(
@@ -179,7 +194,7 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaCon
     };
     let rows = connection.query(&tables, &[&schema.as_str()]).await?;
     if rows.is_empty() {
-        return Ok(SchemaContent::Nothing);
+        return Ok(Some(SchemaContent::Nothing));
     }
     let mut names = Vec::new();
     for row in &rows {
@@ -187,13 +202,16 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaCon
     }
     let has = |name: &str| names.contains(&name);
     if names.iter().all(|name| ["mark", "slot_mark"].contains(name)) {
-        return Ok(if names.is_empty() { SchemaContent::Empty } else { SchemaContent::Marks });
+        return Ok(Some(if names.is_empty() { SchemaContent::Empty } else { SchemaContent::Marks }));
     }
     match (has("layout"), has("entry"), has("lease")) {
-        (true, true, _) => {}
-        (true, false, true) => return Ok(SchemaContent::Earlier),
-        _ => return Ok(SchemaContent::Foreign),
+        (true, true, _) => Ok(None),
+        (true, false, true) => Ok(Some(SchemaContent::Earlier)),
+        _ => Ok(Some(SchemaContent::Foreign)),
     }
+}
+
+async fn read_version(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaContent, Fault> {
     let layout = format!("{}.layout", schema.quoted());
     let version =
         Statements::read(format!("SELECT version FROM {layout} {}", unless_hidden(Access::Read, &layout)));

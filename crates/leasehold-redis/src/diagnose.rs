@@ -1,7 +1,7 @@
 //! Finds server settings that endanger leases.
 
 use crate::{client::Client, error::failure};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, future::join};
 use leasehold_core::{AttemptId, Durability, Finding, Severity, StoreErrorKind, Verb, driver::DriverError};
 use redis::{FromRedisValue, Value};
 use std::{collections::HashMap, time::Duration};
@@ -90,19 +90,19 @@ async fn ask(client: &Client) -> Result<Vec<Server>, DriverError> {
     let mut servers = Vec::new();
     for (node, connection) in client.connect_to_each().await? {
         let address = node.map(|node| node.to_string());
-        let mut connection = match connection {
+        let connection = match connection {
             Ok(connection) => connection,
             Err(error) => {
                 servers.push(Server { address, info: Err(error.clone()), settings: Err(error) });
                 continue;
             }
         };
-        let mut ask = async |mut cmd: redis::Cmd| {
-            connection.ask(&(&mut cmd).into()).await.map_err(|error| failure(&error))
+        let ask = async |mut cmd: redis::Cmd| {
+            connection.clone().ask(&(&mut cmd).into()).await.map_err(|error| failure(&error))
         };
-        let info = ask(redis::cmd("INFO")).await;
+        let config = std::mem::take(redis::cmd("CONFIG").arg("GET").arg("*"));
+        let (info, settings) = join(ask(redis::cmd("INFO")), ask(config)).await;
         let info = info.map(|info| fields(&String::from_redis_value(info).unwrap_or_default()));
-        let settings = ask(std::mem::take(redis::cmd("CONFIG").arg("GET").arg("*"))).await;
         let settings = settings.map(|all: Value| Settings::from_redis_value(all).unwrap_or_default());
         servers.push(Server { address, info, settings });
     }

@@ -20,9 +20,9 @@ use crate::{
     session::Session,
     subscription::RedisSubscription,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use leasehold_core::{
-    BootClock, Capabilities, Clock, Finding, Moment, Reach, StoreErrorKind,
+    BootClock, Capabilities, Clock, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
         Swapped, Write, link::Limits, pages_by_keys, renewal_patience,
@@ -90,8 +90,7 @@ impl RedisDriver {
     async fn open(config: &Config) -> Result<Self, DriverError> {
         let client = Client::open(config).await?;
         let address = config.address();
-        let mut capabilities =
-            Capabilities::new("redis", Reach::Network, diagnose::durability(&client, &address).await);
+        let mut capabilities = Capabilities::new("redis", Reach::Network, Durability::Server);
         capabilities.crash_witness = true;
         // Replication is asynchronous: a replica that takes over may lack the latest changes.
         capabilities.failover_may_lose = true;
@@ -420,7 +419,12 @@ impl Connect for RedisDriver {
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let mut driver = Self::open(config).await?;
-        driver.is_migrated = driver.check_layout().await?;
+        // The layout is asked for first, because a proxy may close the connection at `INFO` or `CONFIG`.
+        let (is_migrated, durability) =
+            Box::pin(join(driver.check_layout(), diagnose::durability(&driver.client, &driver.address)))
+                .await;
+        driver.is_migrated = is_migrated?;
+        driver.capabilities.durability = durability;
         Ok(driver)
     }
 }

@@ -27,6 +27,7 @@ async fn on_a_plain_server_all_cases_hold() {
         requests::a_watcher_reads_nothing_after_a_release(&server),
         requests::a_released_lease_is_acquired_in_two_round_trips(&server),
         requests::a_request_on_an_outdated_state_prolongs_no_claim_and_leaves_no_etcd_lease(&server),
+        requests::the_opening_checks_share_a_round_trip(&server),
         access::a_login_is_left_out_where_there_is_no_authentication(&server),
         doctor::a_usual_cluster_keeps_short_leases(&server),
         outages::a_change_whose_answer_was_lost_is_found_to_be_made(&server),

@@ -110,3 +110,10 @@ pub(crate) async fn a_request_on_an_outdated_state_prolongs_no_claim_and_leaves_
     assert_eq!(put(&other, released, Some(REUSED)).await, None, "I3");
     eventually("its etcd lease is revoked", async || calls(server, "LeaseRevoke") > before).await;
 }
+
+pub(crate) async fn the_opening_checks_share_a_round_trip(server: &EtcdServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let before = calls(server, "Range");
+    sent_together(server, &proxy, &[("Range", 2)], open(&format!("etcd://{}", proxy.addr()))).await;
+    assert_eq!(calls(server, "Range") - before, 2);
+}

@@ -13,7 +13,10 @@ use leasehold_testkit::{
 #[tokio::test]
 async fn every_case_holds() {
     let server = Postgres::new().start().await.unwrap();
-    leasehold_testkit::run_cases!(a_grant_does_not_wait_for_its_notification(fresh(&server).await),);
+    leasehold_testkit::run_cases!(
+        a_grant_does_not_wait_for_its_notification(fresh(&server).await),
+        the_opening_checks_take_two_round_trips(fresh(&server).await),
+    );
 }
 
 async fn a_grant_does_not_wait_for_its_notification(server: &PostgresServer) {
@@ -27,4 +30,14 @@ async fn a_grant_does_not_wait_for_its_notification(server: &PostgresServer) {
     assert_eq!(proxy.commands() - before, 1);
     until(&mut watch, |record| record.claim() == Some(&claim)).await;
     assert_eq!(proxy.commands() - before, 2, "the notification follows");
+}
+
+async fn the_opening_checks_take_two_round_trips(server: &PostgresServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let _store = open(&server.url_at(proxy.addr())).await;
+    assert_eq!(
+        proxy.commands(),
+        4 + 2,
+        "TLS, the login, the check for a primary and the greeting come first"
+    );
 }

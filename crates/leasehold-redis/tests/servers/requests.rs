@@ -28,3 +28,13 @@ async fn a_watcher_reads_at_the_expiry_of_the_last_term_and_not_of_those_before(
     let requests = proxy.commands() - before;
     assert!(requests < TERMS / 2, "{requests} requests for {TERMS} released terms");
 }
+
+/// The store and the proxy share one thread, so commands that are sent together arrive as one chunk.
+#[tokio::test]
+async fn the_opening_checks_share_a_round_trip() {
+    // The first store also records the layout.
+    let (_server, proxy, _first) = behind_a_proxy(Framing::Chunks).await;
+    let before = proxy.commands();
+    let _second = open(&format!("redis://{}", proxy.addr())).await;
+    assert_eq!(proxy.commands() - before, 2, "the time, and the checks");
+}
