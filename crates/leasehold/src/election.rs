@@ -262,7 +262,7 @@ impl Actor for ElectionActor {
                 }
             }
             ElectionMsg::CandidateGone { candidate, why } => {
-                election.tell_holder(HolderMsg::CandidateGone { candidate, why })
+                election.tell_holder(HolderMsg::CandidateGone { candidate, why });
             }
             ElectionMsg::StepDown(departure) => {
                 election.has_stepped_down |= matches!(election.phase, Phase::Leading(_));

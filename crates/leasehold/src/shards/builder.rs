@@ -302,7 +302,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             let failures = node.context().failures.clone();
             let actor = node
                 .spawn_child(GroupActor, args, |actor, plan| {
-                    drop(actor.cast(GroupMsg::Leave(Box::new(plan))))
+                    drop(actor.cast(GroupMsg::Leave(Box::new(plan))));
                 })
                 .await?;
             Ok(Shards { names, key: self.key, actor, report, failures, stop_within: None })

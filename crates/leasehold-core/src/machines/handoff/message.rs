@@ -63,6 +63,6 @@ pub enum MessageKind {
         /// The reason, as in [`Decline`](Self::Decline).
         why: Arc<str>,
     },
-    /// From the successor: it is still warming up. Sent after half a second, and then for each repetition of the proposal.
+    /// From the successor: it is still warming up. Sent after a second, and then for each repetition of the proposal.
     WarmingUp,
 }

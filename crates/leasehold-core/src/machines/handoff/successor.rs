@@ -25,7 +25,7 @@ use std::{sync::Arc, time::Duration};
 /// A worker that starts within this time costs no `Starting` message.
 const SLOW_START: Duration = Duration::from_millis(250);
 /// A warm-up that ends within this time costs no `WarmingUp` message.
-const SLOW_WARM_UP: Duration = Duration::from_millis(500);
+const SLOW_WARM_UP: Duration = Duration::from_secs(1);
 /// The interval between two `Starting` messages.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
 

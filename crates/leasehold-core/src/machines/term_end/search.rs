@@ -352,6 +352,9 @@ impl Transition<'_> {
         });
         if let Some((at, _)) = better.max_by_key(|(at, proposal)| (proposal.is_alive(), *at)) {
             search.choose(at);
+        } else if search.handoff.is_departure {
+            // Whoever wins the free lease may be warm by then. The others stand down when they see its term.
+            search.proposals.clear();
         }
         let handoff = self.end_search(search);
         self.quiesce_for_handoff(handoff)

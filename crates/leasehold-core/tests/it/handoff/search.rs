@@ -97,7 +97,7 @@ impl Game {
             self.answers.push((at, Event::Message { from: replica(name), message }));
         };
         let since = first_at.unwrap_or(now);
-        let report_at = now.max(since + 500);
+        let report_at = now.max(since + 1000);
         match self.candidates.iter().find(|(other, _)| *other == name).unwrap().1 {
             ReadyAfter(time) => {
                 send(report_at, MessageKind::WarmingUp);
@@ -177,7 +177,7 @@ fn silence_ends_a_turn_early_but_cancels_no_warm_up() {
 fn in_the_end_the_latest_candidate_that_lives_is_preferred_to_the_first() {
     assert!(play(&[HANGS; 3]).ends_with("drop b, drop c, 9000 stop within 9000, to d"));
     assert!(play(&[HANGS, HANGS, DEAD]).ends_with("drop b, drop d, 9000 stop within 9000, to c"));
-    assert!(play(&[HANGS, DEAD]).ends_with("drop b, drop c, 9000 stop within 9000"));
+    assert!(play(&[HANGS, DEAD]).ends_with("3000 ask c, 9000 stop within 9000"));
 }
 
 #[test]
@@ -224,8 +224,8 @@ fn a_stop_keeps_the_warm_up_of_a_handoff_and_gives_its_search_new_time_and_candi
 #[test]
 fn of_two_stops_the_earlier_times_count() {
     let second = |within| Game::new(&[HANGS]).depart(18_000).until(1000).depart(within).finish();
-    assert_eq!(second(60_000), "0 ask b, drop b, 9000 stop within 9000");
-    assert_eq!(second(4000), "0 ask b, drop b, 3000 stop within 2000");
+    assert_eq!(second(60_000), "0 ask b, 9000 stop within 9000");
+    assert_eq!(second(4000), "0 ask b, 3000 stop within 2000");
     let mut game = Game::new(&[HANGS]).depart(4000).until(1000);
     game.step(Event::Leave { within: MS * 8000 });
     assert_eq!(game.finish(), "0 ask b, drop b, 1000 stop within 3000");

@@ -129,8 +129,10 @@ fn only_the_holder_s_proposal_counts_where_it_is_known_who_that_is() {
 fn a_slow_warm_up_is_reported_once_and_then_for_each_repetition() {
     let mut b = successor();
     let message = HandoffMessage { remaining: MS * 9000, ..message(1, 7, PROPOSE) };
-    assert!(b.step(at(0), Event::Message { from: replica("a"), message }).contains(&Action::WakeAt(at(500))));
-    assert_eq!(said(&b.step(at(500), Event::Wake)), [&MessageKind::WarmingUp]);
+    assert!(
+        b.step(at(0), Event::Message { from: replica("a"), message }).contains(&Action::WakeAt(at(1000)))
+    );
+    assert_eq!(said(&b.step(at(1000), Event::Wake)), [&MessageKind::WarmingUp]);
     assert_eq!(b.step(at(1900), Event::Wake), [Action::WakeAt(at(9000))]);
     assert_eq!(said(&heard(&mut b, 2000, 1, 7, PROPOSE)), [&MessageKind::WarmingUp]);
 }

@@ -296,7 +296,7 @@ impl HeldTerm {
         if self.observers.warns_of_cold_start
             && let Some(cause) = handoff.cold_start.cause(&ending)
         {
-            log_or_count!(warn, target: "leasehold::event", self.ctx.store.incidents(), self.term.name(), cause: cause, "the next leader starts without its warm-up", replica = %self.ctx.replica, cause);
+            log_or_count!(warn, target: "leasehold::event", self.ctx.store.incidents(), self.term.name(), cause: cause, "the next leader may start without its warm-up", replica = %self.ctx.replica, cause);
         }
         self.observers.answered.clear();
         for asker in self.observers.askers.drain(..) {

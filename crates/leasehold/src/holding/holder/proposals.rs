@@ -179,11 +179,12 @@ struct CandidateCheck {
 }
 
 impl CandidateCheck {
-    async fn run(self, inviter: Option<Inviter>, probes: Option<Arc<Probes>>) {
-        if let Some(inviter) = inviter
-            && !self.wait_for_candidacy(inviter.timeout).await
-        {
-            return self.report(Err("it has not followed its invitation".into()));
+    async fn run(mut self, inviter: Option<Inviter>, probes: Option<Arc<Probes>>) {
+        if let Some(inviter) = inviter {
+            if !self.wait_for_candidacy(inviter.timeout).await {
+                return self.report(Err("it has not followed its invitation".into()));
+            }
+            self.first_at = Instant::now() + self.pause;
         }
         let dial = async { self.report(self.dial(probes).await) };
         tokio::join!(dial, self.watch_candidacy());

@@ -205,7 +205,7 @@ impl HeldTerm {
             HolderMsg::HandOff { ask, asker } => self.hand_off(*ask, asker),
             HolderMsg::Message { from, message } => self.on_message(from, *message),
             HolderMsg::Checked { candidate, proposal, result } => {
-                self.on_checked(candidate, proposal, result)
+                self.on_checked(candidate, proposal, result);
             }
             HolderMsg::CandidateGone { candidate, why } => self.on_candidate_gone(&candidate, why),
             HolderMsg::Followed { who, asker } => self.observers.followers.add(who, asker),

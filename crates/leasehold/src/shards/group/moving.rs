@@ -108,7 +108,8 @@ impl Group {
     pub(super) fn check_destinations(&self) {
         for (name, to) in self.moves.under_way() {
             let shard = &self.local[name];
-            let asked = shard.successors.as_deref().or(to.map(std::slice::from_ref)).unwrap_or_default();
+            let asked =
+                shard.successors.as_deref().or_else(|| to.map(std::slice::from_ref)).unwrap_or_default();
             for member in asked.iter().filter(|member| !self.view.is_taker(member)) {
                 shard.on_member_gone(member.clone());
             }

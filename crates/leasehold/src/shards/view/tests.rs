@@ -180,14 +180,11 @@ fn a_member_that_returns_before_its_flag_still_has_the_setting() {
 }
 
 #[test]
-fn a_leaver_asks_the_target_first_and_each_member_before_any_twice() {
+fn a_leaver_asks_the_target_first_and_then_each_other_member() {
     let mut script = Script::at_rest("abcd", "abcd");
     script.view.update(Share::Draining, script.now);
     script.view.plan(false);
-    let mut asked = Vec::new();
-    for _ in 0..3 {
-        asked.push(script.view.successor(&lease(0), &asked).unwrap().clone());
-    }
+    let mut asked = script.view.successors(&lease(0));
     assert_eq!(script.view.shards[&lease(0)].target.as_ref(), Some(&asked[0]));
     asked.sort();
     assert_eq!(asked, ['b', 'c', 'd'].map(id));

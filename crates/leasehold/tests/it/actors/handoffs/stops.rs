@@ -11,7 +11,7 @@ use leasehold::{
 };
 use leasehold_core::{StoreErrorKind, Verb, WorkEnd};
 use leasehold_testkit::Fault;
-use ractor::{Actor, ActorRef, ActorStatus};
+use ractor::{Actor, ActorRef};
 use std::{
     future::pending,
     sync::atomic::{AtomicU32, Ordering},
@@ -23,7 +23,7 @@ use tokio::{
 };
 
 const HANGS: Duration = Duration::from_hours(1);
-const COLD: &str = "the next leader starts without its warm-up";
+const COLD: &str = "the next leader may start without its warm-up";
 
 /// A candidate behind all earlier ones. Its warm-up fails if it has no time.
 async fn join(node: &Node, warm_up: Option<Duration>, finishing: Duration) -> Election {
@@ -208,11 +208,11 @@ async fn an_orderly_stop_by_the_supervisor_hands_over_and_does_not_shorten_a_shu
             tokio::spawn(async move { node.shutdown(within).await });
             sleep(MS).await;
         }
-        service.stop_and_wait(None, None).await.unwrap();
+        service.stop(None);
+        service.wait(None).await.unwrap();
         assert_eq!(flushes.try_recv(), Ok(true));
         assert!(second.leading().is_some());
         assert_eq!(node.shutdown(SECOND).await, Stopped::Clean);
-        assert_eq!(service.get_status(), ActorStatus::Stopped);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::{
     clockwork::{Habits, Notes, clockwork},
-    stage::{MS, SECOND, Stage, leads},
+    stage::{MS, SECOND, Stage, leads, until},
 };
 use super::player::{player, to, two};
 use futures_util::future::join_all;
@@ -73,7 +73,8 @@ async fn a_successor_that_dies_costs_its_window() {
         matches!(handover.ending, Ending::Released(Vacated::NotTaken | Vacated::TakenByAnother)),
         "{handover:?}"
     );
-    leads(&third).await;
+    // The old leader campaigns again after a random pause.
+    until("another leads", || first.leading().or_else(|| third.leading()).is_some()).await;
     assert!(begun.elapsed() <= 3 * SECOND, "its window, not its ttl: {:?}", begun.elapsed());
     drop(second);
 }

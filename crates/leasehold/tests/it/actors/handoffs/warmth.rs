@@ -19,7 +19,7 @@ use tokio::{
 };
 
 const HANGS: Duration = Duration::from_hours(100);
-const COLD: &str = "the next leader starts without its warm-up";
+const COLD: &str = "the next leader may start without its warm-up";
 
 /// Records of each term whether it began warm.
 #[derive(Clone, Default)]
@@ -306,5 +306,17 @@ async fn a_leaver_dials_a_member_again_after_one_failure() {
     *fault.lock().unwrap() = Some(Arc::<str>::from("connection reset"));
     let _ = a.stop(20 * SECOND).await;
     sleep(5 * SECOND).await;
+    starts.assert_warm(&lines);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_up_that_ends_while_the_old_worker_finishes_is_still_used() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let starts = Starts::default();
+    let a = starts.candidate(&stage.node("a").await, MS, 2 * SECOND).await;
+    let _b = starts.candidate(&stage.node("b").await, 6 * SECOND, MS).await;
+    assert_eq!(a.stop(10 * SECOND).await, Stopped::Clean);
+    sleep(SECOND).await;
     starts.assert_warm(&lines);
 }
