@@ -309,6 +309,12 @@ impl Pool {
         self.ask_parts(seat.as_ref().map(|seat| seat.slot), &[part]).await.pop().flatten()
     }
 
+    /// The same on the connection of the renewals, for a statement that waits only briefly.
+    pub(crate) async fn ask_as_guest<P: Part>(&self, part: P) -> Outcome {
+        let _turn = self.guest.lock().await;
+        self.ask_parts(Ok(self.quick()), &[part]).await.pop().flatten()
+    }
+
     async fn send_batch<P: Part>(self: Arc<Self>, mut batch: Batch<P, Outcome>) {
         let size = batch.gather().await;
         let seat = self.seat_for_batch::<P>(size).await;

@@ -217,9 +217,8 @@ impl PostgresDriver {
     /// Notifies listeners. If that fails, they find the change later by themselves.
     async fn notify(&self, swap: &Swap, put: &Put, version: &Version) {
         let Some(notifying) = self.start_notifying(swap, put, version) else { return };
-        let is_grant = swap.key.collection == Collection::Lease && swap.confirmed;
         // A process may end right after its last release or message. After a grant, it has its work to do.
-        if !is_grant {
+        if !is_grant(swap) {
             timeout(NOTIFY_TIMEOUT, notifying).await.ok();
         }
     }
@@ -234,11 +233,14 @@ impl PostgresDriver {
             session: put.session.map(|session| session.to_string().into()),
         };
         let (pool, notify) = (self.pool.clone(), Notify { channel, text: channel::write(&swap.key, &entry) });
+        let is_grant = is_grant(swap);
         Some(self.pool.server.runtime.spawn(async move {
             let caller = pool.batchers.notifications.enter();
             let mut outcome = pool.ask_in_batch(&caller, || notify.clone()).await;
             if !caller.has_company() {
-                outcome = pool.ask_apart(notify).await;
+                // The holder's next change must find its connection idle, or it would open another.
+                outcome =
+                    if is_grant { pool.ask_as_guest(notify).await } else { pool.ask_apart(notify).await };
             }
             if !matches!(outcome, Some(Ok(_))) {
                 let error = outcome.and_then(Result::err).map(|error| error.kind().to_string());
@@ -348,6 +350,10 @@ impl PostgresDriver {
             self.session.check();
         }
     }
+}
+
+fn is_grant(swap: &Swap) -> bool {
+    swap.key.collection == Collection::Lease && swap.confirmed
 }
 
 /// The version that a statement returned.

@@ -3,7 +3,7 @@
 //! The store and the proxy share one thread. So requests that are sent together arrive as one chunk, which the proxy counts as one
 //! command, and no task runs between an answer and the count.
 
-use crate::common::{fresh, lease, open, round, until, win};
+use crate::common::{fresh, lease, open, release, round, until, win};
 use leasehold_core::{LeaseStore, Scope};
 use leasehold_testkit::{
     Proxy,
@@ -15,6 +15,7 @@ async fn every_case_holds() {
     let server = Postgres::new().start().await.unwrap();
     leasehold_testkit::run_cases!(
         a_grant_does_not_wait_for_its_notification(fresh(&server).await),
+        a_short_hold_needs_no_further_connection(fresh(&server).await),
         the_opening_checks_take_two_round_trips(fresh(&server).await),
     );
 }
@@ -30,6 +31,27 @@ async fn a_grant_does_not_wait_for_its_notification(server: &PostgresServer) {
     assert_eq!(proxy.commands() - before, 1);
     until(&mut watch, |record| record.claim() == Some(&claim)).await;
     assert_eq!(proxy.commands() - before, 2, "the notification follows");
+}
+
+/// A full server would refuse that connection, and with it the release.
+async fn a_short_hold_needs_no_further_connection(server: &PostgresServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open(&server.url_at(proxy.addr())).await;
+    // After a renewal, changes have a connection of their own.
+    round(&store, "job").await;
+    let watcher = open(&server.url()).await;
+    let mut watch = watcher.watch(Scope::Names(vec![lease("job")])).await.unwrap();
+    let before = proxy.connections();
+    proxy.refuse();
+    for is_notification_sent_first in [true, false] {
+        let claim = win(&store, "job").await.claim;
+        if is_notification_sent_first {
+            tokio::task::yield_now().await;
+        }
+        release(&store, &claim).await;
+        until(&mut watch, |record| record.counter == Some(claim.fence) && record.claim().is_none()).await;
+    }
+    assert_eq!(proxy.connections(), before);
 }
 
 async fn the_opening_checks_take_two_round_trips(server: &PostgresServer) {
