@@ -38,3 +38,13 @@ async fn the_opening_checks_share_a_round_trip() {
     let _second = open(&format!("redis://{}", proxy.addr())).await;
     assert_eq!(proxy.commands() - before, 2, "the time, and the checks");
 }
+
+/// The answer about the layout is lost with that connection.
+#[tokio::test]
+async fn a_store_opens_although_a_proxy_closes_the_connection_at_a_check() {
+    let (_server, proxy, _first) = behind_a_proxy(Framing::Chunks).await;
+    proxy.lose_reply_to(1, "CONFIG");
+    let store = open(&format!("redis://{}", proxy.addr())).await;
+    assert_eq!(proxy.broken(), 1);
+    won(store.acquire(&request("job", "me")).await);
+}
