@@ -62,7 +62,7 @@ pub(crate) struct Acquisition {
 impl Acquisition {
     /// The campaign of an election. The caller carries out the actions, here and after each step.
     pub(crate) fn begin(ctx: Context, options: AcquireOptions, id: AttemptId) -> (Self, Vec<Action>) {
-        let trace = CampaignTrace::new(&ctx, &options.name, options.trace.clone());
+        let trace = CampaignTrace::new(&ctx, &options.name, options.timing.ttl(), options.trace.clone());
         let (mut acquisition, actions) = Self::begin_request(ctx, options, id);
         acquisition.campaign_trace = Some(Box::new(trace));
         (acquisition, actions)

@@ -21,13 +21,13 @@ pub(super) struct CampaignTrace {
 }
 
 impl CampaignTrace {
-    pub(super) fn new(ctx: &Context, name: &LeaseName, begun_in: TraceContext) -> Self {
+    pub(super) fn new(ctx: &Context, name: &LeaseName, ttl: Duration, begun_in: TraceContext) -> Self {
         let last_held = ctx.origins.last_loss(name).map(|loss| Sighting {
             at: loss.at,
             holder: ctx.replica.clone(),
             fence: loss.fence,
         });
-        let sightings = Sightings { last_held, outage: None };
+        let sightings = Sightings::new(ctx.replica.clone(), ttl, last_held);
         Self { begun_in, is_standby: false, released_in: TraceContext::NONE, sightings }
     }
 

@@ -6,8 +6,10 @@ use std::time::Duration;
 /// Two readings of one expiry differ by the latency of the store, and by its rounding.
 const EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sightings {
+    me: ReplicaId,
+    ttl: Duration,
     pub(crate) last_held: Option<Sighting>,
     /// The outage since then.
     pub(crate) outage: Option<Outage>,
@@ -15,6 +17,7 @@ pub(crate) struct Sightings {
 
 #[derive(Debug)]
 pub(crate) struct Sighting {
+    /// When the holder has last renewed, if it has the same ttl as this replica.
     pub(crate) at: Moment,
     pub(crate) holder: ReplicaId,
     pub(crate) fence: Fence,
@@ -23,45 +26,50 @@ pub(crate) struct Sighting {
 #[derive(Debug)]
 pub(crate) struct Outage {
     pub(crate) last_error: StoreError,
+    at: Moment,
     /// The expiry that the store reported first when it was back.
     expiry: Option<Moment>,
 }
 
 impl Sightings {
+    pub(crate) const fn new(me: ReplicaId, ttl: Duration, last_held: Option<Sighting>) -> Self {
+        Self { me, ttl, last_held, outage: None }
+    }
+
     pub(crate) fn on(&mut self, now: Moment, event: &Event) {
         match event {
             Event::Answered { answer: Acquire::Held(held), .. } if !held.reserved => {
-                self.on_held(
-                    Sighting { at: now, holder: held.by.clone(), fence: held.fence },
-                    held.remaining,
-                );
+                self.on_held(now, &held.by, held.fence, held.remaining);
             }
             Event::Observed(record) => {
                 if let Some(claim) = record.claim() {
-                    let sighting = Sighting { at: now, holder: claim.replica.clone(), fence: claim.fence };
-                    self.on_held(sighting, record.remaining());
+                    self.on_held(now, &claim.replica, claim.fence, record.remaining());
                 }
             }
             Event::Answered { answer: Acquire::Refused(error) | Acquire::Unknown(error), .. }
             | Event::ReadFailed(error) => {
-                self.outage = Some(Outage { last_error: error.clone(), expiry: None });
+                self.outage = Some(Outage { last_error: error.clone(), at: now, expiry: None });
             }
             _ => {}
         }
     }
 
     /// Some stores count the ttl anew after an outage. So only a renewal or a new term shows that a leader has outlived it.
-    fn on_held(&mut self, sighting: Sighting, remaining: Duration) {
-        if let Some(outage) = &mut self.outage
-            && self.last_held.as_ref().is_some_and(|last| last.fence == sighting.fence)
-        {
-            let expiry = sighting.at.after(remaining);
-            if expiry.since(*outage.expiry.get_or_insert(expiry)) <= EXPIRY_TOLERANCE {
-                return;
-            }
+    fn on_held(&mut self, now: Moment, holder: &ReplicaId, fence: Fence, remaining: Duration) {
+        // The watch may report this replica's own grant before the store's answer does.
+        if *holder == self.me {
+            return;
         }
-        self.outage = None;
-        self.last_held = Some(sighting);
+        let expiry = now.after(remaining);
+        if let Some(outage) = &mut self.outage
+            && self.last_held.as_ref().is_some_and(|last| last.fence == fence)
+            && expiry.since(*outage.expiry.get_or_insert(expiry)) <= EXPIRY_TOLERANCE
+        {
+            return;
+        }
+        let at = expiry.before(self.ttl).min(now);
+        self.outage.take_if(|outage| outage.at <= at);
+        self.last_held = Some(Sighting { at, holder: holder.clone(), fence });
     }
 }
 
@@ -70,26 +78,32 @@ mod tests {
     use super::*;
     use leasehold_core::{StoreErrorKind, Verb};
 
+    fn at(second: u64) -> Moment {
+        Moment::from_nanos(second * 1_000_000_000)
+    }
+
+    /// Returns when the holder has last renewed, and whether an outage has followed.
+    fn see(
+        sightings: &mut Sightings,
+        second: u64,
+        holder: &str,
+        fence: u64,
+        remaining: u64,
+    ) -> (Moment, bool) {
+        let holder = holder.try_into().unwrap();
+        sightings.on_held(at(second), &holder, Fence::new(fence).unwrap(), Duration::from_secs(remaining));
+        (sightings.last_held.as_ref().unwrap().at, sightings.outage.is_some())
+    }
+
     #[test]
-    fn an_outage_counts_until_the_leader_has_renewed() {
-        let at = |second: u64| Moment::from_nanos(second * 1_000_000_000);
-        let seen = |second| Sighting {
-            at: at(second),
-            holder: "a".try_into().unwrap(),
-            fence: Fence::new(1).unwrap(),
-        };
-        let mut sightings = Sightings::default();
-        sightings.on_held(seen(0), Duration::from_secs(6));
-        sightings.on(
-            at(6),
-            &Event::ReadFailed(StoreError::new(StoreErrorKind::Unreachable, Verb::Acquire, "store")),
-        );
-        sightings.on_held(seen(30), Duration::from_secs(6));
-        sightings.on_held(seen(33), Duration::from_secs(3));
-        assert!(sightings.outage.is_some());
-        assert_eq!(sightings.last_held.as_ref().unwrap().at, at(0));
-        sightings.on_held(seen(36), Duration::from_secs(5));
-        assert!(sightings.outage.is_none());
-        assert_eq!(sightings.last_held.unwrap().at, at(36));
+    fn a_gap_counts_from_the_last_renewal_and_an_outage_until_the_next() {
+        let mut sightings = Sightings::new("me".try_into().unwrap(), Duration::from_secs(6), None);
+        assert_eq!(see(&mut sightings, 5, "a", 1, 2), (at(1), false));
+        let error = StoreError::new(StoreErrorKind::Unreachable, Verb::Acquire, "store");
+        sightings.on(at(6), &Event::ReadFailed(error));
+        assert_eq!(see(&mut sightings, 30, "a", 1, 6), (at(1), true));
+        assert_eq!(see(&mut sightings, 33, "a", 1, 3), (at(1), true));
+        assert_eq!(see(&mut sightings, 36, "a", 1, 5), (at(35), false));
+        assert_eq!(see(&mut sightings, 41, "me", 2, 6), (at(35), false), "its own grant is no sighting");
     }
 }
