@@ -78,12 +78,9 @@ impl Propagator for W3c {
         if !self.warns.swap(false, Ordering::Relaxed) {
             return;
         }
-        if tracing::event_enabled!(tracing::Level::WARN) {
-            tracing::warn!("{SPANS_MISSING}");
-        } else {
-            // The same filter would hide the warning.
-            let _ = writeln!(io::stderr(), "warning: {SPANS_MISSING}");
-        }
+        tracing::warn!("{SPANS_MISSING}");
+        // The same filter may hide the warning, and a subscriber does not say whether the layer that takes it is the log.
+        let _ = writeln!(io::stderr(), "warning: {SPANS_MISSING}");
     }
 
     fn end(&self, span: &Span) {

@@ -100,6 +100,13 @@ impl Telemetry {
             let expects_spans = !setup.disabled && setup.level >= LevelFilter::INFO;
             telemetry.propagator = Some(Arc::new(W3c { warns: expects_spans.into() }));
         }
+        if setup.has_external_traces
+            && (setup.keeps_leader_changes
+                || Environment::of_process().keeps_leader_changes(&mut telemetry.ignored))
+        {
+            let text = "the setting to keep changes of leader has no effect on your own provider; wrap its sampler in `KeepLeaderChanges`";
+            telemetry.ignored.push(text.to_owned());
+        }
         if let Some(meter) = &setup.external_meter {
             telemetry.meter = Some(Arc::new(Meter::new(meter, setup.names, setup.clock.clone())));
         }
@@ -206,8 +213,7 @@ impl Telemetry {
 
     /// Exports the traces, events and measurements of a node. You can call this for any number of nodes.
     ///
-    /// If the span of a request for a lease reaches no exporter, that is logged once as a warning. If warnings are disabled too, it is
-    /// written to standard error.
+    /// If the span of a request for a lease reaches no exporter, that is logged once as a warning, and written to standard error.
     pub fn observe(&self, mut node: NodeBuilder) -> NodeBuilder {
         // By now the process has its subscriber.
         self.warned.call_once(|| {
