@@ -100,16 +100,18 @@ impl Transition<'_> {
     fn begin_search(&mut self, id: HandoffId, ask: Ask, limits: SearchLimits) -> State {
         self.report(Step::Asked(ask.to.clone()));
         let to_itself = ask.to == To::Replica(self.term.me.clone());
+        let until = self.now.after(ask.within.min(LONGEST));
         let handoff = Handoff {
             id,
             successor: None,
             proposal: id,
             is_ready: false,
-            until: self.now.after(ask.within.min(LONGEST)),
+            until,
             has_start: false,
             answer: limits.answer.max(self.term.plan.answer),
             asked: Vec::new(),
             search_until: self.now.after(limits.within),
+            leave_by: until,
             is_departure: false,
             ask,
         };
@@ -140,6 +142,7 @@ impl Transition<'_> {
     /// The successor of a leader that leaves has withdrawn, and the worker has resumed.
     pub(super) fn search_again(&mut self, mut handoff: Box<Handoff>) -> State {
         handoff.is_ready = false;
+        handoff.until = handoff.leave_by;
         self.read_candidates(self.new_search(handoff, Duration::ZERO))
     }
 

@@ -70,6 +70,8 @@ pub(super) struct Handoff {
     pub(super) asked: Vec<ReplicaId>,
     /// When a successor must have been found.
     pub(super) search_until: Moment,
+    /// The end of the stop's time. It is after `until` if the stop has overtaken a shorter handoff.
+    pub(super) leave_by: Moment,
     /// Whether any candidate will do, also one that appears later, has declined before, or replaces a successor.
     pub(super) is_departure: bool,
 }
@@ -77,6 +79,7 @@ pub(super) struct Handoff {
 impl Handoff {
     /// The worker must now end, even if the successor withdraws, and the process wants to exit at `end`.
     pub(super) fn must_end_by(&mut self, end: Moment) {
+        self.leave_by = if self.ask.otherwise == Otherwise::LeadOn { end } else { self.leave_by.min(end) };
         self.ask.otherwise = Otherwise::Leave;
         self.until = self.until.min(end);
     }
