@@ -21,7 +21,6 @@ use leasehold_core::{
 };
 use ractor::ActorRef;
 use std::{fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
-use tokio::time::timeout;
 use tracing::Instrument;
 
 /// The preparation of a replica before it reports that it is ready to lead.
@@ -244,7 +243,7 @@ impl Succession {
             let mut more = Vec::new();
             for action in todo {
                 match action {
-                    Action::WarmUp { handoff, within, trace } => {
+                    Action::WarmUp { handoff, trace, .. } => {
                         // Only of a proposal that counts, because only that has an end, which closes its spans.
                         self.trace = trace;
                         if let Some(why) = self.health.refusal() {
@@ -252,7 +251,7 @@ impl Succession {
                             continue;
                         }
                         self.emit(handoff, Step::WarmingUp);
-                        if !self.start_warm_up(handoff, within) {
+                        if !self.start_warm_up(handoff) {
                             more.extend(self.machine.step(self.ctx.now(), Event::WarmedUp(handoff)));
                         }
                     }
@@ -273,19 +272,18 @@ impl Succession {
         request
     }
 
-    /// Starts the warm-up. Returns false if there is none.
-    fn start_warm_up(&mut self, handoff: HandoffId, within: Duration) -> bool {
+    /// Starts the warm-up, which may run until the machine stands down. Returns false if there is none.
+    fn start_warm_up(&mut self, handoff: HandoffId) -> bool {
         self.cancel_warm_up();
         let Some(WarmUp(warm_up)) = self.warm_up.clone() else { return false };
         let me = self.me.clone();
         let span = self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, &self.trace);
         let work = async move {
             let warming = AssertUnwindSafe(async { warm_up().await }).catch_unwind();
-            let warm: Result<_, Arc<str>> = match timeout(within, warming).await {
-                Ok(Ok(Ok(warmed))) => Ok(warmed),
-                Ok(Ok(Err(error))) => Err(error.to_string().into()),
-                Ok(Err(panic)) => Err(panic_text("the warm-up", &*panic)),
-                Err(_) => Err("the warm-up took too long".into()),
+            let warm: Result<_, Arc<str>> = match warming.await {
+                Ok(Ok(warmed)) => Ok(warmed),
+                Ok(Err(error)) => Err(error.to_string().into()),
+                Err(panic) => Err(panic_text("the warm-up", &*panic)),
             };
             let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
         };
