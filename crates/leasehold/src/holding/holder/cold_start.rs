@@ -50,7 +50,10 @@ impl ColdStart {
                 self.asked.entry(candidate.clone()).or_default();
             }
             Step::Declined(candidate, why) => _ = self.asked.insert(candidate.clone(), Some(why.clone())),
-            Step::Ready(candidate) => self.successor = Some(candidate.clone()),
+            Step::Ready(candidate) => {
+                self.asked.insert(candidate.clone(), None);
+                self.successor = Some(candidate.clone());
+            }
             Step::Quiescing => self.was_worker_asked = true,
             _ => {}
         }
