@@ -28,6 +28,7 @@ mod shards;
 mod sharing;
 mod shutdown;
 pub(crate) mod stage;
+mod stop_results;
 pub(crate) mod threads;
 mod tree;
 mod unknown;

@@ -12,3 +12,4 @@ mod loads;
 mod logs;
 mod partitions;
 mod saturation;
+mod stops;

@@ -20,6 +20,7 @@ use tracing::{
     Dispatch, Level,
     subscriber::{DefaultGuard, NoSubscriber},
 };
+use tracing_subscriber::fmt::format::FmtSpan;
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -250,13 +251,27 @@ impl Lines {
     }
 
     pub(crate) fn capture_from(level: Level) -> (Self, DefaultGuard) {
+        Self::capture_with(level, FmtSpan::NONE)
+    }
+
+    /// The end of each span is a line too.
+    pub(crate) fn capture_spans() -> (Self, DefaultGuard) {
+        Self::capture_with(Level::INFO, FmtSpan::CLOSE)
+    }
+
+    fn capture_with(level: Level, spans: FmtSpan) -> (Self, DefaultGuard) {
         // With only one subscriber in the process, another test's thread could disable a message for all.
         static SECOND_SUBSCRIBER: OnceLock<Dispatch> = OnceLock::new();
         SECOND_SUBSCRIBER.get_or_init(|| Dispatch::new(NoSubscriber::new()));
         let lines = Self::default();
         let writer = lines.clone();
         let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone());
-        (lines, tracing::subscriber::set_default(subscriber.with_max_level(level).finish()))
+        (
+            lines,
+            tracing::subscriber::set_default(
+                subscriber.with_span_events(spans).with_max_level(level).finish(),
+            ),
+        )
     }
 
     pub(crate) fn with(&self, words: &str) -> Vec<String> {

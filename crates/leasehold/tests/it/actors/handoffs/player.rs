@@ -3,7 +3,14 @@
 use super::super::stage::{Log, SECOND, Stage, leads};
 use leasehold::{BoxError, Election, Node, Term, handoff::To, observe::Happening};
 use leasehold_testkit::Faults;
+use std::{
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 use tokio::time::sleep;
+
+pub(super) const HANGS: Duration = Duration::from_hours(1);
+pub(super) const COLD: &str = "the next leader may start without its warm-up";
 
 /// A replica with faults of its own.
 pub(super) struct Player {
@@ -54,4 +61,31 @@ pub(super) async fn two(stage: &Stage) -> ([Player; 2], [Election; 2]) {
 
 pub(super) fn to(replica: &str) -> To {
     To::Replica(replica.try_into().unwrap())
+}
+
+/// A candidate behind all earlier ones. Its warm-up fails if it has no time.
+pub(super) async fn join(node: &Node, warm_up: Option<Duration>, finishing: Duration) -> Election {
+    let election = node.election("l").warm_up(move || async move {
+        sleep(warm_up.ok_or("no cache")?).await;
+        Ok::<_, BoxError>(())
+    });
+    let election = election.lead(move |term: Term| async move {
+        term.quiescing().await;
+        sleep(finishing).await;
+    });
+    let election = election.await.unwrap();
+    sleep(SECOND).await;
+    election
+}
+
+/// A candidate behind all earlier ones, whose first warm-ups fail.
+pub(super) async fn join_flaky(node: &Node, failures: u32) -> Election {
+    let tries = AtomicU32::new(0);
+    let election = node.election("l").warm_up(move || {
+        let tried = tries.fetch_add(1, Ordering::Relaxed);
+        async move { if tried < failures { Err("not yet") } else { Ok(()) } }
+    });
+    let election = election.lead(obliging).await.unwrap();
+    sleep(SECOND).await;
+    election
 }
