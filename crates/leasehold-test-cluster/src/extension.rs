@@ -133,8 +133,8 @@ pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
 }
 
 /// Cuts a replica off from the store until it restarts or the cluster heals.
-pub fn cut_off_store(cluster: &Cluster, replica: &str) {
-    cluster.begin_fault(replica, Kind::StoreDown { hangs: false });
+pub fn cut_off_store(cluster: &Cluster, replica: &str, hangs: bool) {
+    cluster.begin_fault(replica, Kind::StoreDown { hangs });
 }
 
 /// Lets nobody reach a replica until it restarts or the cluster heals.

@@ -10,6 +10,7 @@ mod bulk;
 mod canaries;
 mod checkpoints;
 mod clocks;
+mod containment;
 mod counters;
 mod crashes;
 mod databases;

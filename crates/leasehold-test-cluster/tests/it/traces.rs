@@ -93,7 +93,7 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         cluster.crash("r2").await;
         cluster.heal().await;
         for number in 1..=replicas {
-            cut_off_store(cluster, &format!("r{number}"));
+            cut_off_store(cluster, &format!("r{number}"), false);
         }
         sleep(15 * SECOND).await;
     };
