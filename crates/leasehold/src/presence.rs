@@ -93,7 +93,8 @@ impl Address {
     /// # Errors
     /// If the URL is longer than 200 bytes.
     pub fn entry(&self, replica: &ReplicaId) -> Result<Candidacy, NameError> {
-        let (name, replica) = (Self::roster(replica), ReplicaId::new(self.url.as_str())?);
+        let name = Self::roster(replica);
+        let replica = ReplicaId::new(self.url.as_str())?;
         Ok(Candidacy { name, replica, id: self.process, priority: 0 })
     }
 
@@ -133,7 +134,8 @@ impl Complaint {
                 .send_if_modified(|entry| std::mem::replace(&mut entry.priority, priority) != priority);
             return filed;
         }
-        let (name, ttl) = (Self::roster(about), Self::TTL.max(ctx.store.capabilities().min_ttl));
+        let name = Self::roster(about);
+        let ttl = Self::TTL.max(ctx.store.capabilities().min_ttl);
         let entry = Candidacy { name, replica: self.by.clone(), id: AttemptId::random(), priority };
         RosterEntry::keep(ctx, entry, Duration::ZERO, Refresh { ttl, longest: ttl, times: 3, marker: None })
     }
@@ -234,7 +236,8 @@ impl RosterEntry {
     pub(crate) fn keep(ctx: &Context, candidacy: Candidacy, mut pause: Duration, refresh: Refresh) -> Self {
         let Refresh { mut ttl, longest, times, marker } = refresh;
         let (candidacy, mut latest) = watch::channel(candidacy);
-        let (store, root) = (ctx.store.clone(), ctx.root.clone());
+        let store = ctx.store.clone();
+        let root = ctx.root.clone();
         let task = spawn_on(&ctx.own, async move {
             loop {
                 tokio::select! {
@@ -248,7 +251,10 @@ impl RosterEntry {
                 entries.extend(marker.as_ref().map(|_| Marker::entry_for(&own)));
                 // Not cancelled, because it could then arrive after the withdrawal.
                 match store.announce(&entries).await {
-                    Ok(()) => (pause, ttl) = (ttl / times, longest.min(ttl * 2)),
+                    Ok(()) => {
+                        pause = ttl / times;
+                        ttl = longest.min(ttl * 2);
+                    }
                     Err(error) => {
                         telemetry::roster_request_failed(&own.name, &error);
                         pause = RETRY.min(ttl / times);

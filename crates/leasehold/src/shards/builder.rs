@@ -225,9 +225,11 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         F: Fn(K) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
     {
-        let (warm_up, key) = (Arc::new(warm_up), self.key);
+        let warm_up = Arc::new(warm_up);
+        let key = self.key;
         self.untyped.warm_up = Some(Box::new(move |shard| {
-            let (warm_up, shard) = (warm_up.clone(), key(shard));
+            let warm_up = warm_up.clone();
+            let shard = key(shard);
             WarmUp::new(move || warm_up(shard.clone()))
         }));
         self
@@ -245,9 +247,11 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         F: Fn(K, Term) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let (work, key) = (Arc::new(work), self.key);
+        let work = Arc::new(work);
+        let key = self.key;
         self.start(Box::new(move |shard, election, setup| {
-            let (work, shard) = (work.clone(), key(shard));
+            let work = work.clone();
+            let shard = key(shard);
             Box::pin(election.lead(move |term| work(shard.clone(), setup.apply(term))))
         }))
     }
@@ -261,9 +265,11 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         W: Worker,
         F: Fn(K, Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
-        let (make, key) = (Arc::new(make), self.key);
+        let make = Arc::new(make);
+        let key = self.key;
         self.start(Box::new(move |shard, election, setup| {
-            let (make, shard) = (make.clone(), key(shard));
+            let make = make.clone();
+            let shard = key(shard);
             Box::pin(election.lead_actor(move |term| make(shard.clone(), setup.apply(term))))
         }))
     }
@@ -298,7 +304,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         Box::pin(async move {
             let args = Box::new(self.untyped.join(lead).await?);
             let Settings { node, names, report, .. } = &args.settings;
-            let (node, names, report) = (node.clone(), names.clone(), report.subscribe());
+            let node = node.clone();
+            let names = names.clone();
+            let report = report.subscribe();
             let failures = node.context().failures.clone();
             let actor = node
                 .spawn_child(GroupActor, args, |actor, plan| {
@@ -346,7 +354,8 @@ impl UntypedBuilder {
         with_retries(|| marker.establish()).await?;
 
         // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
-        let (store, watched) = (node.store_handle(), NameSet::default());
+        let store = node.store_handle();
+        let watched = NameSet::default();
         let is_small = leases.len() <= SMALL;
         if is_small {
             leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
@@ -383,7 +392,8 @@ impl UntypedBuilder {
             published = with_retries(|| PublishedLoads::read(store, &names.group)).await?;
         }
 
-        let (me, now) = (node.replica(), Instant::now());
+        let me = node.replica();
+        let now = Instant::now();
         let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);
         if balances_by_load {
             view.balance_by_load();
@@ -395,7 +405,9 @@ impl UntypedBuilder {
         let (sampled, terms) = mpsc::unbounded_channel();
         let setup = TermSetup { keeps_note, sampled };
         let elect = {
-            let (node, names, health) = (node.clone(), names.clone(), health.clone());
+            let node = node.clone();
+            let names = names.clone();
+            let health = health.clone();
             let pacer = Pacer::new(node.context().store_client.clone());
             Box::new(move |lease: &LeaseName, group, seat| {
                 let key = names.key(lease);

@@ -90,7 +90,8 @@ impl Marker {
 
     /// Checks the layout, and stores it if the group is new.
     pub(super) async fn establish(&self) -> Result<(), ShardsError> {
-        let (store, patience) = (self.node.store_handle(), Instant::now() + CHECK_EVERY + TTL.0);
+        let store = self.node.store_handle();
+        let patience = Instant::now() + CHECK_EVERY + TTL.0;
         loop {
             if self.names.check(store).await? {
                 return Ok(());
@@ -126,7 +127,8 @@ impl Marker {
     pub(super) async fn keep(self, doubt: Arc<Notify>, group: ActorRef<GroupMsg>) {
         let Names { marker, lock, .. } = &self.names;
         let mut watch = self.node.store_handle().subscribe(Scope::Names(vec![marker.clone(), lock.clone()]));
-        let (mut is_restoring, mut next) = (false, CHECK_EVERY);
+        let mut is_restoring = false;
+        let mut next = CHECK_EVERY;
         loop {
             tokio::select! {
                 biased;

@@ -142,7 +142,8 @@ impl Membership {
             return true;
         };
         let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
-        let (is_quiet, is_overdue) = (now >= last + settle, now >= first + self.settle * LONGEST_DELAY);
+        let is_quiet = now >= last + settle;
+        let is_overdue = now >= first + self.settle * LONGEST_DELAY;
         if is_quiet || is_overdue && is_balanced {
             self.changes = None;
         }

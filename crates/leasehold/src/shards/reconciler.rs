@@ -66,7 +66,8 @@ impl Reconciler {
             Some(_) => {}
             None => {
                 let refresh = Refresh { ttl: self.ttl, longest: self.ttl, times: 3, marker: None };
-                let (ctx, digest) = (self.node.context(), self.digest.clone());
+                let ctx = self.node.context();
+                let digest = self.digest.clone();
                 self.published = Some(RosterEntry::keep(ctx, digest, Duration::ZERO, refresh));
             }
         }
@@ -93,7 +94,8 @@ impl Reconciler {
         let is_due = self.digests_at.take_if(|at| *at <= now || !view.is_partial()).is_some();
         if is_due && view.is_partial() && !std::mem::replace(&mut self.is_reading_digests, true) {
             self.digests_at = std::mem::take(&mut self.reads_twice).then(|| now + PUBLISHED_WITHIN);
-            let (store, name) = (self.node.store_handle().with_min_limit(self.ttl), self.digest.name.clone());
+            let store = self.node.store_handle().with_min_limit(self.ttl);
+            let name = self.digest.name.clone();
             self.spawn(group, async move {
                 let digests = store.candidates(&name).await;
                 GroupMsg::Digests(
@@ -127,7 +129,8 @@ impl Reconciler {
             return Some(at);
         }
         self.may_read_at = None;
-        let (store, names) = (self.node.store_handle().clone(), view.take_reads(MAX_READ, now));
+        let store = self.node.store_handle().clone();
+        let names = view.take_reads(MAX_READ, now);
         self.spawn(group, async move {
             let reading = store.ask(Verb::Inspect, || store.shared().inspect_all(&names).map(Ok));
             // The reads of the roster report a store that fails.

@@ -27,13 +27,15 @@ pub(super) struct Start {
 impl Start {
     /// Records the start of this process. A repeated call has the same `id`.
     pub(super) async fn record(node: &Node, group: &LeaseName, id: AttemptId) -> Result<Self, StoreError> {
-        let (store, replica) = (node.store_handle(), node.replica().clone());
+        let store = node.store_handle();
+        let replica = node.replica().clone();
         let name = format!("starts~{:016x}", hash(format!("{}\n{}", group.as_str(), replica.as_str())));
         let name = LeaseName::new(name).expect("a short name");
         let own = Candidacy { name: name.clone(), replica, id, priority: 0 };
         let ttl = TTL.min(store.capabilities().max_ttl);
         let (own, crashes) = tokio::join!(RosterEntry::announce(node, own, ttl), store.candidates(&name));
-        let (own, mut crashes) = (own?, crashes?);
+        let own = own?;
+        let mut crashes = crashes?;
         crashes.retain(|start| start.id != id);
         for oldest in crashes.drain(..crashes.len().saturating_sub(MAX_CRASHES)) {
             store.withdraw(&oldest).await?;
@@ -48,7 +50,8 @@ impl Start {
 
     /// This process leaves in order. The entries are withdrawn in the background, while it hands its shards over.
     pub(super) fn end(self) {
-        let (store, crashes) = (self.node.store_handle().clone(), self.crashes);
+        let store = self.node.store_handle().clone();
+        let crashes = self.crashes;
         drop(self.own);
         tokio::spawn(async move { join_all(crashes.iter().map(|crash| store.withdraw(crash))).await });
     }

@@ -135,7 +135,7 @@ impl Shard {
     }
 
     fn holder(&self) -> Option<&ReplicaId> {
-        self.owner.as_ref().filter(|_| self.is_taken)
+        if self.is_taken { self.owner.as_ref() } else { None }
     }
 
     /// Such a shard passes from member to member, so its load counts nowhere.
@@ -231,7 +231,8 @@ impl View {
             LeaseState::Reserved { successor, .. } => (Some(successor), true),
             LeaseState::Vacant => (ended.map(|ended| &ended.replica).or(shard.owner.as_ref()), false),
         };
-        let (owner, fence) = (owner.cloned(), record.predecessor.fence());
+        let owner = owner.cloned();
+        let fence = record.predecessor.fence();
         let stickiness = match &record.predecessor {
             Predecessor::Released(ended) if ended.work == WorkEnd::Failed => Stickiness::Failed,
             Predecessor::Released(_) => Stickiness::Released,
@@ -263,7 +264,9 @@ impl View {
             }
         }
         let mut crashed = None;
-        if let Some(ended) = ended.filter(|_| fence != shard.ended) {
+        if let Some(ended) = ended
+            && fence != shard.ended
+        {
             let was_held = shard.holder() == Some(&ended.replica);
             let lasted = if was_held { now - shard.since } else { Duration::ZERO };
             let has_failed = stickiness == Stickiness::Failed && lasted < PROBATION;
@@ -310,8 +313,12 @@ impl View {
         }
         // A move that follows the plan does not change it.
         self.has_targets &= is_taken && owner == shard.target && stickiness >= shard.stickiness;
-        (shard.owner, shard.is_taken, shard.ended) = (owner, is_taken, fence);
-        (shard.stickiness, shard.since, shard.vacant_since) = (stickiness, now, None);
+        shard.owner = owner;
+        shard.is_taken = is_taken;
+        shard.ended = fence;
+        shard.stickiness = stickiness;
+        shard.since = now;
+        shard.vacant_since = None;
         self.changed_at = Some(now);
         if crashed.is_some() {
             self.mark_outdated(now, |shard| shard.holder() == crashed);
@@ -337,7 +344,14 @@ impl View {
         self.failures.retain(|_, at| now < *at + PROBATION);
         let is_shared =
             |shard: &Shard| shard.holder().is_some_and(|holder| self.failures.contains_key(holder));
-        proven.filter_map(|shard| shard.trial.take().filter(|_| !is_shared(shard))).count()
+        let mut failures = 0;
+        for shard in proven {
+            shard.trial = None;
+            if !is_shared(shard) {
+                failures += 1;
+            }
+        }
+        failures
     }
 
     /// Brings the members and the vacancies up to date. `share` is this replica's.
@@ -407,7 +421,9 @@ impl View {
                 shard.is_taken && shard.target.is_some() && shard.owner != shard.target
             });
         }
-        (self.members, self.takers, self.has_targets) = (members, takers, false);
+        self.members = members;
+        self.takers = takers;
+        self.has_targets = false;
     }
 
     fn record_changes(&mut self, takers: &[(ReplicaId, Member)], now: Instant) {
@@ -443,7 +459,8 @@ impl View {
             self.shards.values_mut().partition(|shard| shard.holder().is_some_and(is_quarantined));
         for shard in kept {
             let best = (0..takers.len()).max_by_key(|&at| score(shard.hash, takers[at].1.hash));
-            (shard.target, shard.standby) = (shard.owner.clone(), id(best));
+            shard.target = shard.owner.clone();
+            shard.standby = id(best);
         }
         let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
         let shards = assigned.iter().map(|shard| assignment::Shard {
@@ -475,7 +492,8 @@ impl View {
             };
             assigned.iter_mut().zip(standbys).for_each(|(shard, standby)| shard.standby = id(standby));
         }
-        (self.has_targets, self.has_standbys) = (true, with_standbys);
+        self.has_targets = true;
+        self.has_standbys = with_standbys;
     }
 
     /// This replica, if it takes shards.
@@ -592,7 +610,8 @@ impl View {
     /// No member has begun to claim shards, so their vacancy so far means nothing.
     pub(super) fn restart_vacancies(&mut self, now: Instant) {
         for shard in self.shards.values_mut().filter(|shard| shard.is_vacant()) {
-            (shard.vacant_since, shard.known_at) = (Some(now), now);
+            shard.vacant_since = Some(now);
+            shard.known_at = now;
         }
     }
 }

@@ -24,7 +24,8 @@ pub(super) fn for_groups(check: impl Fn(u64, &mut StdRng, Vec<Member>, Vec<Shard
 fn balance(members: &[Member], shards: &mut [Shard]) -> Vec<Option<usize>> {
     let plan = targets(members, shards);
     for (shard, target) in shards.iter_mut().zip(&plan) {
-        (shard.owner, shard.stickiness) = (*target, Stickiness::Full);
+        shard.owner = *target;
+        shard.stickiness = Stickiness::Full;
     }
     plan
 }
@@ -73,7 +74,8 @@ fn a_part_of_the_moves_does_not_change_the_plan() {
         for part in [0.2, 0.5, 1.0] {
             for (shard, target) in shards.iter_mut().zip(&plan) {
                 if shard.owner != *target && rng.random_bool(part) {
-                    (shard.owner, shard.stickiness) = (*target, Stickiness::Full);
+                    shard.owner = *target;
+                    shard.stickiness = Stickiness::Full;
                 }
             }
             assert_eq!(targets(&members, &shards), plan, "G11, seed {seed}");
@@ -115,10 +117,12 @@ fn a_hundred_members_with_outdated_views_reach_balance_and_move_no_shard_twice()
     for size in [3, 90, 100, 98] {
         members.resize_with(size, || Member { hash: rng.random(), weight: 1 });
         shards.iter_mut().for_each(|shard| shard.owner = shard.owner.filter(|owner| *owner < size));
-        let (mut plans, mut has_moved) = (vec![targets(&members, &shards); 10], vec![false; shards.len()]);
+        let mut plans = vec![targets(&members, &shards); 10];
+        let mut has_moved = vec![false; shards.len()];
         for turn in 0..50 {
             // Ten members share a view, to save time. In the last round, no move fails.
-            let (view, succeeds) = (turn % 10, if turn < 40 { 0.4 } else { 1.0 });
+            let view = turn % 10;
+            let succeeds = if turn < 40 { 0.4 } else { 1.0 };
             let plan = std::mem::replace(&mut plans[view], targets(&members, &shards));
             for ((shard, target), has_moved) in shards.iter_mut().zip(plan).zip(&mut has_moved) {
                 let acts = shard.owner.or(target).is_some_and(|member| member % 10 == view);

@@ -42,11 +42,12 @@ impl Shard {
 
     /// When it should be read. The first terms of a group are shown by digests, so those shards are read late.
     fn read_due(&self, patience: Duration) -> Option<Instant> {
-        let poll = self.vacant_since.filter(|_| !self.is_watched).map(|since| match self.was_led {
-            true => self.known_at + (self.known_at - since).max(FIRST_POLL).min(patience / 2),
-            false => self.known_at + patience,
-        });
-        self.outdated_since.or(poll)
+        if self.outdated_since.is_some() || self.is_watched {
+            return self.outdated_since;
+        }
+        let vacant_for = self.known_at - self.vacant_since?;
+        let pause = if self.was_led { vacant_for.max(FIRST_POLL).min(patience / 2) } else { patience };
+        Some(self.known_at + pause)
     }
 }
 
@@ -63,7 +64,9 @@ impl View {
         has_election: impl Fn(&LeaseName) -> bool,
         now: Instant,
     ) {
-        let (is_partial, me, salt) = (self.is_partial(), Some(&self.me), hash(self.me.as_str()));
+        let is_partial = self.is_partial();
+        let me = Some(&self.me);
+        let salt = hash(self.me.as_str());
         let mut wanted = Vec::with_capacity(self.shards.len());
         // The shard by which each member is watched: one that is watched anyway, or else another on each replica.
         let mut samples = HashMap::new();
@@ -90,7 +93,9 @@ impl View {
                 }
                 _ => {}
             }
-            shard.outdated_since.take_if(|_| !is_partial);
+            if !is_partial {
+                shard.outdated_since = None;
+            }
         }
     }
 
@@ -103,7 +108,8 @@ impl View {
     /// Compares the published digests with the view. Returns whether the group must be steered.
     pub(in crate::shards) fn on_digests(&mut self, entries: &[Candidacy], now: Instant) -> bool {
         let by_process: HashMap<_, _> = entries.iter().map(|entry| (entry.id, entry.priority)).collect();
-        let (mut published, mut without_digest) = (Vec::new(), BTreeSet::new());
+        let mut published = Vec::new();
+        let mut without_digest = BTreeSet::new();
         for (replica, process) in self.membership.processes().filter(|(replica, _)| **replica != self.me) {
             match by_process.get(&process) {
                 Some(digest) => published.push((replica.clone(), *digest)),
@@ -116,7 +122,8 @@ impl View {
                 |(replica, digest): &&(ReplicaId, i32)| digests.get(replica).unwrap_or(&0) != digest;
             published.iter().filter(differs).map(|(replica, _)| replica.clone()).collect::<BTreeSet<_>>()
         };
-        let (changed, has_replanned) = (differing(self, false), *self.has_replanned.get_or_insert(false));
+        let changed = differing(self, false);
+        let has_replanned = *self.has_replanned.get_or_insert(false);
         if !changed.is_empty() {
             self.complete_moves(&(&changed - &differing(self, true)), now);
             let unexplained = differing(self, false);
@@ -152,8 +159,11 @@ impl View {
                 && shard.holder() != Some(target)
             {
                 shard.stickiness = shard.planned_stickiness(&self.members);
-                (shard.owner, shard.is_taken) = (Some(target.clone()), true);
-                (shard.since, shard.known_at, shard.vacant_since) = (now, now, None);
+                shard.owner = Some(target.clone());
+                shard.is_taken = true;
+                shard.since = now;
+                shard.known_at = now;
+                shard.vacant_since = None;
                 self.has_targets = false;
             }
         }
@@ -178,7 +188,8 @@ impl View {
         let mut due: Vec<_> = due.collect();
         due.sort_by_key(|(at, ..)| *at);
         let taken = due.into_iter().take(limit).map(|(_, name, shard)| {
-            (shard.outdated_since, shard.has_event) = (None, false);
+            shard.outdated_since = None;
+            shard.has_event = false;
             name.clone()
         });
         taken.collect()
