@@ -30,7 +30,8 @@
 //! |---|---|
 //! | the group starts | its replicas wait 0.3 s for each other; with more than 64 shards, until none has arrived for 1 s, and at most 10 s. For the first [settle time](ShardsBuilder::settle), shards are balanced a second after each join |
 //! | a replica joins | it gets its share once it has taken part for the settle time, whoever joins later. As few shards as possible move by handoff, at most 8 at a time from each replica |
-//! | a replica leaves or restarts, or a weight or the partitions change | all moves for balance wait for the settle time |
+//! | a replica leaves or restarts, or over a quarter of the partitions change | all moves for balance wait for the settle time |
+//! | a weight or fewer partitions change, a quarantine begins, or a new replica leaves before it had a shard | only replicas that had no shard to give away wait for the settle time, so such changes never add up |
 //! | a replica gets weight 0 | it hands over at once. It keeps the shards that no other replica takes, and takes no vacant one |
 //! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a sixth of its time. Each then [stops like an election](crate::Election::stop), whose candidates are the members that take shards |
 //! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |

@@ -176,8 +176,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 
     /// How long a new member waits for its share, and how long all moves for balance wait after a member has left or restarted, or
-    /// weights or partitions have changed. A rolling restart whose steps are shorter makes the fewest moves. Default 30 s, at most 24 h.
-    /// Further changes delay balancing by at most ten times this.
+    /// over a quarter of the partitions have changed. A rolling restart whose steps are shorter makes the fewest moves. Default 30 s, at most 24 h.
+    /// Further changes delay balancing by at most ten times this. A smaller change, such as of a weight or of one partition, begins
+    /// this wait only on replicas that had no shard to give away.
     ///
     /// Vacant shards and those of a leaving replica do not wait. For this long after a group has started, a second is enough.
     pub fn settle(mut self, settle: Duration) -> Self {

@@ -23,6 +23,10 @@ pub(super) struct Membership {
     is_starting: bool,
     /// The first and the last of the changes that delay balancing.
     changes: Option<(Instant, Instant)>,
+    /// The small change that delays balancing.
+    small_change: Option<Instant>,
+    /// Whether this replica had shards to give away when it last looked.
+    has_moves: bool,
     /// Since when these members take shards. Each waits for the settle time alone, so that a growing group is relieved early.
     newcomers: BTreeMap<ReplicaId, Instant>,
     /// The last change in words, until this replica has made the moves that follow from it.
@@ -40,6 +44,8 @@ impl Membership {
             doubt_until: now,
             is_starting: false,
             changes: None,
+            small_change: None,
+            has_moves: false,
             newcomers: BTreeMap::new(),
             trigger: None,
         }
@@ -113,6 +119,15 @@ impl Membership {
         self.trigger = Some(trigger);
     }
 
+    /// Delays the moves that follow from a change, which may soon be undone. Such changes may never stop. So it counts only if
+    /// no move is waiting already.
+    pub(super) fn record_small_change(&mut self, trigger: String, now: Instant) {
+        if !self.has_moves {
+            self.small_change = Some(now);
+            self.trigger = Some(trigger);
+        }
+    }
+
     /// Delays the moves to this member. The members of a group that has just started wait for each other.
     pub(super) fn record_join(&mut self, replica: &ReplicaId, now: Instant) {
         if self.is_starting {
@@ -134,14 +149,22 @@ impl Membership {
 
     /// Whether shards may be moved for balance. `is_balanced` says that this replica has none to move.
     pub(super) fn is_settled(&mut self, now: Instant, is_balanced: bool) -> bool {
+        self.has_moves = !is_balanced;
+        let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
+        self.small_change.take_if(|at| now >= *at + settle);
+        self.are_members_settled(settle, now, is_balanced) && self.small_change.is_none()
+    }
+
+    fn are_members_settled(&mut self, settle: Duration, now: Instant, is_balanced: bool) -> bool {
         let Some((first, last)) = self.changes else {
             if is_balanced {
                 self.newcomers.retain(|_, since| now < *since + self.settle);
-                self.trigger = None;
+                if self.small_change.is_none() {
+                    self.trigger = None;
+                }
             }
             return true;
         };
-        let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
         let is_quiet = now >= last + settle;
         let is_overdue = now >= first + self.settle * LONGEST_DELAY;
         if is_quiet || is_overdue && is_balanced {

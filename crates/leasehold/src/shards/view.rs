@@ -198,7 +198,9 @@ impl View {
         if leases.iter().eq(self.shards.keys()) {
             return;
         }
+        let before = self.shards.len();
         self.shards.retain(|name, _| leases.contains(name));
+        let changed = before.max(leases.len()) - self.shards.len();
         // Other replicas may have known a new partition for a while.
         let outdated_since = (!self.members.is_empty()).then_some(now);
         for name in leases {
@@ -206,7 +208,12 @@ impl View {
                 .entry(name)
                 .or_insert_with_key(|name| Shard { outdated_since, ..Shard::new(name, now) });
         }
-        self.membership.record_change("the partitions have changed".into(), now);
+        let trigger = "the partitions have changed".into();
+        if changed <= before.div_ceil(4) {
+            self.membership.record_small_change(trigger, now);
+        } else {
+            self.membership.record_change(trigger, now);
+        }
         self.has_targets = false;
     }
 
@@ -284,7 +291,8 @@ impl View {
             // The shard may not stay where it lands, so it must not displace others yet.
             let is_handed_off = matches!(record.predecessor, Predecessor::HandedOff(_));
             if self.is_by_load && !is_handed_off && shard.failed_on.len() < 2 {
-                self.membership.record_change(format!("{} has lost {}", ended.replica, record.name), now);
+                self.membership
+                    .record_small_change(format!("{} has lost {}", ended.replica, record.name), now);
             }
             // A shard that fails on several replicas says nothing about any of them.
             let is_alone = shard.failed_on.len() == 1;
@@ -382,7 +390,7 @@ impl View {
             && is_by_load != self.is_by_load
         {
             let trigger = if is_by_load { "loads count from now on" } else { "loads no longer count" };
-            self.membership.record_change(trigger.into(), now);
+            self.membership.record_small_change(trigger.into(), now);
             self.is_by_load = is_by_load;
             self.has_targets = false;
         }
@@ -414,7 +422,7 @@ impl View {
         });
         let takers: Vec<_> = takers.collect();
         if takers != self.takers {
-            self.record_changes(&takers, now);
+            self.record_changes(&members, &takers, now);
             self.has_replanned = self.has_replanned.map(|_| true);
             // It did not matter for the old plan which of its moves were done, but it does for the new one.
             self.mark_outdated(now, |shard| {
@@ -426,7 +434,12 @@ impl View {
         self.has_targets = false;
     }
 
-    fn record_changes(&mut self, takers: &[(ReplicaId, Member)], now: Instant) {
+    fn record_changes(
+        &mut self,
+        members: &BTreeMap<ReplicaId, Share>,
+        takers: &[(ReplicaId, Member)],
+        now: Instant,
+    ) {
         if self.members.is_empty() {
             return self.membership.record_change(format!("{} has joined", self.me), now);
         }
@@ -435,9 +448,20 @@ impl View {
                 Some((_, member)) if member == before => {}
                 Some((_, member)) => {
                     self.membership
-                        .record_change(format!("{replica} has got the weight {}", member.weight), now);
+                        .record_small_change(format!("{replica} has got the weight {}", member.weight), now);
                 }
-                None => self.membership.record_change(format!("{replica} takes no more shards"), now),
+                None => {
+                    let trigger = format!("{replica} takes no more shards");
+                    // Neither is a step of a rolling restart, and a sick replica repeats both.
+                    let is_quarantined = matches!(members.get(replica), Some(Share::Quarantined(_)));
+                    let was_passing = !self.membership.has_settled(replica, now)
+                        && self.shards.values().all(|shard| shard.owner.as_ref() != Some(replica));
+                    if is_quarantined || was_passing {
+                        self.membership.record_small_change(trigger, now);
+                    } else {
+                        self.membership.record_change(trigger, now);
+                    }
+                }
             }
         }
         for (replica, _) in takers {

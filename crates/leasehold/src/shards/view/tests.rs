@@ -67,6 +67,7 @@ impl Script {
         let entry =
             |member| Candidacy { name: lease(0), replica: id(member), id: process(member), priority: 1 };
         let view = &mut self.view;
+        let mut is_settled = false;
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
             view.on_roster(&self.members.chars().map(entry).collect::<Vec<_>>(), self.now);
@@ -75,8 +76,11 @@ impl Script {
             }
             view.update(Share::Active(1), self.now);
             view.plan(true);
+            let stays = |shard: &Shard| shard.holder() != Some(&view.me) || view.destination(shard).is_none();
+            let is_balanced = view.shards.values().all(stays);
+            is_settled = view.membership.is_settled(self.now, is_balanced);
         }
-        if !view.membership.is_settled(self.now, false) {
+        if !is_settled {
             return String::new();
         }
         let receiver = |shard| view.destination(shard).filter(|to| view.may_move(shard, to, self.now));
@@ -101,9 +105,29 @@ fn a_newcomer_waits_for_no_later_one_but_all_wait_after_a_departure() {
     assert_eq!(script.receivers_after(10), "");
     assert_eq!(script.receivers_after(1), "bb");
     assert_eq!(script.view.reason_to_move(&id('b')), "the group is being balanced: b has joined");
+    assert_eq!(script.receivers_after(20), "bbcc");
     script.members = "ab";
     assert_eq!(script.receivers_after(30), "");
     assert_eq!(script.receivers_after(1), "bbb");
+}
+
+#[test]
+fn a_small_change_delays_its_own_moves_and_no_earlier_ones() {
+    let mut script = Script::at_rest("ab", "aaaabbbb");
+    script.view.set_leases((0..6).map(lease).collect(), script.now);
+    assert_eq!(script.receivers_after(20), "");
+    script.view.set_leases((0..5).map(lease).collect(), script.now);
+    assert_eq!(script.receivers_after(9), "");
+    assert_eq!(script.receivers_after(1), "b");
+}
+
+#[test]
+fn a_replica_that_only_passes_through_delays_no_move() {
+    let mut script = Script::at_rest("a", "aaaaaa");
+    script.members = "abc";
+    assert_eq!(script.receivers_after(20), "");
+    script.members = "ab";
+    assert_eq!(script.receivers_after(11), "bbb");
 }
 
 #[test]
