@@ -170,6 +170,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// first load of a shard is published a minute into its term. It is an average over five minutes, follows the shard to its next
     /// holder, and changes only when it is off by a fifth. A shard without one counts as the mean, and none as less than an eighth of
     /// that. A shard moves only if the receiver ends at least a tenth below the giver's load, each divided by its [weight](Self::weight).
+    ///
+    /// While the reports of nearly all members are below a quarter of their published loads, those loads stay, and so do the shards. The low
+    /// loads count once a shard has reported more than zero for 15 minutes in all.
     pub const fn balance_by_load(mut self, balances: bool) -> Self {
         self.untyped.balances_by_load = balances;
         self

@@ -17,7 +17,7 @@ pub(super) use table::LoadTable;
 use crate::{client::handle::StoreHandle, node::Node, observe::telemetry, presence::RosterEntry, term::Term};
 use averages::{Averages, SAMPLE_EVERY};
 use leasehold_core::{AttemptId, Candidacy, LeaseName, ReplicaId, StoreError};
-use published::ShardKey;
+use published::{ShardKey, Traffic};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -26,6 +26,8 @@ use tokio::{
 
 /// Members change in bursts, and each change asks for a read.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(250);
+/// After its traffic has changed, a member reads in so many rounds whether that of the others has too. Until it knows, its loads fall.
+const EAGER_ROUNDS: u64 = 2;
 
 /// How long the entries last. They must outlive a member that has crashed, until the next holders have published theirs.
 fn entry_ttl(member_ttl: Duration) -> Duration {
@@ -59,6 +61,8 @@ impl LoadExchange {
                 roster,
                 ttl,
                 present: Vec::new(),
+                traffic: Traffic::Usual,
+                traffic_entry: None,
                 replaced: Vec::new(),
                 refresh_at: Instant::now(),
             },
@@ -95,6 +99,7 @@ impl LoadExchange {
         };
         let publishing = async {
             let mut averages = Averages::default();
+            let mut rounds_since_change = EAGER_ROUNDS;
             let mut running = BTreeMap::new();
             loop {
                 sleep(SAMPLE_EVERY).await;
@@ -106,10 +111,15 @@ impl LoadExchange {
                 running.retain(|_, term| !term.remaining().is_zero());
                 let published = latest.borrow().clone();
                 let samples = running.iter().map(|(shard, term)| (*shard, term.load())).collect();
-                averages.add(&samples, &published);
+                let traffic = averages.add(&samples, &published);
+                rounds_since_change = if traffic == self.pages.traffic { rounds_since_change + 1 } else { 0 };
+                self.pages.set_traffic(traffic);
                 self.pages.set(published::pages(averages.loads()), published.next_priority());
                 if let Err(error) = self.pages.store(&self.store).await {
                     telemetry::roster_request_failed(&roster, &error);
+                }
+                if rounds_since_change < EAGER_ROUNDS {
+                    members_changed.notify_one();
                 }
             }
         };
@@ -122,6 +132,8 @@ struct Pages {
     roster: LeaseName,
     ttl: Duration,
     present: Vec<Candidacy>,
+    traffic: Traffic,
+    traffic_entry: Option<Candidacy>,
     /// They are withdrawn once the present ones are stored.
     replaced: Vec<Candidacy>,
     refresh_at: Instant,
@@ -139,12 +151,26 @@ impl Pages {
         }
     }
 
+    fn set_traffic(&mut self, traffic: Traffic) {
+        if traffic == self.traffic {
+            return;
+        }
+        let before = std::mem::replace(&mut self.traffic_entry, traffic.entry(&self.roster));
+        // A reset is left to expire, so that all members see it, and then each other's new loads.
+        if self.traffic != Traffic::Reset {
+            self.replaced.extend(before);
+        }
+        self.traffic = traffic;
+        self.refresh_at = Instant::now();
+    }
+
     async fn store(&mut self, store: &StoreHandle) -> Result<(), StoreError> {
         // After a failure, they expire.
         let replaced = std::mem::take(&mut self.replaced);
         let now = Instant::now();
         if now >= self.refresh_at {
-            let entries: Vec<_> = self.present.iter().map(|page| (page.clone(), self.ttl)).collect();
+            let entries: Vec<_> =
+                self.present.iter().chain(&self.traffic_entry).map(|page| (page.clone(), self.ttl)).collect();
             store.announce(&entries).await?;
             self.refresh_at = now + self.ttl / 3;
         }

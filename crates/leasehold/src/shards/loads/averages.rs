@@ -1,6 +1,9 @@
 //! Turns the samples of this replica's shards into loads that seldom change, because each change may move shards.
+//!
+//! While the whole group is quiet, samples are set aside, and the loads stay. The plan knows only ratios, and those of loads near zero
+//! are noise. Once enough was measured, all members replace their loads together.
 
-use super::published::{PublishedLoads, ShardKey};
+use super::published::{PublishedLoads, ShardKey, Traffic};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -17,9 +20,17 @@ const WINDOW: usize = 60;
 const KEPT_AFTER_END: usize = 6;
 /// A published load is replaced if it is off by this part of itself, or of the mean load if that is larger.
 const TOLERANCE: f64 = 0.2;
+/// A member is quiet while its reports add up to at most this part of its published loads.
+const QUIET_BELOW: f64 = 0.25;
+/// A quiet time ends when a shard has reported more than zero so often.
+const LOW_SAMPLES: u32 = 180;
 
 #[derive(Default)]
-pub(super) struct Averages(BTreeMap<ShardKey, Average>);
+pub(super) struct Averages {
+    shards: BTreeMap<ShardKey, Average>,
+    /// Whether the last round has seen a reset, which is carried out once.
+    was_resetting: bool,
+}
 
 #[derive(Default)]
 struct Average {
@@ -28,31 +39,100 @@ struct Average {
     /// The latest samples. With an exponential average, one absurd report would count for hours.
     samples: VecDeque<f32>,
     published: Option<f64>,
+    quiet: QuietSamples,
+}
+
+/// The samples since this member became quiet.
+#[derive(Default)]
+struct QuietSamples {
+    sum: f64,
+    count: u32,
+    above_zero: u32,
+}
+
+impl QuietSamples {
+    fn add(&mut self, sample: f64) {
+        self.sum += sample;
+        self.count = self.count.saturating_add(1);
+        self.above_zero += u32::from(sample > 0.0);
+    }
 }
 
 impl Averages {
     pub(super) fn begin_term(&mut self, shard: ShardKey) {
-        self.0.insert(shard, Average::default());
+        self.shards.insert(shard, Average::default());
     }
 
     /// Takes one round of samples: each running term, with its report if it has made one.
-    pub(super) fn add(&mut self, samples: &BTreeMap<ShardKey, Option<f64>>, published: &PublishedLoads) {
+    pub(super) fn add(
+        &mut self,
+        samples: &BTreeMap<ShardKey, Option<f64>>,
+        published: &PublishedLoads,
+    ) -> Traffic {
         let mean = published.mean();
-        for (shard, average) in &mut self.0 {
-            match samples.get(shard) {
-                Some(sample) => average.add(*sample, published.loads.get(shard).copied(), mean),
-                None => average.rounds_since_end += 1,
+        let is_quiet = self.is_quiet(samples, mean);
+        let must_reset = published.is_resetting && !self.was_resetting;
+        self.was_resetting = published.is_resetting;
+        for (shard, average) in &mut self.shards {
+            let Some(&sample) = samples.get(shard) else {
+                average.rounds_since_end += 1;
+                continue;
+            };
+            if !is_quiet {
+                average.quiet = QuietSamples::default();
+            }
+            match sample {
+                Some(sample) if is_quiet && must_reset => average.reset(sample),
+                Some(sample) if is_quiet && published.is_quiet() && average.is_established() => {
+                    average.quiet.add(sample)
+                }
+                _ => average.add(sample, published.loads.get(shard).copied(), mean),
             }
         }
-        self.0.retain(|_, average| average.rounds_since_end <= KEPT_AFTER_END);
+        self.shards.retain(|_, average| average.rounds_since_end <= KEPT_AFTER_END);
+        if !is_quiet {
+            Traffic::Usual
+        } else if self.shards.values().any(|average| average.quiet.above_zero >= LOW_SAMPLES) {
+            Traffic::Reset
+        } else {
+            Traffic::Quiet(self.loads().filter(|(shard, _)| samples.contains_key(shard)).count() as u16)
+        }
+    }
+
+    /// A member whose workers have all just started counts as quiet, so that a deploy does not end a quiet time.
+    fn is_quiet(&self, samples: &BTreeMap<ShardKey, Option<f64>>, mean: f64) -> bool {
+        let mut reported = 0.0;
+        let mut usual = 0.0;
+        for (shard, average) in self.shards.iter().filter(|(_, average)| average.is_established()) {
+            if let Some(Some(sample)) = samples.get(shard) {
+                reported += sample;
+                // An idle shard counts as it does in the plan.
+                usual += average.published.unwrap_or(0.0).max(mean / 8.0);
+            }
+        }
+        reported <= usual * QUIET_BELOW
     }
 
     pub(super) fn loads(&self) -> impl Iterator<Item = (ShardKey, f64)> {
-        self.0.iter().filter_map(|(shard, average)| Some((*shard, average.published?)))
+        self.shards.iter().filter_map(|(shard, average)| Some((*shard, average.published?)))
     }
 }
 
 impl Average {
+    const fn is_established(&self) -> bool {
+        self.rounds >= IGNORED_AT_START && self.published.is_some()
+    }
+
+    /// Replaces the load by the mean of the quiet time.
+    fn reset(&mut self, sample: f64) {
+        let mut quiet = std::mem::take(&mut self.quiet);
+        quiet.add(sample);
+        let load = quiet.sum / f64::from(quiet.count);
+        self.rounds = self.rounds.max(IGNORED_AT_START);
+        self.samples = vec![load as f32; WINDOW].into();
+        self.published = Some(load);
+    }
+
     fn add(&mut self, sample: Option<f64>, inherited: Option<f32>, mean: f64) {
         self.rounds = self.rounds.saturating_add(1);
         if self.rounds <= IGNORED_AT_START {

@@ -4,15 +4,19 @@
 //! |---|---|---|---|
 //! | a flag: the member balances by load | that of its entry in `GROUP/members` | the member | 0 |
 //! | a page of loads | random, and new with each text | `1.` and up to 22 items | one above the highest that its writer has seen |
+//! | a member's traffic is quiet | random | `quiet` | the number of its shards with a load, negated |
+//! | the quiet loads replace the earlier ones | random | `reset` | -1 |
 //!
 //! An item is nine digits of base64url: the top 36 bits of the hash of the shard's lease, and the top 18 bits of the load as an `f32`
-//! without its sign. If pages conflict, the highest priority wins, and then the highest id.
+//! without its sign. If pages conflict, the highest priority wins, and then the highest id. Release 0.1.8 skips the last two entries.
 
 use crate::{client::handle::StoreHandle, shards::layout::hash};
 use leasehold_core::{AttemptId, Candidacy, LeaseName, ReplicaId, StoreError};
 use std::collections::{BTreeMap, HashSet};
 
 const VERSION: &str = "1.";
+const QUIET: &str = "quiet";
+const RESET: &str = "reset";
 const ITEMS_PER_PAGE: usize = 22;
 const ITEM_DIGITS: usize = 9;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -40,6 +44,9 @@ pub struct PublishedLoads {
     pub(super) loads: BTreeMap<ShardKey, f32>,
     flags: HashSet<AttemptId>,
     highest_priority: i32,
+    quiet_shards: usize,
+    /// Whether the members are replacing the loads from before a quiet time.
+    pub(super) is_resetting: bool,
 }
 
 impl PublishedLoads {
@@ -57,6 +64,11 @@ impl PublishedLoads {
         for entry in entries {
             if entry.priority == 0 {
                 published.flags.insert(entry.id);
+            } else if entry.replica.as_str() == QUIET {
+                published.quiet_shards =
+                    published.quiet_shards.saturating_add(entry.priority.unsigned_abs() as usize);
+            } else if entry.replica.as_str() == RESET {
+                published.is_resetting = true;
             } else if let Some(items) = entry.replica.as_str().strip_prefix(VERSION) {
                 published.loads.extend(items.as_bytes().chunks_exact(ITEM_DIGITS).filter_map(decode_item));
                 published.highest_priority = entry.priority.max(0);
@@ -81,6 +93,11 @@ impl PublishedLoads {
         self.loads.values().copied().map(f64::from).sum::<f64>() / self.loads.len().max(1) as f64
     }
 
+    /// Whether nine tenths of the shards are on members whose traffic is quiet.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.quiet_shards >= (self.loads.len() * 9).div_ceil(10)
+    }
+
     pub(super) const fn next_priority(&self) -> i32 {
         self.highest_priority.saturating_add(1)
     }
@@ -88,7 +105,7 @@ impl PublishedLoads {
     #[cfg(test)]
     pub(in crate::shards) fn of(loads: &[(LeaseName, f32)], flags: &[AttemptId]) -> Self {
         let loads = loads.iter().map(|(lease, load)| (ShardKey::of_lease(lease), *load)).collect();
-        Self { loads, flags: flags.iter().copied().collect(), highest_priority: 1 }
+        Self { loads, flags: flags.iter().copied().collect(), highest_priority: 1, ..Self::default() }
     }
 }
 
@@ -98,6 +115,28 @@ pub(super) fn roster(group: &LeaseName) -> LeaseName {
 
 pub(super) const fn flag(roster: LeaseName, replica: ReplicaId, member: AttemptId) -> Candidacy {
     Candidacy { name: roster, replica, id: member, priority: 0 }
+}
+
+/// What a member says of its traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Traffic {
+    Usual,
+    /// It is far below the published loads of so many shards.
+    Quiet(u16),
+    /// It has been low for long enough to be measured.
+    Reset,
+}
+
+impl Traffic {
+    pub(super) fn entry(self, roster: &LeaseName) -> Option<Candidacy> {
+        let (text, priority) = match self {
+            Self::Usual | Self::Quiet(0) => return None,
+            Self::Quiet(shards) => (QUIET, -i32::from(shards)),
+            Self::Reset => (RESET, -1),
+        };
+        let replica = ReplicaId::new(text).expect("a plain word");
+        Some(Candidacy { name: roster.clone(), replica, id: AttemptId::random(), priority })
+    }
 }
 
 /// The texts of the pages with these loads.
@@ -142,6 +181,9 @@ mod tests {
         let lease = LeaseName::new("g/shard/0").unwrap();
         assert_eq!(pages([(ShardKey::of_lease(&lease), 20.0)].into_iter())[0].as_str(), "1.qf9M9Wg0A");
         assert_eq!(PublishedLoads::decode(vec![page("1.qf9M9Wg0A", 1, 0)]).load_of(&lease), Some(20.0));
+        let read = |other| PublishedLoads::decode(vec![page("1.qf9M9Wg0A", 1, 0), page(other, -1, 1)]);
+        assert!(read("quiet").is_quiet() && !read("quiet").is_resetting);
+        assert!(read("reset").is_resetting && !read("reset").is_quiet());
     }
 
     #[test]

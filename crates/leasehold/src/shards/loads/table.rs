@@ -18,6 +18,7 @@ pub(in crate::shards) struct LoadTable {
     settings: HashMap<AttemptId, Setting>,
     read_at: Option<Instant>,
     stale_after: Duration,
+    is_resetting: bool,
 }
 
 struct KnownLoad {
@@ -39,7 +40,13 @@ enum Setting {
 impl LoadTable {
     pub(in crate::shards) fn new(member_ttl: Duration) -> Self {
         let stale_after = super::entry_ttl(member_ttl);
-        Self { loads: BTreeMap::new(), settings: HashMap::new(), read_at: None, stale_after }
+        Self {
+            loads: BTreeMap::new(),
+            settings: HashMap::new(),
+            read_at: None,
+            stale_after,
+            is_resetting: false,
+        }
     }
 
     pub(in crate::shards) fn set_members(&mut self, members: impl Iterator<Item = AttemptId>, now: Instant) {
@@ -54,6 +61,7 @@ impl LoadTable {
     /// Applies a read that has `begun` at that time. Returns whether a load has changed.
     pub(in crate::shards) fn on_read(&mut self, published: &PublishedLoads, begun: Instant) -> bool {
         self.read_at = Some(begun);
+        self.is_resetting = published.is_resetting;
         for (member, setting) in &mut self.settings {
             if published.has_setting(*member) {
                 *setting = Setting::On;
@@ -81,8 +89,9 @@ impl LoadTable {
         self.settings.values().all(|setting| *setting == Setting::On).then_some(true)
     }
 
+    /// Whether the loads could not be read for long, or only some may have been replaced after a quiet time.
     pub(in crate::shards) fn is_stale(&self, now: Instant) -> bool {
-        self.read_at.is_none_or(|at| now > at + self.stale_after)
+        self.is_resetting || self.read_at.is_none_or(|at| now > at + self.stale_after)
     }
 
     /// The load of the shard with this hash.
