@@ -9,7 +9,7 @@ use std::{
     future::pending,
     io::{self, Read, Seek, SeekFrom},
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -19,6 +19,15 @@ const READ_EVERY: Duration = Duration::from_secs(2);
 const TAIL_BYTES: u64 = 4096;
 /// A file that was truncated under an open descriptor begins with zeros.
 const LINE_ENDS: [char; 3] = ['\n', '\r', '\0'];
+/// A number within so many seconds of the file's time is probably a time.
+const NEAR_SECONDS: f64 = 3600.0;
+
+/// What the file says.
+struct Report {
+    load: f64,
+    /// Why the command has probably meant another number.
+    doubt: Option<&'static str>,
+}
 
 /// Without a directory, the command's writes must still succeed.
 pub(super) fn path(notes: Option<&Notes>) -> PathBuf {
@@ -41,7 +50,15 @@ impl Duty {
             let path = path(notes);
             // Not on the keeper's thread, which must be free to end the command.
             match spawn_blocking(move || read(&path)).await {
-                Ok(Ok(Some(load))) => term.set_load(load),
+                Ok(Ok(Some(Report { load, doubt }))) => {
+                    term.set_load(load);
+                    if let Some(why) = doubt
+                        && !has_warned
+                    {
+                        has_warned = true;
+                        tracing::warn!(lease = %term.name(), load, why, "LEASEHOLD_LOAD_OUT may be misread");
+                    }
+                }
                 Ok(Err(error)) if !has_warned && error.kind() != io::ErrorKind::NotFound => {
                     has_warned = true;
                     tracing::warn!(lease = %term.name(), %error, "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load");
@@ -53,7 +70,7 @@ impl Duty {
 }
 
 /// `None` for an empty file, which `echo 5 >FILE` leaves for a moment.
-fn read(path: &Path) -> io::Result<Option<f64>> {
+fn read(path: &Path) -> io::Result<Option<Report>> {
     // Opening a FIFO would block.
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() {
@@ -63,13 +80,51 @@ fn read(path: &Path) -> io::Result<Option<f64>> {
     file.seek(SeekFrom::Start(metadata.len().saturating_sub(TAIL_BYTES)))?;
     let mut tail = Vec::new();
     file.take(TAIL_BYTES).read_to_end(&mut tail)?;
+    if is_utf16(&tail) {
+        return Err(io::Error::other("it seems to be in UTF-16; write it in ASCII or UTF-8"));
+    }
     // The line is not quoted, because it may be any output of the command.
     let invalid = || {
         io::Error::other(
             "the first word of its last line must be a number of at least 0, such as 1234.5, without a unit or separators of thousands",
         )
     };
-    last_line(&String::from_utf8_lossy(&tail)).map(|line| parse(line).ok_or_else(invalid)).transpose()
+    let text = String::from_utf8_lossy(&tail);
+    let Some(line) = last_line(&text) else { return Ok(None) };
+    let load = parse(line).ok_or_else(invalid)?;
+    let written_at = metadata.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let doubt = if line.split_whitespace().nth(1).is_some_and(has_prefix) {
+        Some(
+            "its unit has a prefix such as k or M, which is ignored; write all loads in one unit, and leave it out",
+        )
+    } else if written_at.is_some_and(|at| is_near(load, at)) {
+        Some("its last line seems to begin with the time; write the load first")
+    } else {
+        None
+    };
+    Ok(Some(Report { load, doubt }))
+}
+
+/// Without a byte order mark, it shows in a zero beside each character.
+fn is_utf16(bytes: &[u8]) -> bool {
+    let has_only_at = |at: usize| bytes.chunks_exact(2).all(|pair| pair[at] != 0 && pair[1 - at] == 0);
+    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+        || bytes.len() >= 4 && (has_only_at(0) || has_only_at(1))
+}
+
+/// Whether a word is like `k`, `MB/s` or `Gibit`. Tools change such a prefix with the size of the number.
+fn has_prefix(word: &str) -> bool {
+    const UNITS: [&str; 14] =
+        ["", "b", "bit", "bits", "byte", "bytes", "bps", "pps", "rps", "qps", "ops", "req", "msg", "hz"];
+    let word = word.split(['/', '"', ',']).next().unwrap_or_default().to_ascii_lowercase();
+    word.strip_prefix(['k', 'm', 'g', 't']).is_some_and(|unit| UNITS.contains(&unit.trim_start_matches('i')))
+}
+
+/// Whether a number is about this Unix time, in a unit from seconds to nanoseconds.
+fn is_near(number: f64, time: Duration) -> bool {
+    [1.0, 1e3, 1e6, 1e9]
+        .iter()
+        .any(|per_second| (number / per_second - time.as_secs_f64()).abs() < NEAR_SECONDS)
 }
 
 /// A line without an end counts only if it is alone, because a buffered writer stops in the middle of a number.
@@ -95,6 +150,10 @@ mod tests {
     use super::*;
 
     fn read_text(text: &str) -> io::Result<Option<f64>> {
+        Ok(read_bytes(text)?.map(|report| report.load))
+    }
+
+    fn read_bytes(text: impl AsRef<[u8]>) -> io::Result<Option<Report>> {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, text).unwrap();
         read(file.path())
@@ -109,6 +168,27 @@ mod tests {
         }
         assert_eq!(read_text("0,125").unwrap(), Some(0.125));
         assert_eq!(read_text("0\n").unwrap(), Some(0.0));
+    }
+
+    #[test]
+    fn a_prefix_a_time_and_utf_16_are_noticed() {
+        let doubt = |text: &str| read_bytes(text).unwrap().unwrap().doubt.unwrap_or_default();
+        for text in ["1.2 MB/s", "900 kB/s", "1.5 k", "3 GiB", "7 Mbps"] {
+            assert!(doubt(text).contains("prefix"), "{text}");
+        }
+        let now = UNIX_EPOCH.elapsed().unwrap();
+        for text in [format!("{},40", now.as_secs()), format!("{} 40", now.as_millis())] {
+            assert!(doubt(&text).contains("time"), "{text}");
+        }
+        for text in ["12 messages/s", "12 msg/s", "12 total", "12 tps", "12 B/s", "1000000000"] {
+            assert_eq!(doubt(text), "", "{text}");
+        }
+        for text in ["125", "\u{feff}125\r\n"] {
+            for order in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes: Vec<_> = text.encode_utf16().flat_map(order).collect();
+                assert!(read_bytes(bytes).is_err_and(|error| error.to_string().contains("UTF-16")));
+            }
+        }
     }
 
     #[test]

@@ -59,6 +59,7 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
 fn a_load_that_cannot_be_read_costs_only_a_warning() {
     for (write, directory, warning) in [
         ("echo canary >", ".", "must be a number"),
+        ("echo 1.2 MB/s canary >", ".", "has a prefix"),
         ("mkfifo", ".", "it is not a file"),
         ("echo 1 >", "missing", "set TMPDIR"),
     ] {
