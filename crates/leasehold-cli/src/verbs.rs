@@ -13,6 +13,7 @@ mod pause;
 mod progress;
 mod prune;
 mod release;
+mod resume_shards;
 mod run;
 mod schedule;
 mod scheduled;

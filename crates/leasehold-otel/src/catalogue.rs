@@ -337,6 +337,19 @@ fn observe_groups(meter: &Meter) -> Groups {
             }
         })
         .build();
+    let observed = groups.clone();
+    meter
+        .u64_observable_gauge("leasehold.shards.paused")
+        .with_description("1 while this shard is paused, because its holders have died.")
+        .with_callback(move |gauge| {
+            for counts in observed.counts().values() {
+                for shard in &counts.paused {
+                    let [lease, replica] = counts.labels.clone();
+                    gauge.observe(1, &[lease, replica, KeyValue::new("shard", shard.clone())]);
+                }
+            }
+        })
+        .build();
     groups
 }
 

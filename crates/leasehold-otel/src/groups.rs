@@ -7,6 +7,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
 
+/// So many paused shards of a group get a series.
+pub(crate) const MAX_PAUSED: usize = 16;
+
 /// The gauges of one group on one replica.
 #[derive(Debug)]
 pub(crate) struct Counts {
@@ -19,6 +22,8 @@ pub(crate) struct Counts {
     pub(crate) lacks_database: bool,
     /// `None` unless the replica balances by load.
     pub(crate) load: Option<f64>,
+    /// The indexes or names of the first paused shards.
+    pub(crate) paused: Vec<String>,
 }
 
 /// Clones share the same.

@@ -3,7 +3,7 @@
 
 use crate::{
     catalogue::{Catalogue, Listener, ReloadFailed},
-    groups::Counts,
+    groups::{Counts, MAX_PAUSED},
     labels::Labels,
     positions::Positions,
     schedules::ScheduleGauges,
@@ -243,14 +243,27 @@ impl Meter {
                 crashes,
                 lacks_database,
                 load,
+                paused,
                 ..
             } => {
                 let Some(label) = self.leases.own(group.as_str()) else { return };
                 let labels = [label, KeyValue::new("replica", replica.to_string())];
+                let keys = paused.iter().filter_map(|lease| lease.as_str().strip_prefix(prefix));
+                let paused = keys.take(MAX_PAUSED).map(str::to_owned).collect();
                 to.groups.set(
                     (group, replica),
                     prefix,
-                    Counts { labels, all: count, led, vacant, quarantined, crashes, lacks_database, load },
+                    Counts {
+                        labels,
+                        all: count,
+                        led,
+                        vacant,
+                        quarantined,
+                        crashes,
+                        lacks_database,
+                        load,
+                        paused,
+                    },
                 );
             }
             &Measurement::ShardsEnded { group, replica, .. } => {

@@ -13,7 +13,10 @@ pub use crate::{
         incidents::Incidents,
         spans::{OwnedSpan, local_parent},
     },
-    shards::loads::PublishedLoads,
+    shards::{
+        loads::PublishedLoads,
+        suspects::{Pause, Suspects},
+    },
     term::{Gate, Intercepted, panic_text},
     unfit::Unfit,
 };

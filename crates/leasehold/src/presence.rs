@@ -10,6 +10,7 @@
 //! | `GROUP/successor` | the count, a space and the name of the group that has the entities of this one | 0 |
 //! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
 //! | `loads~HASH` | a member that balances by load, a page of loads, or a word about the traffic; see `shards/loads/published.rs` | 0 for a member; above 0 for a page; else below 0 |
+//! | `suspects~HASH` | a term of a shard whose holders have died; see `shards/suspects/stored.rs` | above 0 for a strike; below 0 for a pause |
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
 //! | `complaints~PROCESS` | a replica that cannot connect to that process | 1 if it can connect to another; else 0 |
 //! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |

@@ -40,6 +40,7 @@
 //! | three times, a shard fails on a replica within 30 s and then works on one that had no failure | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets only those that have failed and stay vacant for half a ttl. If all members are in quarantine for 5 s, it ends |
 //! | terms of a replica expire, and a member whose own terms have not takes over | that counts like such a failure, at most once in a ttl |
 //! | a replica has crashed twice in a row under one id | it starts in quarantine, which doubles with each further crash. A crash counts for 20 to 30 minutes, or until the replica leaves the group in order |
+//! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), it stays vacant for a growing time |
 //! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
 //!
 //! Moves need a store that answers within well under 2 s. They do not count as flapping. A worker that cannot begin can call
@@ -85,6 +86,7 @@ mod requests;
 mod seat;
 mod sources;
 mod starts;
+pub(crate) mod suspects;
 mod view;
 
 pub use builder::ShardsBuilder;

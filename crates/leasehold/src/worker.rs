@@ -4,6 +4,7 @@
 //! inside its lifecycle guard, with no mailbox in between (I5). A worker with linked children is ended by the renewer's own
 //! guard instead, which walks its tree first.
 
+mod before_work;
 mod dependent;
 mod factory;
 mod once;
@@ -13,6 +14,7 @@ mod task;
 mod tree;
 mod watched;
 
+pub(crate) use before_work::BeforeWork;
 pub(crate) use dependent::DependentFactory;
 pub(crate) use factory::{ActorFactory, SpawnedWorker, WorkerFactory};
 pub(crate) use once::{ResultSlot, SharedError, once};

@@ -33,6 +33,13 @@ pub struct Sharding {
     #[arg(long, requires = "shards")]
     pub balance_by_load: bool,
 
+    /// Pause a shard whose holders keep dying, for up to 16 minutes at a time. Set it on all members.
+    ///
+    /// This is for a command that takes this program down with it, as when it exhausts the memory of their container. `status` names a
+    /// paused shard, and `resume` ends its pause.
+    #[arg(long, requires = "shards")]
+    pub pause_after_crashes: bool,
+
     /// If a shard's command fails without leaving a note, pass on the note that it was given.
     #[arg(long, requires = "shards")]
     pub keep_note_on_failure: bool,

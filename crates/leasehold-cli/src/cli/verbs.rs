@@ -62,7 +62,7 @@ pub enum Verb {
     /// Pause a schedule on all hosts. A running command continues.
     #[command(after_help = exit::OF_CHANGES)]
     Pause(Pause),
-    /// Resume a paused schedule, from the next slot on.
+    /// Resume a paused schedule from the next slot on, or shards that are paused after crashes.
     #[command(after_help = exit::OF_CHANGES)]
     Resume(Resume),
     /// Show leases with their holders, groups of shards, semaphores, and schedules.
@@ -295,7 +295,7 @@ pub struct Pause {
 /// `resume`
 #[derive(Debug, Args)]
 pub struct Resume {
-    /// The schedule.
+    /// The schedule, the group, or the lease of one shard.
     #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::from_stored(name))]
     pub name: LeaseName,
 }

@@ -1,6 +1,6 @@
 //! `pause` and `resume`: whether the slots of a schedule are run, on all hosts.
 
-use super::{scheduled::ledger_of, timetable::now};
+use super::{resume_shards, scheduled::ledger_of, timetable::now};
 use crate::{
     cli::{Common, Pause, Resume},
     events::Event,
@@ -27,6 +27,12 @@ pub(super) async fn pause(pause: Pause, common: Common) -> Result<Exit, Exit> {
 
 pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
+    let name = session.existing(&resume.name).await?;
+    let is_schedule = session.ask(Verb::ReadSchedule, session.store.ledger(&name)).await?.is_some();
+    if !is_schedule && resume_shards::resume(&name, &session).await? {
+        session.finish();
+        return Ok(Exit::Done);
+    }
     let unpause = |ledger: &mut Ledger, now| {
         let before = ledger.clone();
         (ledger.unpause(now), before.skipped_range(ledger, now))

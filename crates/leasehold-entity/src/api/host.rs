@@ -227,6 +227,8 @@ impl ErasedHost {
 
     async fn start(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, settings, is_strict, comparer, make_runner, lead } = self;
+        // Entities find the fatal message, and the other keys of its shard go on.
+        let shards = shards.pause_after_crashes(false);
         let kind = settings.kind;
         storage.require_writable()?;
         extension::check(network, shards.node())?;

@@ -282,6 +282,22 @@ async fn shards_are_counted_by_their_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_paused_shard_has_a_series_until_its_pause_ends() {
+    let rig = Rig::with_page();
+    let node = rig.node("a").await;
+    // What a dead holder of `g/shard/1` has left.
+    let mut pause = steps::candidacy("suspects~cd0aa9856147b6c5", &format!("1.bbc0c2f48cc7d0f8.1.{:032}", 0));
+    pause.priority = -30;
+    node.store().announce(&pause, 30 * SECOND).await.unwrap();
+    let _group = node.shards("g", 2).pause_after_crashes(true).lead(|_, _| pending::<()>()).await.unwrap();
+    for (paused, led) in [(Some(1.0), 1.0), (None, 2.0)] {
+        let text = rig.metrics_after(20 * SECOND).await;
+        assert_eq!(value(&text, "leasehold_shards_paused", &[("lease", "g"), ("shard", "1")]), paused);
+        assert_eq!(value(&text, "leasehold_shards_led", &[("lease", "g")]), Some(led));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_member_that_balances_by_load_has_a_load() {
     let rig = Rig::with_page();
     let node = rig.node("a").await;

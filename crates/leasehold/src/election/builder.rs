@@ -13,7 +13,8 @@ use crate::{
     stopped::WorstEnd,
     term::Term,
     worker::{
-        ActorFactory, DependentFactory, TaskFactory, Tree, TreeFactory, WorkResult, Worker, WorkerFactory,
+        ActorFactory, BeforeWork, DependentFactory, TaskFactory, Tree, TreeFactory, WorkResult, Worker,
+        WorkerFactory,
     },
 };
 use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
@@ -33,6 +34,7 @@ pub struct ElectionBuilder {
     health: Option<Health>,
     group: Option<(ActorCell, Pacer)>,
     parent: Option<Term>,
+    before_work: BeforeWork,
 }
 
 /// An election was not started. Nothing was sent to the store.
@@ -60,7 +62,17 @@ impl ElectionBuilder {
 
     fn new(node: Node, name: Result<LeaseName, NameError>) -> Self {
         let options = LeaseOptions::default();
-        Self { node, name, options, warm_up: None, preference: None, health: None, group: None, parent: None }
+        Self {
+            node,
+            name,
+            options,
+            warm_up: None,
+            preference: None,
+            health: None,
+            group: None,
+            parent: None,
+            before_work: BeforeWork::default(),
+        }
     }
 
     /// For `leasehold-service`: whether this replica and its successors can be called.
@@ -79,6 +91,10 @@ impl ElectionBuilder {
         warm_up: Option<WarmUp>,
     ) -> Self {
         Self { options, warm_up, group: Some((group, pacer)), ..self }
+    }
+
+    pub(crate) fn before_work(self, before_work: BeforeWork) -> Self {
+        Self { before_work, ..self }
     }
 
     /// Makes each term [depend](DependentFactory) on `parent`, if there is one.
@@ -124,7 +140,8 @@ impl ElectionBuilder {
             let work = work(term);
             Box::pin(async move { work.await.into_result() }) as _
         };
-        self.start(Arc::new(TaskFactory::new(work)))
+        let factory = TaskFactory::new(work).preceded_by(self.before_work.clone());
+        self.start(Arc::new(factory))
     }
 
     /// Campaigns from now on, and runs an actor as the worker whenever this replica leads. For each term, `make`
@@ -137,7 +154,8 @@ impl ElectionBuilder {
         W: Worker,
         F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
-        self.start(Arc::new(ActorFactory::new(Arc::new(make)))).await
+        let factory = ActorFactory::new(Arc::new(make), self.before_work.clone());
+        self.start(Arc::new(factory)).await
     }
 
     /// Campaigns from now on, and runs any actor with its linked descendants whenever this replica leads. For each term, `make`
@@ -153,7 +171,8 @@ impl ElectionBuilder {
         A: Actor,
         F: Fn(Term) -> Tree<A> + Send + Sync + 'static,
     {
-        self.start(Arc::new(TreeFactory::new(Arc::new(make))))
+        let factory = TreeFactory::new(Arc::new(make), self.before_work.clone());
+        self.start(Arc::new(factory))
     }
 
     /// Boxed, so that the actors are compiled once, and not in each crate that awaits this.

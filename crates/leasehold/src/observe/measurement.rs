@@ -157,6 +157,8 @@ pub enum Measurement<'a> {
         /// The sum of the published loads of the shards that this replica leads; `None` unless it has the setting
         /// [`balance_by_load`](crate::shards::ShardsBuilder::balance_by_load).
         load: Option<f64>,
+        /// The leases of the shards that are [paused](crate::shards::ShardsBuilder::pause_after_crashes), in order. They count as vacant too.
+        paused: &'a [LeaseName],
     },
     /// A replica has left a group. Remove its gauges.
     #[non_exhaustive]

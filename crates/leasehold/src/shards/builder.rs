@@ -15,6 +15,7 @@ use super::{
     seat::SeatSettings,
     sources::{Presence, leases_of},
     starts::Start,
+    suspects::{SuspectExchange, Suspects},
     view::{SMALL, View},
 };
 use crate::{
@@ -58,6 +59,7 @@ struct UntypedBuilder {
     health: Option<Health>,
     replaces_lease: bool,
     balances_by_load: bool,
+    pauses: bool,
     keeps_note: bool,
 }
 
@@ -148,6 +150,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             health: None,
             replaces_lease: false,
             balances_by_load: false,
+            pauses: false,
             keeps_note: false,
         };
         Self { untyped, key }
@@ -175,6 +178,20 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// loads count once a shard has reported more than zero for 15 minutes in all.
     pub const fn balance_by_load(mut self, balances: bool) -> Self {
         self.untyped.balances_by_load = balances;
+        self
+    }
+
+    /// Whether a shard whose holders keep dying is paused, so that it cannot take all replicas down. Default: off. Set it on all members,
+    /// because one without it takes paused shards too. Groups of entities ignore it: they set the fatal message aside instead.
+    ///
+    /// A shard whose term has expired or crashed is a suspect, until one of its workers has run for two minutes. Each holder that dies
+    /// meanwhile gives it a strike. After the second strike, it stays vacant for a ttl and 15 to 30 s. Each further one doubles those
+    /// seconds, up to 16 minutes, unless most shards have as many. The strikes are kept in the store. `leasehold resume` ends a pause.
+    ///
+    /// The worker of a suspect starts after two further requests to the store, for which it waits at most 2 s. A suspect is not moved
+    /// for balance, and with a strike it has no standby. A death in a warm-up is no strike.
+    pub const fn pause_after_crashes(mut self, pauses: bool) -> Self {
+        self.untyped.pauses = pauses;
         self
     }
 
@@ -336,6 +353,7 @@ impl UntypedBuilder {
             health,
             replaces_lease,
             balances_by_load,
+            pauses,
             keeps_note,
         } = self;
         let health = health.unwrap_or_default().fork();
@@ -406,6 +424,20 @@ impl UntypedBuilder {
         view.on_loads(&published, now);
         view.set_leases(leases, now);
         records.iter().flatten().for_each(|record| _ = view.on_read(record, now));
+        let mut suspects = None;
+        if pauses {
+            let read = with_retries(|| Suspects::read(store, &names.group)).await?;
+            view.on_suspects(Some(Arc::new(read)), now);
+            suspects = Some(SuspectExchange::new(
+                store,
+                &names.group,
+                presence.id(),
+                ttl,
+                options.ttl,
+                health.clone(),
+            ));
+        }
+        let before_work = suspects.clone().map(SuspectExchange::before_work).unwrap_or_default();
         let (sampled, terms) = mpsc::unbounded_channel();
         let setup = TermSetup { keeps_note, sampled };
         let elect = {
@@ -418,12 +450,11 @@ impl UntypedBuilder {
                 let warm_up = warm_up.as_ref().map(|warm_up| warm_up(key));
                 lead(
                     key,
-                    node.election(lease).health(health.clone()).depending_on(seat).under(
-                        group,
-                        pacer.clone(),
-                        options.clone(),
-                        warm_up,
-                    ),
+                    node.election(lease)
+                        .health(health.clone())
+                        .depending_on(seat)
+                        .before_work(before_work.clone())
+                        .under(group, pacer.clone(), options.clone(), warm_up),
                     setup.clone(),
                 )
             })
@@ -447,6 +478,7 @@ impl UntypedBuilder {
             begin_by,
             seat,
             watched,
+            suspects,
             report,
         };
         Ok(GroupArgs {

@@ -17,6 +17,7 @@ use super::{
     seat::{self, Seat, SeatSettings, SeatState},
     sources::{self, Presence},
     starts::Start,
+    suspects::SuspectExchange,
     view::{Role, View},
 };
 use crate::{
@@ -88,6 +89,8 @@ pub(super) struct Settings {
     /// Set if the group replaces the lease of its name.
     pub(super) seat: Option<SeatSettings>,
     pub(super) watched: NameSet,
+    /// Set if this replica pauses shards after crashes.
+    pub(super) suspects: Option<Arc<SuspectExchange>>,
     pub(super) report: watch::Sender<Report>,
 }
 
@@ -144,6 +147,8 @@ pub(super) struct Group {
     /// Set if the group replaces the lease of its name, until this replica has left that.
     seat: Option<Seat>,
     change_log: ChangeLog,
+    /// The paused shards at the last steering, in order.
+    paused: Vec<LeaseName>,
     /// While it lives, the shards share their warnings, and log their routine events at level debug.
     _repetitions: Arc<Repetitions>,
     _sources: JoinSet<()>,
@@ -191,6 +196,11 @@ impl Actor for GroupActor {
             let on_read = move |loads, begun| drop(group.cast(GroupMsg::Loads { loads, begun }));
             sources.spawn(exchange.run(terms, members_changed.clone(), on_read).boxed());
         }
+        if let Some(exchange) = settings.suspects.clone() {
+            let group = me.clone();
+            let on_read = move |read, begun| drop(group.cast(GroupMsg::Suspects { read, begun }));
+            sources.spawn(exchange.run(on_read).boxed());
+        }
         let Settings { node, names, .. } = &settings;
         let seat = settings.request_seat(&me);
         let store = node.store_handle().clone();
@@ -215,6 +225,7 @@ impl Actor for GroupActor {
             quarantine,
             member,
             cause: None,
+            paused: Vec::new(),
             start: Some(start),
             layout_doubt,
             share: Some(share),
@@ -298,6 +309,7 @@ impl Group {
                 }
             }
             GroupMsg::Loads { loads, begun } => self.view.on_loads(&loads, begun),
+            GroupMsg::Suspects { read, begun } => self.view.on_suspects(read, begun),
             GroupMsg::Invited(shards) => self.invitations.receive(shards, now),
             GroupMsg::Leases(leases) => {
                 let watched = &self.settings.watched;
@@ -442,6 +454,7 @@ impl Group {
         let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
         let share = self.announce(now);
         self.view.update(share, now);
+        self.follow_suspects(now);
         if let Some(ring) = &self.ring {
             let living =
                 self.view.membership.processes().filter(|(id, _)| self.view.members.contains_key(*id));
@@ -501,6 +514,24 @@ impl Group {
         }
     }
 
+    /// Warns of new pauses, and asks for the reads that the view waits for.
+    fn follow_suspects(&mut self, now: Instant) {
+        let Some(exchange) = &self.settings.suspects else { return };
+        exchange.set_shard_count(self.view.shards.len());
+        let before = std::mem::take(&mut self.paused);
+        for (lease, pause) in self.view.paused() {
+            if before.binary_search(lease).is_err() {
+                tracing::warn!(%lease, crashes = pause.crashes, pause = ?pause.length, "the shard is paused, because its holders keep dying; `leasehold resume` ends the pause");
+            }
+            self.paused.push(lease.clone());
+        }
+        match self.view.next_read_of_suspects() {
+            Some(at) if at <= now => exchange.read_now(),
+            Some(at) => self.steer_at(at),
+            None => {}
+        }
+    }
+
     /// Returns this replica's share.
     fn announce(&mut self, now: Instant) -> Share {
         for strike in self.view.take_strikes(now) {
@@ -549,6 +580,7 @@ impl Group {
             crashes: self.start.as_ref().map_or(0, Start::crashes),
             lacks_database: health.unmet_need().is_some(),
             load: self.view.load_of(node.replica()),
+            paused: &self.paused,
         });
     }
 
@@ -576,7 +608,7 @@ impl Group {
             // A change of the plan must not cost a warm-up, and nothing may strand a leader that has stopped its worker (I31).
             if taker.is_none() {
                 local.withdraw(Involvement::Ready);
-            } else if with_standbys && !local.is_kept(now) {
+            } else if view.is_barred(shard, now) || with_standbys && !local.is_kept(now) {
                 local.withdraw(Involvement::WarmingUp);
             }
         }

@@ -1,6 +1,6 @@
 //! The messages to the actor of a group.
 
-use super::loads::PublishedLoads;
+use super::{loads::PublishedLoads, suspects::Suspects};
 use crate::{
     election::Position,
     handoff::{Ending, HandOffError},
@@ -22,6 +22,11 @@ pub(super) enum GroupMsg {
     /// The answer to a read that has `begun` at that time.
     Loads {
         loads: Arc<PublishedLoads>,
+        begun: Instant,
+    },
+    /// The same for the suspects; `None` if they could not be read.
+    Suspects {
+        read: Option<Arc<Suspects>>,
         begun: Instant,
     },
     /// Another member is about to hand these shards to this one.

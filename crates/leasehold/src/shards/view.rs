@@ -3,6 +3,7 @@
 //! In a large group, the view is `partial`.
 
 mod partial;
+mod pauses;
 #[cfg(test)]
 mod tests;
 
@@ -13,9 +14,11 @@ use super::{
     loads::{LoadTable, PublishedLoads},
     membership::Membership,
     quarantine::Strike,
+    suspects::{Pause, is_lost},
 };
 use crate::presence::Share;
 use leasehold_core::{Candidacy, Fence, LeaseName, LeaseRecord, LeaseState, Predecessor, ReplicaId, WorkEnd};
+use pauses::KnownSuspects;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -56,6 +59,8 @@ pub(super) struct View {
     expiries: Expiries,
     /// Set if this replica has the setting to balance by load.
     loads: Option<LoadTable>,
+    /// Set if this replica has the setting to pause shards.
+    suspects: Option<KnownSuspects>,
     /// Whether the plan weighs the shards, or counts them.
     is_by_load: bool,
     /// When a shard last changed, if one has since the plan was made.
@@ -76,6 +81,9 @@ pub(super) struct Shard {
     stickiness: Stickiness,
     /// The last term that has ended.
     ended: Option<Fence>,
+    /// Whether the holder of that term may have died.
+    follows_loss: bool,
+    pause: Option<Pause>,
     /// Since when it has this state.
     since: Instant,
     /// Since when no member holds it.
@@ -119,6 +127,8 @@ impl Shard {
             is_taken: false,
             stickiness: Stickiness::Full,
             ended: None,
+            follows_loss: false,
+            pause: None,
             since: now,
             vacant_since: Some(now),
             trial: None,
@@ -163,6 +173,7 @@ impl View {
             failures: HashMap::new(),
             expiries: Expiries::new(patience * 2),
             loads: None,
+            suspects: None,
             is_by_load: false,
             changed_at: None,
             has_targets: false,
@@ -324,6 +335,7 @@ impl View {
         shard.owner = owner;
         shard.is_taken = is_taken;
         shard.ended = fence;
+        shard.follows_loss = is_lost(&record.predecessor);
         shard.stickiness = stickiness;
         shard.since = now;
         shard.vacant_since = None;
@@ -370,10 +382,12 @@ impl View {
         if members != self.members {
             self.set_members(members, now);
         }
+        self.update_pauses(now);
         self.avoided.retain(|_, until| now < *until);
         self.claiming.retain(|_, at| now < *at + self.patience);
         for shard in self.shards.values_mut() {
-            let is_led = shard.holder().is_some_and(|holder| self.members.contains_key(holder));
+            let is_led = shard.pause.is_none()
+                && shard.holder().is_some_and(|holder| self.members.contains_key(holder));
             shard.vacant_since = (!is_led).then(|| shard.vacant_since.unwrap_or(now));
             shard.was_led |= is_led;
             let was_on_probation = shard.is_on_probation;
@@ -534,6 +548,9 @@ impl View {
     }
 
     pub(super) fn role(&self, shard: &Shard, taker: Member, now: Instant) -> Role {
+        if let Some(role) = self.role_for_suspect(shard, now) {
+            return role;
+        }
         let me = Some(&self.me);
         let stands_by = shard.standby.as_ref() == me;
         match shard.vacant_since {
@@ -563,6 +580,9 @@ impl View {
 
     /// Whether the members that take shards have left this one vacant, so that one in quarantine should try it.
     pub(super) fn is_left_over(&self, shard: &Shard, now: Instant) -> bool {
+        if self.is_barred(shard, now) {
+            return false;
+        }
         let has_failed = shard.stickiness == Stickiness::Failed;
         shard.holder() == Some(&self.me)
             || has_failed && shard.vacant_since.is_some_and(|since| now >= since + self.patience)
@@ -625,6 +645,7 @@ impl View {
             |loads: &LoadTable| !loads.is_stale(now) && now >= shard.since + self.patience * 2;
         shard.holder() == Some(&self.me)
             && !shard.is_on_probation
+            && self.suspects.as_ref().is_none_or(|suspects| !suspects.has(shard))
             && (!self.is_by_load || self.loads.as_ref().is_some_and(are_loads_known))
             && self.membership.has_settled(to, now)
             && !self.avoided.contains_key(to)

@@ -1,7 +1,7 @@
 //! Starts workers without exposing their types to the rest of the crate.
 
 use super::{
-    LocalWorker, Notice, Worker,
+    BeforeWork, LocalWorker, Notice, Worker,
     started::Startup,
     watched::{Start, supervised_worker},
 };
@@ -51,14 +51,15 @@ pub(super) fn start<A: Actor>(
 /// Starts a user's actor for each term.
 pub(crate) struct ActorFactory<W: Worker> {
     make: Arc<MakeWorker<W>>,
+    before: BeforeWork,
     local: LocalWorker,
 }
 
 type MakeWorker<W> = dyn Fn(Term) -> (W, <W as Actor>::Arguments) + Send + Sync;
 
 impl<W: Worker> ActorFactory<W> {
-    pub(crate) fn new(make: Arc<MakeWorker<W>>) -> Self {
-        Self { make, local: LocalWorker::default() }
+    pub(crate) fn new(make: Arc<MakeWorker<W>>, before: BeforeWork) -> Self {
+        Self { make, before, local: LocalWorker::default() }
     }
 }
 
@@ -73,8 +74,12 @@ impl<W: Worker> WorkerFactory for ActorFactory<W> {
                 let _ = actor.send_message(message);
             }
         });
-        let (actor, join) =
-            start(worker, Start { make: Box::new(move || make(given)), on_notice }, renewer, app)?;
+        let (actor, join) = start(
+            worker,
+            Start { before: self.before.clone(), make: Box::new(move || make(given)), on_notice },
+            renewer,
+            app,
+        )?;
         let cell = Some(actor.get_cell());
         let notify = move |notice| startup.notify(&term, notice);
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })

@@ -1,6 +1,6 @@
 //! A future as a worker.
 
-use super::{BoxError, SpawnedWorker, WorkerFactory, factory::start};
+use super::{BeforeWork, BoxError, SpawnedWorker, WorkerFactory, factory::start};
 use crate::{
     support::reply::Callback,
     term::{ElectedWorker, Term},
@@ -15,11 +15,16 @@ pub(crate) type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>
 pub(crate) struct TaskFactory {
     // Shared, so that the closure is called on the worker's runtime, and cannot panic or block in the renewer.
     work: Arc<dyn Fn(Term) -> Work + Send + Sync>,
+    before: BeforeWork,
 }
 
 impl TaskFactory {
     pub(crate) fn new(work: impl Fn(Term) -> Work + Send + Sync + 'static) -> Self {
-        Self { work: Arc::new(work) }
+        Self { work: Arc::new(work), before: BeforeWork::default() }
+    }
+
+    pub(crate) fn preceded_by(self, before: BeforeWork) -> Self {
+        Self { before, ..self }
     }
 }
 
@@ -27,7 +32,9 @@ impl WorkerFactory for TaskFactory {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let given = term.clone();
         let make = self.work.clone();
+        let before = self.before.clone();
         let work: Work = Box::pin(ElectedWorker::scope(term.work.children.elected_worker(), async move {
+            before.run(&given).await;
             given.work.begin();
             make(given).await
         }));

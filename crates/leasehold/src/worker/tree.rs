@@ -1,7 +1,7 @@
 //! Any actor as a worker, with the tree below it.
 
 use super::{
-    LocalWorker, SpawnedWorker, WorkerFactory,
+    BeforeWork, LocalWorker, SpawnedWorker, WorkerFactory,
     started::Startup,
     watched::{Start, supervised_worker},
 };
@@ -73,12 +73,13 @@ type MakeTree<A> = dyn Fn(Term) -> Tree<A> + Send + Sync;
 /// Starts a tree for each term.
 pub(crate) struct TreeFactory<A: Actor> {
     make: Arc<MakeTree<A>>,
+    before: BeforeWork,
     local: LocalWorker,
 }
 
 impl<A: Actor> TreeFactory<A> {
-    pub(crate) fn new(make: Arc<MakeTree<A>>) -> Self {
-        Self { make, local: LocalWorker::default() }
+    pub(crate) fn new(make: Arc<MakeTree<A>>, before: BeforeWork) -> Self {
+        Self { make, before, local: LocalWorker::default() }
     }
 }
 
@@ -86,7 +87,8 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
     /// The root is spawned by a task, because its name comes from the user's closure, which must not run in the renewer.
     fn spawn_worker(&self, term: Term, _: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let startup = Startup::new(&term, self.local.clone());
-        let start: BoxFuture<'static, _> = Box::pin(start(self.make.clone(), term.clone(), startup.clone()));
+        let start: BoxFuture<'static, _> =
+            Box::pin(start(self.make.clone(), self.before.clone(), term.clone(), startup.clone()));
         let notify = Callback::new(move |notice| startup.notify(&term, notice));
         Ok(SpawnedWorker { cell: None, join: app.spawn(start), notify })
     }
@@ -102,9 +104,11 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
 
 async fn start<A: Actor>(
     make: Arc<MakeTree<A>>,
+    before: BeforeWork,
     term: Term,
     startup: Arc<Startup>,
 ) -> Result<JoinHandle<()>, SpawnErr> {
+    before.run(&term).await;
     term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
     let Tree { root, args, name, stop } = make_tree(&*make, &term).await?;
     let stop = Mutex::new(Some(stop));
@@ -120,7 +124,7 @@ async fn start<A: Actor>(
             }
         }
     });
-    let start = Start { make: Box::new(|| (root, args)), on_notice };
+    let start = Start { before: BeforeWork::default(), make: Box::new(|| (root, args)), on_notice };
     let worker = supervised_worker(&term, startup, Role::Tree);
     Ok(Actor::spawn(name, worker, start).await?.1)
 }

@@ -1,6 +1,9 @@
 //! A worker actor whose progress is observed: it makes progress with each finished message.
 
-use super::started::{OnNotice, Startup};
+use super::{
+    BeforeWork,
+    started::{OnNotice, Startup},
+};
 use crate::{
     observe::telemetry,
     term::{Role, Supervised, Term, panic_text},
@@ -26,6 +29,7 @@ pub(super) struct WatchedWorker<W> {
 }
 
 pub(super) struct Start<W: Actor> {
+    pub(super) before: BeforeWork,
     /// Called in `pre_start`, so that it runs on the worker's runtime, and cannot block renewals.
     pub(super) make: Box<dyn FnOnce() -> (W, W::Arguments) + Send>,
     pub(super) on_notice: OnNotice,
@@ -85,8 +89,9 @@ impl<W: Actor> Actor for WatchedWorker<W> {
     async fn pre_start(
         &self,
         me: ActorRef<W::Msg>,
-        Start { make, on_notice }: Start<W>,
+        Start { before, make, on_notice }: Start<W>,
     ) -> Result<W::State, ActorProcessingErr> {
+        before.run(&self.term).await;
         self.term.work.begin();
         let (worker, args) =
             self.run_start_step("the closure that makes the worker", async { Ok(make()) }).await?;

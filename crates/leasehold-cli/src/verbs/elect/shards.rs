@@ -46,6 +46,7 @@ pub(super) async fn elect(
         .weight(sharding.weight)
         .settle(sharding.settle)
         .balance_by_load(sharding.balance_by_load)
+        .pause_after_crashes(sharding.pause_after_crashes)
         .keep_note_on_failure(sharding.keep_note_on_failure)
         .replacing_lease(sharding.replacing_lease)
         .move_within(move_within)

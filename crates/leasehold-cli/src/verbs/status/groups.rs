@@ -5,13 +5,13 @@ use crate::escape;
 use futures_util::future::join_all;
 use leasehold::{
     LeaseName, StoreHandle, WorkEnd,
-    extension::PublishedLoads,
+    extension::{PublishedLoads, Suspects},
     presence::{QuarantineCause, Share},
     shards::Layout,
     store::{AttemptId, Candidacy, LeaseRecord, LeaseState, name::masked},
 };
 use serde::Serialize;
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// How many shards a line of the table names.
 const MAX_NAMED_SHARDS: usize = 16;
@@ -36,9 +36,27 @@ pub(crate) struct Row {
     count: Option<u32>,
     pub(crate) replicas: Vec<Member>,
     pub(crate) vacant: Vec<Shard>,
+    /// Those of the vacant shards that wait because their holders have died.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) paused: Vec<Paused>,
     /// The published loads, if some member balances by load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) loads: Option<BTreeMap<Shard, Load>>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Paused {
+    pub(crate) shard: Shard,
+    crashes: u32,
+    /// The whole length of the pause.
+    pause_ms: u64,
+}
+
+impl Paused {
+    pub(crate) fn explanation(&self) -> String {
+        let length = humantime::format_duration(Duration::from_millis(self.pause_ms));
+        format!("for {length} in all, because {} holders in a row have died", self.crashes)
+    }
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -195,11 +213,12 @@ impl Group {
             count: self.count,
             replicas: replicas.collect(),
             vacant,
+            paused: Vec::new(),
             loads: None,
         }
     }
 
-    /// The row with the causes of quarantines, and with loads. What cannot be read is left out, because the row is true without it.
+    /// The row with the causes of quarantines, pauses and loads. What cannot be read is left out, because the row is true without it.
     pub(crate) async fn read_row(
         &self,
         records: &[LeaseRecord],
@@ -208,6 +227,20 @@ impl Group {
     ) -> Row {
         let mut row = self.row(records, members);
         row.read_causes(store).await;
+        if !row.vacant.is_empty()
+            && let Ok(name) = LeaseName::from_stored(self.name.as_str())
+            && let Ok(suspects) = Suspects::read(store, &name).await
+        {
+            row.paused.extend(records.iter().filter_map(|record| {
+                let pause = suspects.pause_of(record)?;
+                Some(Paused {
+                    shard: self.shard(record)?,
+                    crashes: pause.crashes,
+                    pause_ms: pause.length.as_secs() * 1000,
+                })
+            }));
+            row.paused.sort_by(|a, b| (b.crashes, &a.shard).cmp(&(a.crashes, &b.shard)));
+        }
         if !members.is_empty()
             && let Ok(name) = LeaseName::from_stored(self.name.as_str())
             && let Ok(published) = PublishedLoads::read(store, &name).await
@@ -277,7 +310,7 @@ impl Row {
     }
 }
 
-/// One line a replica, one for the vacant shards, and below them the troubles of members; nothing at all for no groups.
+/// One line a replica, one for the vacant shards, and below them the troubles of shards and members; nothing at all for no groups.
 pub(super) fn text(rows: &[Row]) -> String {
     let mut lines = Vec::new();
     for row in rows {
@@ -290,7 +323,25 @@ pub(super) fn text(rows: &[Row]) -> String {
     } else {
         table::render(without_load(headings), lines.into_iter().map(without_load))
     };
-    for Row { group, replicas, .. } in rows {
+    for Row { group, replicas, paused, .. } in rows {
+        let mut pauses: Vec<_> = paused
+            .iter()
+            .take(MAX_NAMED_SHARDS)
+            .map(|pause| {
+                format!(
+                    "shard {} of {group} is paused {}; see `leasehold resume`",
+                    pause.shard,
+                    pause.explanation()
+                )
+            })
+            .collect();
+        if paused.len() > MAX_NAMED_SHARDS {
+            pauses.push(format!(
+                "{} more shards of {group} are paused; --json lists all",
+                paused.len() - MAX_NAMED_SHARDS
+            ));
+        }
+        text.extend(pauses.iter().map(|line| escape::line(line) + "\n"));
         for Member { replica, cause, balance_by_load, .. } in replicas {
             let line =
                 |trouble: &str| escape::line(&format!("replica {replica} of {group} {trouble}")) + "\n";

@@ -107,6 +107,30 @@ fn a_quarantine_has_its_cause_on_the_page_and_in_status() {
     });
 }
 
+#[test]
+fn a_shard_whose_holders_die_is_paused_and_named_until_it_is_resumed() {
+    let store = Store::new();
+    let console = Console::start(&["--store", &store.url()]);
+    // The pause includes the ttl, so it outlasts the test.
+    let options = ["--shards=1", "--replica=a", "--crash-witness", "--pause-after-crashes", "--ttl=5m"];
+    let start = || Running::start(store.elect(&options, "echo ready; exec sleep 1000"));
+    for _ in 0..3 {
+        let mut holder = start();
+        holder.expect_line("ready");
+        holder.signal(Signal::KILL);
+        holder.wait();
+    }
+    let mut last = Running::start(store.elect(&options[..4], "echo ready; exec sleep 1000"));
+    last.expect_error("the shard is paused");
+    console.wait_for("/group?name=job", 200, "Shard 0 is paused").has(200, &["leasehold resume job"]);
+    assert!(store.ok("status job").contains("shard 0 of job is paused for"));
+    assert_eq!(store.status()["paused"][0]["crashes"], 3);
+    assert_eq!(store.ok("resume job/shard/0").trim(), "job/shard/0 is resumed");
+    assert_eq!(store.status()["paused"], json!(null));
+    last.expect_line("ready");
+    assert_eq!(output(&mut store.command("resume job")).0, 64);
+}
+
 fn announce(store: &Store, roster: &str, text: &str, priority: i32) {
     let entry = Candidacy { priority, ..candidacy(roster, text) };
     block_on(async { leasehold::connect(&store.url()).await.unwrap().announce(&entry, TTL).await }).unwrap();

@@ -86,7 +86,7 @@ impl Tenants {
             .node
             .partitions("tenants", self.names.subscribe())
             .balance_by_load(release.balances_by_load)
-            //PAUSE
+            .pause_after_crashes(release.pauses)
             .crash_witness(release.has_witness)
             .warm_up(move |tenant| warm_up(release.warm_up, tenant.parse().unwrap()));
         Ok(group.lead(move |tenant, term| self.clone().work(tenant.parse().unwrap(), term)).await?)

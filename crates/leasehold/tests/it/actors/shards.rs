@@ -13,3 +13,4 @@ mod logs;
 mod partitions;
 mod saturation;
 mod stops;
+mod suspects;

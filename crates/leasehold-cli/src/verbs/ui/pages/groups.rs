@@ -5,6 +5,7 @@ use crate::verbs::{
     status::{Row, groups::LACKS_SETTING},
     ui::{
         Console,
+        command::Commands,
         group_search::Progress,
         html::{self, Page, badge, duration},
         listing::{Grid, Listing, MAX_LEASES, Shard},
@@ -23,6 +24,8 @@ const RECENT_MS: u64 = 30_000;
 const MAX_LABELLED: usize = 128;
 const MAX_MOVES: usize = 4;
 const MAX_REPLICAS: usize = 100;
+/// The most paused shards that are listed. Those with the most crashes come first.
+const MAX_PAUSES: usize = 16;
 /// How many characters of a replica's name fit into a cell. Generated names differ at their ends.
 const NAME_IN_CELL: usize = 5;
 
@@ -85,6 +88,10 @@ fn picture(grid: &Grid, colours: &Colours<'_>) -> Markup {
             @if !grid.row.vacant.is_empty() { li { span.swatch.vacant {} (grid.row.vacant.len()) " vacant" } }
         }
         ul.moves {
+            @for pause in grid.row.paused.iter().take(MAX_PAUSES) {
+                li { "Shard " (html::text(&pause.shard.to_string())) " is " (badge("paused")) " " (pause.explanation()) }
+            }
+            @if grid.row.paused.len() > MAX_PAUSES { li.note { (grid.row.paused.len() - MAX_PAUSES) " more are paused" } }
             @for (age, shard, lease) in moves.iter().take(MAX_MOVES) {
                 li {
                     "Shard " (html::text(&shard.label)) ": " (html::or_none(lease.predecessor.replica.as_ref())) " "
@@ -139,9 +146,14 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         let grid = Grid::read(&store, name.as_str()).await?;
         grid.ok_or_else(|| Problem::NotFound("The store knows no such group.".into()))
     });
+    let commands = Commands::of_store(&console.sources);
     page.add_read(&read.await, |grid| {
         html! {
             (picture(grid, &colours(std::slice::from_ref(grid), &console.palette)))
+            @if !grid.row.paused.is_empty() {
+                (commands.show("End the pauses", "resume", &[&grid.row.group], ""))
+                (commands.hint())
+            }
             (html::section("Shards", &shards(grid, from.unwrap_or(0))))
         }
     });

@@ -1,0 +1,51 @@
+//! `resume` for a group or one of its shards: ends the pauses that follow crashes.
+
+use super::status::{groups::Group, named};
+use crate::{
+    exit::Exit,
+    say,
+    session::{Session, change_failed, store_failed},
+};
+use leasehold::{
+    LeaseName,
+    extension::Suspects,
+    store::{LeaseRecord, Verb},
+};
+
+/// Returns whether a pause was ended.
+pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, Exit> {
+    for owner in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
+        let Ok(owner) = LeaseName::from_stored(owner) else { continue };
+        let read = Box::pin(named::group(owner.as_str(), &session.store));
+        let Some((_, records)) = session.ask(Verb::List, read).await? else { continue };
+        let is_meant = |lease: &LeaseName| owner == *name || lease == name;
+        let mut shards = Vec::new();
+        for record in records {
+            match record {
+                Ok(record) if is_meant(&record.name) => shards.push(record),
+                Err(error) if error.lease().is_none_or(is_meant) => return Err(store_failed(&error)),
+                _ => {}
+            }
+        }
+        if owner == *name || !shards.is_empty() {
+            return end_pauses(&owner, &shards, session).await;
+        }
+    }
+    Ok(false)
+}
+
+async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session) -> Result<bool, Exit> {
+    let suspects = Suspects::read(&session.handle, group).await.map_err(|error| store_failed(&error))?;
+    let paused: Vec<_> =
+        shards.iter().filter_map(|shard| Some((&shard.name, suspects.pause_of(shard)?))).collect();
+    if paused.is_empty() {
+        say::note("no shard was resumed, because none of that name is paused");
+        return Ok(false);
+    }
+    for (lease, pause) in paused {
+        let ended = pause.end(&session.handle, group).await;
+        ended.map_err(|error| change_failed(&error, format_args!("{lease} was resumed")))?;
+        say::out(&format!("{lease} is resumed\n")).ok();
+    }
+    Ok(true)
+}

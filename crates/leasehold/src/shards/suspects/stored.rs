@@ -1,0 +1,187 @@
+//! The roster `suspects~HASH`. This is a stored format, and never changes.
+//!
+//! An entry has a random id. Its `replica` is `1.SHARD.FENCE.MEMBER`: the hash of the shard's lease in 16 hexadecimal digits, the fencing
+//! token of a term, and the id of its holder's entry in `GROUP/members`.
+//!
+//! | entry | `priority` |
+//! |---|---|
+//! | a strike | how many the shard has with this one |
+//! | a pause, which ends when the entry expires | its length in seconds, negated |
+
+use super::is_lost;
+use crate::{client::handle::StoreHandle, shards::layout::hash};
+use leasehold_core::{
+    AttemptId, Candidacy, Fence, LeaseName, LeaseRecord, LeaseState, ReplicaId, StoreError,
+};
+use std::{collections::BTreeMap, time::Duration};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::shards) struct Entry {
+    pub(super) id: AttemptId,
+    pub(super) shard: u64,
+    pub(in crate::shards) fence: Fence,
+    pub(in crate::shards) member: AttemptId,
+    pub(super) kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Strike { count: u16 },
+    Pause { seconds: u16 },
+}
+
+impl Entry {
+    pub(super) fn encode(&self, roster: &LeaseName) -> Candidacy {
+        let text = format!("1.{:016x}.{}.{}", self.shard, self.fence.get(), String::from(self.member));
+        let priority = match self.kind {
+            Kind::Strike { count } => count.into(),
+            Kind::Pause { seconds } => -i32::from(seconds),
+        };
+        Candidacy {
+            name: roster.clone(),
+            replica: ReplicaId::new(text).expect("a short text"),
+            id: self.id,
+            priority,
+        }
+    }
+
+    fn decode(entry: &Candidacy) -> Option<Self> {
+        let ["1", shard, fence, member] = entry.replica.as_str().split('.').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let number = entry.priority.unsigned_abs().try_into().ok()?;
+        Some(Self {
+            id: entry.id,
+            shard: u64::from_str_radix(shard, 16).ok()?,
+            fence: fence.parse::<u64>().ok()?.try_into().ok()?,
+            member: member.to_owned().try_into().ok()?,
+            kind: if entry.priority < 0 {
+                Kind::Pause { seconds: number }
+            } else {
+                Kind::Strike { count: number }
+            },
+        })
+    }
+
+    pub(super) const fn strikes(&self) -> Option<u16> {
+        if let Kind::Strike { count } = self.kind { Some(count) } else { None }
+    }
+
+    pub(in crate::shards) const fn pause(&self) -> Option<Duration> {
+        if let Kind::Pause { seconds } = self.kind { Some(Duration::from_secs(seconds as u64)) } else { None }
+    }
+}
+
+/// The strikes and pauses of the shards of a group.
+#[derive(Debug, Default)]
+pub struct Suspects(BTreeMap<u64, Vec<Entry>>);
+
+/// A shard that waits because its holders have died.
+#[derive(Debug, Clone, Copy)]
+pub struct Pause {
+    /// How many holders have died in a row.
+    pub crashes: u32,
+    /// Its whole length. The store does not tell how much is left.
+    pub length: Duration,
+    entry: Entry,
+}
+
+impl Pause {
+    /// Ends it. The shard keeps its strikes.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn end(&self, store: &StoreHandle, group: &LeaseName) -> Result<(), StoreError> {
+        store.withdraw(&self.entry.encode(&roster(group))).await
+    }
+}
+
+impl Suspects {
+    /// Reads them with one request.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn read(store: &StoreHandle, group: &LeaseName) -> Result<Self, StoreError> {
+        Ok(Self::new(store.candidates(&roster(group)).await?.iter().filter_map(Entry::decode)))
+    }
+
+    pub(super) fn new(entries: impl Iterator<Item = Entry>) -> Self {
+        let mut suspects = Self::default();
+        for entry in entries {
+            suspects.0.entry(entry.shard).or_default().push(entry);
+        }
+        suspects
+    }
+
+    /// The pause that keeps this shard vacant.
+    #[must_use]
+    pub fn pause_of(&self, record: &LeaseRecord) -> Option<Pause> {
+        if record.state != LeaseState::Vacant || !is_lost(&record.predecessor) {
+            return None;
+        }
+        let entries = self.of(hash(record.name.as_str())).iter();
+        entries
+            .filter(|entry| Some(entry.fence) == record.predecessor.fence())
+            .find_map(|entry| self.describe(entry))
+    }
+
+    /// `None` unless the entry is a pause.
+    pub(in crate::shards) fn describe(&self, entry: &Entry) -> Option<Pause> {
+        // The first crash has only made it a suspect.
+        Some(Pause {
+            crashes: u32::from(self.strikes(entry.shard)) + 1,
+            length: entry.pause()?,
+            entry: *entry,
+        })
+    }
+
+    pub(in crate::shards) fn of(&self, shard: u64) -> &[Entry] {
+        self.0.get(&shard).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.0.values().flatten()
+    }
+
+    fn strikes(&self, shard: u64) -> u16 {
+        self.of(shard).iter().filter_map(Entry::strikes).max().unwrap_or(0)
+    }
+
+    /// The strikes that more than half of so many shards have, and at least two shards.
+    pub(super) fn shared_strikes(&self, shard_count: usize) -> u16 {
+        let mut strikes: Vec<_> = self.0.keys().map(|shard| self.strikes(*shard)).collect();
+        strikes.sort_unstable();
+        strikes.into_iter().nth_back((shard_count / 2).max(1)).unwrap_or(0)
+    }
+}
+
+pub(super) fn roster(group: &LeaseName) -> LeaseName {
+    LeaseName::new(format!("suspects~{:016x}", hash(group.as_str()))).expect("a short name")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_never_changes_and_other_forms_are_skipped() {
+        const TEXT: &str = "1.00000000000000ff.17.abababababababababababababababab";
+        let name = roster(&LeaseName::new("g").unwrap());
+        assert_eq!(name.as_str(), "suspects~cd0aa9856147b6c5");
+        let id = AttemptId::from_bytes([0xab; 16]);
+        let stored = |text: &str, priority| Candidacy {
+            name: name.clone(),
+            replica: ReplicaId::new(text).unwrap(),
+            id,
+            priority,
+        };
+        for (kind, priority) in [(Kind::Strike { count: 2 }, 2), (Kind::Pause { seconds: 25 }, -25)] {
+            let entry = Entry { id, shard: 255, fence: Fence::new(17).unwrap(), member: id, kind };
+            assert_eq!(entry.encode(&name), stored(TEXT, priority));
+            assert_eq!(Entry::decode(&stored(TEXT, priority)), Some(entry));
+        }
+        for other in [stored(&TEXT.replacen('1', "2", 1), 1), stored("1.ff", 1), stored(TEXT, i32::MIN)] {
+            assert_eq!(Entry::decode(&other), None);
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Which strikes and pauses the holder of shards stores and withdraws. It does no I/O.
+
+use super::{
+    is_lost,
+    stored::{Entry, Kind, Suspects},
+};
+use crate::support::seed;
+use leasehold_core::{AttemptId, Fence, Predecessor};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// A shard whose worker gets so old loses its strikes.
+const PROVEN_AFTER: Duration = Duration::from_mins(2);
+/// A strike outlasts the longest pause, and the restart of all members.
+const STRIKE_TTL: Duration = Duration::from_hours(1);
+/// The strike that brings the first pause.
+const PAUSED_FROM: u16 = 2;
+const FIRST_PAUSE_SECONDS: u16 = 30;
+/// The longest pause is 16 minutes.
+const DOUBLINGS: u16 = 5;
+/// So many earlier strikes of a shard stay stored, because the writer of the latest may live, and take it back.
+const KEPT_STRIKES: usize = 2;
+
+/// A term of this replica.
+pub(super) struct Trial {
+    fence: Fence,
+    follows_loss: bool,
+    /// The term before, if its holder has outlived it. That process may have ended before it could withdraw its entries.
+    survived: Option<Fence>,
+    begun: Instant,
+    strike_id: AttemptId,
+    pause_id: AttemptId,
+}
+
+impl Trial {
+    pub(super) fn new(fence: Fence, predecessor: &Predecessor, now: Instant) -> Self {
+        let is_released = matches!(predecessor, Predecessor::Released(_) | Predecessor::HandedOff(_));
+        Self {
+            fence,
+            follows_loss: is_lost(predecessor),
+            survived: if is_released { predecessor.fence() } else { None },
+            begun: now,
+            strike_id: AttemptId::random(),
+            pause_id: AttemptId::random(),
+        }
+    }
+
+    /// Random lengths part the fatal shard from those that were only beside it. Strikes that most shards have point to the program, and
+    /// so make no pause longer.
+    fn pause_seconds(&self, strikes: u16, shared: u16) -> u16 {
+        let longest = FIRST_PAUSE_SECONDS << strikes.saturating_sub(shared.max(PAUSED_FROM)).min(DOUBLINGS);
+        longest - (seed::of(self.pause_id) % u64::from(longest / 2 + 1)) as u16
+    }
+}
+
+pub(super) struct Trials {
+    member: AttemptId,
+    /// How long the lease of a dead holder lasts. A pause comes on top of that.
+    ttl: Duration,
+    pub(super) shard_count: usize,
+    /// By the hash of the shard.
+    pub(super) running: BTreeMap<u64, Trial>,
+}
+
+#[derive(Default)]
+pub(super) struct Changes {
+    /// Each with its ttl.
+    pub(super) store: Vec<(Entry, Duration)>,
+    pub(super) withdraw: Vec<Entry>,
+}
+
+impl Trials {
+    pub(super) const fn new(member: AttemptId, ttl: Duration) -> Self {
+        Self { member, ttl, shard_count: 0, running: BTreeMap::new() }
+    }
+
+    /// What must change in the roster. It depends on no earlier call, so it also repairs requests that were lost or late.
+    pub(super) fn changes(&self, stored: &Suspects, may_pause: bool, now: Instant) -> Changes {
+        let shared = stored.shared_strikes(self.shard_count);
+        let is_outlived =
+            |entry: &&Entry| entry.member == self.member && !self.running.contains_key(&entry.shard);
+        let mut changes = Changes::default();
+        changes.withdraw.extend(stored.entries().filter(is_outlived));
+        for (&shard, trial) in &self.running {
+            let entries = stored.of(shard);
+            let is_young = now < trial.begun + PROVEN_AFTER;
+            let mut kept = if is_young { self.earlier_strikes(trial, entries) } else { Vec::new() };
+            if is_young && (trial.follows_loss || !kept.is_empty()) {
+                let entry = |id, kind| Entry { id, shard, fence: trial.fence, member: self.member, kind };
+                let count = kept.first().and_then(Entry::strikes).unwrap_or(0).saturating_add(1);
+                let strike = entry(trial.strike_id, Kind::Strike { count });
+                kept.push(strike);
+                if !entries.contains(&strike) {
+                    changes.store.push((strike, STRIKE_TTL));
+                }
+                if count >= PAUSED_FROM && may_pause {
+                    let seconds = trial.pause_seconds(count, shared);
+                    let pause = entry(trial.pause_id, Kind::Pause { seconds });
+                    kept.push(pause);
+                    changes.store.push((pause, self.ttl + Duration::from_secs(seconds.into())));
+                }
+            }
+            let is_outdated =
+                |entry: &&Entry| entry.fence <= trial.fence && kept.iter().all(|kept| kept.id != entry.id);
+            changes.withdraw.extend(entries.iter().filter(is_outdated));
+        }
+        changes
+    }
+
+    /// The highest comes first.
+    fn earlier_strikes(&self, trial: &Trial, entries: &[Entry]) -> Vec<Entry> {
+        let has_died = |entry: &Entry| entry.member != self.member && Some(entry.fence) != trial.survived;
+        let mut strikes = entries.to_vec();
+        strikes.retain(|entry| entry.strikes().is_some() && entry.fence < trial.fence && has_died(entry));
+        strikes.sort_by_key(|entry| Reverse(entry.strikes()));
+        strikes.truncate(KEPT_STRIKES);
+        strikes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_core::{Ended, ReplicaId, TraceContext, WorkEnd};
+
+    /// The roster of a group of four shards.
+    #[derive(Default)]
+    struct Roster {
+        entries: Vec<Entry>,
+        terms: u64,
+    }
+
+    impl Roster {
+        /// A new process takes so many shards.
+        fn take(&mut self, shards: u64, after: fn(Ended) -> Predecessor) -> Trials {
+            self.terms += 1;
+            let predecessor = after(Ended {
+                fence: Fence::new(self.terms).unwrap(),
+                replica: ReplicaId::new("a").unwrap(),
+                work: WorkEnd::Unknown,
+                trace: TraceContext::NONE,
+            });
+            let fence = Fence::new(self.terms + 1).unwrap();
+            let mut trials = Trials::new(AttemptId::random(), Duration::ZERO);
+            trials.shard_count = 4;
+            trials
+                .running
+                .extend((0..shards).map(|shard| (shard, Trial::new(fence, &predecessor, Instant::now()))));
+            self.exchange(&trials, Duration::ZERO);
+            trials
+        }
+
+        fn exchange(&mut self, trials: &Trials, age: Duration) {
+            let changes =
+                trials.changes(&Suspects::new(self.entries.iter().copied()), true, Instant::now() + age);
+            for (entry, _) in changes.store {
+                self.entries.retain(|other| other.id != entry.id);
+                self.entries.push(entry);
+            }
+            self.entries.retain(|entry| !changes.withdraw.contains(entry));
+        }
+
+        fn longest_pause(&self) -> u64 {
+            self.entries.iter().filter_map(Entry::pause).max().unwrap_or_default().as_secs()
+        }
+    }
+
+    #[test]
+    fn pauses_double_from_the_second_strike_until_a_worker_gets_old() {
+        let mut roster = Roster::default();
+        roster.take(1, Predecessor::HandedOff);
+        assert_eq!(roster.entries, []);
+        for longest in [0, 30, 60, 120, 240, 480, 960, 960] {
+            roster.take(1, Predecessor::Expired);
+            assert!((longest / 2..=longest).contains(&roster.longest_pause()), "{:?}", roster.entries);
+            assert!(roster.entries.len() <= 4);
+        }
+        let last = roster.take(1, Predecessor::Crashed);
+        roster.exchange(&last, PROVEN_AFTER);
+        assert_eq!(roster.entries, []);
+    }
+
+    #[test]
+    fn a_holder_that_was_only_cut_off_takes_its_strike_back() {
+        let mut roster = Roster::default();
+        let mut first = roster.take(1, Predecessor::Expired);
+        let second = roster.take(1, Predecessor::Expired);
+        assert!(roster.longest_pause() > 0);
+        first.running.clear();
+        roster.exchange(&first, Duration::ZERO);
+        roster.exchange(&second, Duration::ZERO);
+        assert_eq!(roster.longest_pause(), 0);
+    }
+
+    #[test]
+    fn a_handoff_neither_adds_a_strike_nor_clears_one() {
+        let mut roster = Roster::default();
+        roster.take(1, Predecessor::Expired);
+        roster.take(1, Predecessor::Expired);
+        for _ in 0..3 {
+            roster.take(1, Predecessor::HandedOff);
+            assert_eq!(roster.entries.iter().filter_map(Entry::strikes).max(), Some(2));
+        }
+    }
+
+    #[test]
+    fn strikes_that_most_shards_share_keep_the_pauses_short() {
+        let mut roster = Roster::default();
+        for _ in 0..10 {
+            roster.take(3, Predecessor::Expired);
+        }
+        assert!((15..=60).contains(&roster.longest_pause()));
+    }
+}

@@ -1,0 +1,100 @@
+//! Keeps this replica from campaigning for a shard that is paused, or would be if its holder died now.
+
+use super::{Role, Shard, View};
+use crate::{
+    presence::Share,
+    shards::suspects::{Entry, Pause, STORED_WITHIN, Suspects},
+};
+use leasehold_core::LeaseName;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+pub(super) struct KnownSuspects {
+    suspects: Arc<Suspects>,
+    read_at: Instant,
+    /// When the last read began, even if it has failed. A roster that cannot be read must stop no shard.
+    tried_at: Instant,
+}
+
+impl KnownSuspects {
+    /// The pause that the shard's present term has stored, or the last one if that was lost.
+    fn pause(&self, shard: &Shard, now: Instant) -> Option<&Entry> {
+        self.suspects.of(shard.hash).iter().find(|entry| {
+            let is_lost = Some(entry.fence) == shard.ended && shard.follows_loss && !shard.is_taken;
+            let is_known = |length| self.tried_at == self.read_at || now < self.read_at + length;
+            (is_lost || Some(entry.fence) > shard.ended) && entry.pause().is_some_and(is_known)
+        })
+    }
+
+    /// Set if the shard may have a pause that no read has shown yet: when a read will.
+    fn read_due(&self, shard: &Shard) -> Option<Instant> {
+        let at = if shard.is_taken { shard.since + STORED_WITHIN } else { shard.since };
+        (self.tried_at < at && (shard.follows_loss || self.has(shard))).then_some(at)
+    }
+
+    pub(super) fn has(&self, shard: &Shard) -> bool {
+        !self.suspects.of(shard.hash).is_empty()
+    }
+}
+
+impl View {
+    /// Applies a read that has `begun` at that time; `None` if it has failed. The first one gives this replica the setting.
+    pub(in crate::shards) fn on_suspects(&mut self, read: Option<Arc<Suspects>>, begun: Instant) {
+        if let Some(suspects) = read {
+            self.suspects = Some(KnownSuspects { suspects, read_at: begun, tried_at: begun });
+        } else if let Some(known) = &mut self.suspects {
+            known.tried_at = begun;
+        }
+    }
+
+    /// When the suspects must be read out of turn.
+    pub(in crate::shards) fn next_read_of_suspects(&self) -> Option<Instant> {
+        let known = self.suspects.as_ref()?;
+        self.shards.values().filter_map(|shard| known.read_due(shard)).min()
+    }
+
+    /// A stored pause begins when its writer is gone.
+    pub(super) fn update_pauses(&mut self, now: Instant) {
+        let Some(known) = &self.suspects else { return };
+        let is_gone = |entry: &&Entry| {
+            !self
+                .membership
+                .processes()
+                .any(|(replica, id)| id == entry.member && self.members.contains_key(replica))
+        };
+        for shard in self.shards.values_mut() {
+            let pause =
+                known.pause(shard, now).filter(is_gone).and_then(|entry| known.suspects.describe(entry));
+            if shard.pause.is_some() && pause.is_none() {
+                // Otherwise all members would step in at once.
+                shard.vacant_since = None;
+            }
+            shard.pause = pause;
+        }
+    }
+
+    pub(in crate::shards) fn paused(&self) -> impl Iterator<Item = (&LeaseName, Pause)> {
+        self.shards.iter().filter_map(|(name, shard)| Some((name, shard.pause?)))
+    }
+
+    /// Whether a campaign for the shard must end at once, unless its holder has invited this replica.
+    pub(in crate::shards) fn is_barred(&self, shard: &Shard, now: Instant) -> bool {
+        self.role_for_suspect(shard, now) == Some(Role::None)
+    }
+
+    /// `None` if the plan decides.
+    pub(super) fn role_for_suspect(&self, shard: &Shard, now: Instant) -> Option<Role> {
+        let known = self.suspects.as_ref()?;
+        let is_offered = shard.holder().and_then(|holder| self.members.get(holder)) == Some(&Share::Draining);
+        if is_offered && shard.pause.is_none() {
+            return None;
+        }
+        if known.pause(shard, now).is_some() {
+            return Some(Role::None);
+        }
+        known.read_due(shard)?;
+        let has_strike = known.suspects.of(shard.hash).iter().any(|entry| Some(entry.fence) <= shard.ended);
+        let is_held_elsewhere = shard.holder().is_some_and(|holder| *holder != self.me);
+        Some(if has_strike && is_held_elsewhere { Role::None } else { Role::Stay })
+    }
+}
