@@ -16,10 +16,14 @@ use tempfile::{TempDir, tempdir};
 const STORE: &str = "sqlite:leases.db?busy_timeout=5s";
 
 fn start(name: &str, args: &[&str], dir: &TempDir) -> Process {
+    Process::spawn(command(name).args(args).current_dir(dir)).unwrap()
+}
+
+fn command(name: &str) -> Command {
     // This test is target/PROFILE/deps/NAME.
     let this = std::env::current_exe().unwrap();
     let program = this.ancestors().nth(2).unwrap().join("examples").join(name);
-    Process::spawn(Command::new(program).args(args).current_dir(dir)).unwrap()
+    Command::new(program)
 }
 
 /// Waits for a successful end, and returns the output up to the shutdown of the node.
@@ -123,6 +127,20 @@ async fn a_handoff_is_printed_and_exported_as_one_trace() {
     for step in ["handoff.commit", "handoff.assume", "lease.acquire"] {
         assert!(spans.iter().any(|span| span.name == step && span.trace == root.trace), "{step}: {spans:?}");
     }
+}
+
+#[tokio::test]
+async fn a_reader_starts_warm_at_the_checkpoint_of_the_one_before() {
+    let dir = tempdir().unwrap();
+    let variables = [("LEASEHOLD_STORE", STORE), ("LEASEHOLD_DATABASE", "sqlite:feed.db?busy_timeout=5s")];
+    let start = || Process::spawn(command("feed_readers").envs(variables).current_dir(&dir)).unwrap();
+    let mut first = start();
+    first.line("shard 0 sends", PATIENCE).await;
+    let mut second = start();
+    second.line("joined", PATIENCE).await;
+    let sent = numbers(&interrupt(first).await, "shard 0 sends");
+    second.line("shard 0 sends", PATIENCE).await;
+    assert_eq!(numbers(&interrupt(second).await, "shard 0 starts warm"), [sent.len() as u64]);
 }
 
 #[tokio::test]
