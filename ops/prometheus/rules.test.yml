@@ -535,6 +535,34 @@ tests:
               description: "For 5 minutes, this member of a group has been stopped, paused or cut off."
               runbook_url: docs/runbook.md#leaseholdreplicadown
 
+  - name: a paused shard and failing warm-ups are named, also between two attempts
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_shards_paused{job="shop",lease="feeds",replica="a",shard="7"}', values: "1x3 stale" }
+      - { series: 'leasehold_unfit{job="shop",lease="feeds",replica="b",cause="warm-up"}', values: "1x3 0x9" }
+      - { series: 'leasehold_shards_quarantined{job="shop",lease="feeds",replica="b"}', values: "1x3 0x9" }
+    alert_rule_test:
+      - alertname: LeaseholdShardPaused
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: feeds, shard: "7" }
+            exp_annotations:
+              summary: "Shard 7 of feeds keeps killing its replicas"
+              description: "It is paused for a growing time, so that the other shards go on."
+              runbook_url: docs/runbook.md#leaseholdshardpaused
+      - { alertname: LeaseholdShardPaused, eval_time: 12m, exp_alerts: [] }
+      - alertname: LeaseholdWarmUpsFail
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: feeds, replica: b }
+            exp_annotations:
+              summary: "b cannot warm up"
+              description: "It gets no shards of feeds while another member can take them. If a rollout is under way, stop it."
+              runbook_url: docs/runbook.md#leaseholdwarmupsfail
+      - { alertname: LeaseholdWarmUpsFail, eval_time: 12m, exp_alerts: [] }
+      - { alertname: LeaseholdCrashLoop, eval_time: 3m, exp_alerts: [] }
+      - { alertname: LeaseholdReplicaUnfit, eval_time: 3m, exp_alerts: [] }
+
   - name: a crash loop is noticed while the process is down, and one crash is not
     interval: 1m
     input_series:

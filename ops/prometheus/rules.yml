@@ -215,7 +215,7 @@ groups:
           runbook_url: docs/runbook.md#leaseholdstorefails
 
       - alert: LeaseholdReplicaUnfit
-        expr: max by (namespace, job, replica, cause) (leasehold_unfit) == 1
+        expr: max by (namespace, job, replica, cause) (leasehold_unfit{cause!="warm-up"}) == 1
         for: 2m
         labels:
           severity: warning
@@ -238,7 +238,9 @@ groups:
         # The window bridges the time in which the process is down.
         expr: |
           max by (namespace, job, lease, replica) (
-            max_over_time(leasehold_shards_crashes[10m]) >= 2 or max_over_time(leasehold_shards_quarantined[10m]) == 1
+            max_over_time(leasehold_shards_crashes[10m]) >= 2
+            or max_over_time(leasehold_shards_quarantined[10m]) == 1
+            unless on (namespace, job, lease, replica) max_over_time(leasehold_unfit{cause="warm-up"}[10m]) == 1
           )
         labels:
           severity: warning
@@ -246,6 +248,26 @@ groups:
           summary: "{{ $labels.replica }} keeps crashing"
           description: "Its process or its workers have failed repeatedly, so it gets no shards of {{ $labels.lease }} for a while."
           runbook_url: docs/runbook.md#leaseholdcrashloop
+
+      - alert: LeaseholdWarmUpsFail
+        # It does not wait, because a rollout may be replacing the last good replicas. The window bridges two quarantines.
+        expr: max by (namespace, job, lease, replica) (max_over_time(leasehold_unfit{cause="warm-up"}[5m])) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.replica }} cannot warm up"
+          description: "It gets no shards of {{ $labels.lease }} while another member can take them. If a rollout is under way, stop it."
+          runbook_url: docs/runbook.md#leaseholdwarmupsfail
+
+      - alert: LeaseholdShardPaused
+        # The window bridges the attempt between two pauses.
+        expr: max by (namespace, job, lease, shard) (max_over_time(leasehold_shards_paused[5m])) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "Shard {{ $labels.shard }} of {{ $labels.lease }} keeps killing its replicas"
+          description: "It is paused for a growing time, so that the other shards go on."
+          runbook_url: docs/runbook.md#leaseholdshardpaused
 
       - alert: LeaseholdReplicaDown
         expr: up == 0 and on (namespace, job, instance) max_over_time(leasehold_shards[1d])
