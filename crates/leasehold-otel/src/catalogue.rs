@@ -384,7 +384,10 @@ fn observe_faults(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, li
             let observe = |[first, second]: [KeyValue; 2], cause: &'static str, is_unfit: bool| {
                 gauge.observe(is_unfit.into(), &[first, second, KeyValue::new("cause", cause)]);
             };
-            groups.counts().values().for_each(|of| observe(of.labels.clone(), "database", of.lacks_database));
+            for of in groups.counts().values() {
+                observe(of.labels.clone(), "database", of.lacks_database);
+                observe(of.labels.clone(), "warm-up", of.fails_warm_ups);
+            }
             for of in listeners.lock().values() {
                 for cause in ["certificate", "address"] {
                     observe(of.labels.clone(), cause, of.unfit == Some(cause));

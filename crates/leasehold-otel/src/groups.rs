@@ -20,6 +20,7 @@ pub(crate) struct Counts {
     pub(crate) quarantined: bool,
     pub(crate) crashes: usize,
     pub(crate) lacks_database: bool,
+    pub(crate) fails_warm_ups: bool,
     /// `None` unless the replica balances by load.
     pub(crate) load: Option<f64>,
     /// The indexes or names of the first paused shards.

@@ -242,6 +242,7 @@ impl Meter {
                 quarantined,
                 crashes,
                 lacks_database,
+                fails_warm_ups,
                 load,
                 paused,
                 ..
@@ -261,6 +262,7 @@ impl Meter {
                         quarantined,
                         crashes,
                         lacks_database,
+                        fails_warm_ups,
                         load,
                         paused,
                     },

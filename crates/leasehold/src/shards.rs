@@ -39,6 +39,7 @@
 //! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 20 s, and displaces no other |
 //! | three times, a shard fails on a replica within 30 s and then works on one that had no failure | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets only those that have failed and stay vacant for half a ttl. If all members are in quarantine for 5 s, it ends |
 //! | terms of a replica expire, and a member whose own terms have not takes over | that counts like such a failure, at most once in a ttl |
+//! | three warm-ups in a row fail on a replica, or are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within) | it is in quarantine, and again after each further failure. One shard counts once in 10 s, and only once if a warm-up has succeeded there within ten minutes |
 //! | a replica has crashed twice in a row under one id | it starts in quarantine, which doubles with each further crash. A crash counts for 20 to 30 minutes, or until the replica leaves the group in order |
 //! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), it stays vacant for a growing time |
 //! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
@@ -88,6 +89,7 @@ mod sources;
 mod starts;
 pub(crate) mod suspects;
 mod view;
+mod warm_ups;
 
 pub use builder::ShardsBuilder;
 pub use error::ShardsError;

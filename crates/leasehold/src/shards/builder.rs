@@ -17,6 +17,7 @@ use super::{
     starts::Start,
     suspects::{SuspectExchange, Suspects},
     view::{SMALL, View},
+    warm_ups::Observer,
 };
 use crate::{
     election::{ElectionBuilder, Pacer, WarmUp},
@@ -28,6 +29,7 @@ use crate::{
     worker::{Tree, WorkResult, Worker},
 };
 use leasehold_core::{AttemptId, BoxFuture, LeaseName, NameSet, Scope, timing::MAX_TTL};
+use ractor::ActorCell;
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -63,7 +65,7 @@ struct UntypedBuilder {
     keeps_note: bool,
 }
 
-type WarmUpFor = dyn Fn(&str) -> WarmUp + Send + Sync;
+type WarmUpFor = dyn Fn(&str, Observer) -> WarmUp + Send + Sync;
 type Lead = dyn Fn(&str, ElectionBuilder, TermSetup) -> Starting + Send + Sync;
 
 /// What the group does with each term before its worker gets it.
@@ -240,7 +242,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 
     /// Prepares this replica to take over a shard, like [`ElectionBuilder::warm_up`]. If it fails, the shard stays where it is,
-    /// and the move is tried again after a pause that grows from 1 s to 60 s.
+    /// and the move is tried again after a pause that grows from 1 s to 60 s. After three failures in a row, this replica is in
+    /// [quarantine](super#when-shards-move). The error is logged, and its beginning is stored for `leasehold status`.
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
     where
         F: Fn(K) -> Fut + Send + Sync + 'static,
@@ -248,10 +251,14 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     {
         let warm_up = Arc::new(warm_up);
         let key = self.key;
-        self.untyped.warm_up = Some(Box::new(move |shard| {
+        self.untyped.warm_up = Some(Box::new(move |shard, observer| {
             let warm_up = warm_up.clone();
             let shard = key(shard);
-            WarmUp::new(move || warm_up(shard.clone()))
+            WarmUp::new(move || {
+                let warm_up = warm_up.clone();
+                let shard = shard.clone();
+                observer.clone().observe(async move { warm_up(shard).await.into_result() })
+            })
         }));
         self
     }
@@ -445,9 +452,16 @@ impl UntypedBuilder {
             let names = names.clone();
             let health = health.clone();
             let pacer = Pacer::new(node.context().store_client.clone());
-            Box::new(move |lease: &LeaseName, group, seat| {
+            Box::new(move |lease: &LeaseName, group: ActorCell, seat| {
                 let key = names.key(lease);
-                let warm_up = warm_up.as_ref().map(|warm_up| warm_up(key));
+                let warm_up = warm_up.as_ref().map(|warm_up| {
+                    let group = group.clone();
+                    let lease = lease.clone();
+                    let report = move |outcome| {
+                        drop(group.send_message(GroupMsg::WarmUpEnded(lease.clone(), outcome)))
+                    };
+                    warm_up(key, Observer::new(move_within, report))
+                });
                 lead(
                     key,
                     node.election(lease)

@@ -19,11 +19,13 @@ use super::{
     starts::Start,
     suspects::SuspectExchange,
     view::{Role, View},
+    warm_ups::WarmUps,
 };
 use crate::{
     client::handle::Subscription,
     election::{Involvement, Position},
     health::{Health, Ring, Witnesses},
+    log_or_count,
     node::Node,
     observe::{incidents::Repetitions, measurement::Measurement},
     presence::{QuarantineCause, Share},
@@ -35,7 +37,7 @@ use crate::{
 use futures_util::FutureExt;
 use leasehold_core::{
     AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind, Verb,
-    campaign::Defeat,
+    campaign::Defeat, name::masked,
 };
 use moving::Leaving;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -127,6 +129,7 @@ pub(super) struct Group {
     local: BTreeMap<LeaseName, LocalShard>,
     moves: Moves,
     quarantine: Quarantine,
+    warm_ups: WarmUps,
     /// The id of this replica's entry in the roster.
     member: AttemptId,
     cause: Option<QuarantineCause>,
@@ -225,6 +228,7 @@ impl Actor for GroupActor {
             quarantine,
             member,
             cause: None,
+            warm_ups: WarmUps::default(),
             paused: Vec::new(),
             start: Some(start),
             layout_doubt,
@@ -321,6 +325,8 @@ impl Group {
                 self.view.set_leases(leases, now);
             }
             GroupMsg::Shard(name, news) => self.on_news(&name, *news, now),
+            GroupMsg::WarmUpEnded(_, Ok(())) => return self.warm_ups.on_success(now),
+            GroupMsg::WarmUpEnded(name, Err(error)) => self.on_warm_up_failed(&name, &masked(&error), now),
             GroupMsg::Weight(weight) => {
                 self.settings.weight = weight;
                 self.moves.set_due([]);
@@ -442,6 +448,17 @@ impl Group {
             },
         );
         self.change_log.record(led_before, report.borrow().leading.len(), now);
+    }
+
+    fn on_warm_up_failed(&mut self, name: &LeaseName, error: &str, now: Instant) {
+        let incidents = self.settings.node.store_handle().incidents();
+        log_or_count!(warn, target: module_path!(), incidents, name, cause: error, "the warm-up for a shard has failed on this replica", error);
+        if self.warm_ups.on_failure(name, now)
+            && let Some(pause) = self.quarantine.blame_warm_ups(error, now)
+        {
+            let group = &self.settings.names.group;
+            tracing::warn!(%group, ?pause, error, "this replica cannot warm up; it takes no more shards for a while");
+        }
     }
 
     /// Makes sure that the group is steered no later than `at`.
@@ -578,6 +595,7 @@ impl Group {
             vacant,
             quarantined: self.quarantine.is_on(now),
             crashes: self.start.as_ref().map_or(0, Start::crashes),
+            fails_warm_ups: self.quarantine.is_for_warm_ups(now),
             lacks_database: health.unmet_need().is_some(),
             load: self.view.load_of(node.replica()),
             paused: &self.paused,

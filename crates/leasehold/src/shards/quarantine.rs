@@ -1,6 +1,6 @@
-//! Keeps further shards from a replica that keeps crashing or stalling, or whose workers fail where those of others do not.
+//! Keeps further shards from a replica that keeps crashing or stalling, that cannot warm up, or whose workers fail where those of others do not.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 const STRIKES: u32 = 3;
@@ -23,11 +23,21 @@ pub(super) enum Strike {
 }
 
 #[derive(Default)]
+enum Cause {
+    #[default]
+    Crashes,
+    /// With the last of them.
+    Strikes(Strike),
+    /// In words, with the user's error.
+    WarmUps(Arc<str>),
+}
+
+#[derive(Default)]
 pub(super) struct Quarantine {
     strikes: u32,
     last_strike: Option<Instant>,
-    /// The strike that began the last quarantine, unless crashes did.
-    begun_by: Option<Strike>,
+    /// What began the last quarantine.
+    begun_by: Cause,
     until: Option<Instant>,
     length: Duration,
     shared_since: Option<Instant>,
@@ -48,12 +58,17 @@ impl Quarantine {
         self.until.is_some_and(|until| now < until)
     }
 
-    pub(super) fn cause(&self, now: Instant) -> Option<&'static str> {
-        self.is_on(now).then_some(match self.begun_by {
-            Some(Strike::Failure) => "shards fail here that work on other replicas",
-            Some(Strike::Stall) => "its leases keep expiring, while those of other replicas do not",
-            None => "it has crashed several times in a row",
+    pub(super) fn cause(&self, now: Instant) -> Option<&str> {
+        self.is_on(now).then_some(match &self.begun_by {
+            Cause::Crashes => "it has crashed several times in a row",
+            Cause::Strikes(Strike::Failure) => "shards fail here that work on other replicas",
+            Cause::Strikes(Strike::Stall) => "its leases keep expiring, while those of other replicas do not",
+            Cause::WarmUps(text) => text,
         })
+    }
+
+    pub(super) fn is_for_warm_ups(&self, now: Instant) -> bool {
+        self.is_on(now) && matches!(self.begun_by, Cause::WarmUps(_))
     }
 
     /// `is_shared` says that the other members are in quarantine too. They may be unfit, and this one is then the best.
@@ -66,13 +81,22 @@ impl Quarantine {
 
     /// Returns the length of the quarantine that this begins.
     pub(super) fn strike(&mut self, strike: Strike, now: Instant) -> Option<Duration> {
+        self.add_strikes(1, Cause::Strikes(strike), now)
+    }
+
+    /// Like [`strike`](Self::strike), after several warm-ups have failed in a row.
+    pub(super) fn blame_warm_ups(&mut self, error: &str, now: Instant) -> Option<Duration> {
+        self.add_strikes(STRIKES, Cause::WarmUps(format!("its warm-ups fail: {error}").into()), now)
+    }
+
+    fn add_strikes(&mut self, count: u32, cause: Cause, now: Instant) -> Option<Duration> {
         if self.last_strike.max(self.until).is_some_and(|last| now > last + FORGOTTEN_AFTER) {
             *self = Self::default();
         }
         self.last_strike = Some(now);
-        self.strikes = self.strikes.saturating_add(1);
+        self.strikes = self.strikes.saturating_add(count);
         (self.strikes >= STRIKES && !self.is_on(now)).then(|| {
-            self.begun_by = Some(strike);
+            self.begun_by = cause;
             self.length = Self::double(self.length);
             self.until = Some(now + self.length);
             self.length
