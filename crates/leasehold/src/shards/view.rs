@@ -83,6 +83,8 @@ pub(super) struct Shard {
     ended: Option<Fence>,
     /// Whether the holder of that term may have died.
     follows_loss: bool,
+    /// Whether its holder is gone, and has left a repeated strike. A new process with that id does not hold it.
+    is_abandoned: bool,
     pause: Option<Pause>,
     /// Since when it has this state.
     since: Instant,
@@ -128,6 +130,7 @@ impl Shard {
             stickiness: Stickiness::Full,
             ended: None,
             follows_loss: false,
+            is_abandoned: false,
             pause: None,
             since: now,
             vacant_since: Some(now),
@@ -386,8 +389,8 @@ impl View {
         self.avoided.retain(|_, until| now < *until);
         self.claiming.retain(|_, at| now < *at + self.patience);
         for shard in self.shards.values_mut() {
-            let is_led = shard.pause.is_none()
-                && shard.holder().is_some_and(|holder| self.members.contains_key(holder));
+            let is_led =
+                !shard.is_abandoned && shard.holder().is_some_and(|holder| self.members.contains_key(holder));
             shard.vacant_since = (!is_led).then(|| shard.vacant_since.unwrap_or(now));
             shard.was_led |= is_led;
             let was_on_probation = shard.is_on_probation;
@@ -530,6 +533,7 @@ impl View {
             };
             assigned.iter_mut().zip(standbys).for_each(|(shard, standby)| shard.standby = id(standby));
         }
+        self.separate_suspects();
         self.has_targets = true;
         self.has_standbys = with_standbys;
     }
@@ -554,7 +558,7 @@ impl View {
         let me = Some(&self.me);
         let stands_by = shard.standby.as_ref() == me;
         match shard.vacant_since {
-            _ if shard.target.as_ref() == me || shard.holder() == me => Role::Claim,
+            _ if shard.target.as_ref() == me || shard.holder() == me && !shard.is_abandoned => Role::Claim,
             // Until a shard has moved, its target stands by.
             None if stands_by && shard.owner == shard.target => Role::Standby,
             None => Role::None,
@@ -580,7 +584,7 @@ impl View {
 
     /// Whether the members that take shards have left this one vacant, so that one in quarantine should try it.
     pub(super) fn is_left_over(&self, shard: &Shard, now: Instant) -> bool {
-        if self.is_barred(shard, now) {
+        if shard.is_abandoned || self.is_barred(shard, now) {
             return false;
         }
         let has_failed = shard.stickiness == Stickiness::Failed;

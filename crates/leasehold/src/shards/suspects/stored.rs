@@ -15,6 +15,9 @@ use leasehold_core::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
+/// The strike that brings the first pause.
+pub(super) const PAUSED_FROM: u16 = 2;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shards) struct Entry {
     pub(super) id: AttemptId,
@@ -65,6 +68,11 @@ impl Entry {
 
     pub(super) const fn strikes(&self) -> Option<u16> {
         if let Kind::Strike { count } = self.kind { Some(count) } else { None }
+    }
+
+    /// Whether it is a strike that comes with a pause.
+    pub(in crate::shards) const fn is_repeated_strike(&self) -> bool {
+        matches!(self.kind, Kind::Strike { count: PAUSED_FROM.. })
     }
 
     pub(in crate::shards) const fn pause(&self) -> Option<Duration> {

@@ -2,7 +2,7 @@
 
 use super::{
     is_lost,
-    stored::{Entry, Kind, Suspects},
+    stored::{Entry, Kind, PAUSED_FROM, Suspects},
 };
 use crate::support::seed;
 use leasehold_core::{AttemptId, Fence, Predecessor};
@@ -13,8 +13,6 @@ use tokio::time::Instant;
 const PROVEN_AFTER: Duration = Duration::from_mins(2);
 /// A strike outlasts the longest pause, and the restart of all members.
 const STRIKE_TTL: Duration = Duration::from_hours(1);
-/// The strike that brings the first pause.
-const PAUSED_FROM: u16 = 2;
 const FIRST_PAUSE_SECONDS: u16 = 30;
 /// The longest pause is 16 minutes.
 const DOUBLINGS: u16 = 5;

@@ -1,12 +1,12 @@
-//! Keeps this replica from campaigning for a shard that is paused, or would be if its holder died now.
+//! Keeps this replica from campaigning for a shard that is paused, or would be if its holder died now, and places it after its pause.
 
-use super::{Role, Shard, View};
+use super::{Role, Shard, View, score};
 use crate::{
     presence::Share,
     shards::suspects::{Entry, Pause, STORED_WITHIN, Suspects},
 };
 use leasehold_core::LeaseName;
-use std::sync::Arc;
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
 pub(super) struct KnownSuspects {
@@ -17,13 +17,17 @@ pub(super) struct KnownSuspects {
 }
 
 impl KnownSuspects {
-    /// The pause that the shard's present term has stored, or the last one if that was lost.
-    fn pause(&self, shard: &Shard, now: Instant) -> Option<&Entry> {
-        self.suspects.of(shard.hash).iter().find(|entry| {
+    /// What the shard's present term has stored, or the last one if that was lost.
+    fn latest(&self, shard: &Shard) -> impl Iterator<Item = Entry> {
+        self.suspects.of(shard.hash).iter().copied().filter(|entry| {
             let is_lost = Some(entry.fence) == shard.ended && shard.follows_loss && !shard.is_taken;
-            let is_known = |length| self.tried_at == self.read_at || now < self.read_at + length;
-            (is_lost || Some(entry.fence) > shard.ended) && entry.pause().is_some_and(is_known)
+            is_lost || Some(entry.fence) > shard.ended
         })
+    }
+
+    fn pause(&self, shard: &Shard, now: Instant) -> Option<Entry> {
+        let is_known = |length| self.tried_at == self.read_at || now < self.read_at + length;
+        self.latest(shard).find(|entry| entry.pause().is_some_and(is_known))
     }
 
     /// Set if the shard may have a pause that no read has shown yet: when a read will.
@@ -35,6 +39,14 @@ impl KnownSuspects {
     pub(super) fn has(&self, shard: &Shard) -> bool {
         !self.suspects.of(shard.hash).is_empty()
     }
+}
+
+/// What a member has to lose.
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Held {
+    /// Those that one more crash would pause.
+    suspects: usize,
+    shards: usize,
 }
 
 impl View {
@@ -56,7 +68,7 @@ impl View {
     /// A stored pause begins when its writer is gone.
     pub(super) fn update_pauses(&mut self, now: Instant) {
         let Some(known) = &self.suspects else { return };
-        let is_gone = |entry: &&Entry| {
+        let is_gone = |entry: &Entry| {
             !self
                 .membership
                 .processes()
@@ -64,12 +76,40 @@ impl View {
         };
         for shard in self.shards.values_mut() {
             let pause =
-                known.pause(shard, now).filter(is_gone).and_then(|entry| known.suspects.describe(entry));
+                known.pause(shard, now).filter(is_gone).and_then(|entry| known.suspects.describe(&entry));
             if shard.pause.is_some() && pause.is_none() {
                 // Otherwise all members would step in at once.
                 shard.vacant_since = None;
             }
+            let is_abandoned = known.latest(shard).filter(is_gone).any(|entry| entry.is_repeated_strike());
+            self.has_targets &=
+                is_abandoned == shard.is_abandoned && pause.is_some() == shard.pause.is_some();
+            shard.is_abandoned = is_abandoned;
             shard.pause = pause;
+        }
+    }
+
+    /// Gives each shard whose pause is over to the member with the fewest suspects, and then the fewest shards. The plan would send
+    /// the fatal shard and its neighbours to the same idle member again.
+    pub(super) fn separate_suspects(&mut self) {
+        let Some(known) = &self.suspects else { return };
+        let mut held: BTreeMap<_, _> =
+            self.takers.iter().map(|(taker, _)| (taker.clone(), Held::default())).collect();
+        for shard in self.shards.values().filter(|shard| !shard.is_vacant()) {
+            if let Some(held) = shard.holder().and_then(|holder| held.get_mut(holder)) {
+                held.suspects += known.latest(shard).filter(Entry::is_repeated_strike).count();
+                held.shards += 1;
+            }
+        }
+        for shard in self.shards.values_mut().filter(|shard| shard.is_abandoned && shard.pause.is_none()) {
+            let best = self
+                .takers
+                .iter()
+                .min_by_key(|(taker, member)| (held[taker], Reverse(score(shard.hash, member.hash))));
+            if let Some((taker, _)) = best {
+                held.entry(taker.clone()).or_default().suspects += 1;
+                shard.target = Some(taker.clone());
+            }
         }
     }
 
