@@ -458,7 +458,7 @@ impl UntypedBuilder {
                     let group = group.clone();
                     let lease = lease.clone();
                     let report = move |outcome| {
-                        drop(group.send_message(GroupMsg::WarmUpEnded(lease.clone(), outcome)))
+                        drop(group.send_message(GroupMsg::WarmUpEnded(lease.clone(), outcome)));
                     };
                     warm_up(key, Observer::new(move_within, report))
                 });

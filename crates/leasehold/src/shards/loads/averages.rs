@@ -84,7 +84,7 @@ impl Averages {
             match sample {
                 Some(sample) if is_quiet && must_reset => average.reset(sample),
                 Some(sample) if is_quiet && published.is_quiet() && average.is_established() => {
-                    average.quiet.add(sample)
+                    average.quiet.add(sample);
                 }
                 _ => average.add(sample, published.loads.get(shard).copied(), mean),
             }

@@ -37,7 +37,7 @@ async fn a_strike_is_stored_before_any_form_of_worker_is_made() {
         let (sender, mut strikes) = mpsc::unbounded_channel();
         let roster = LeaseName::new("suspects~cd0aa9856147b6c5").unwrap();
         let count = move || {
-            sender.send(store.candidates(&roster).now_or_never().map(|read| read.unwrap().len())).unwrap()
+            sender.send(store.candidates(&roster).now_or_never().map(|read| read.unwrap().len())).unwrap();
         };
         let group = node.shards("g", 1).pause_after_crashes(true);
         let _group = match form {
