@@ -93,7 +93,7 @@ impl HeldWorker {
         has_any
     }
 
-    /// Work that was cut off counts as killed, even if its root had finished, or had not yet started.
+    /// A tree that was cut off counts as killed, even if its root had finished. A start that was cut off interrupts the stop.
     pub(super) fn on_joined(&mut self, term: &Term, was_killed: bool, not_started: Option<Arc<str>>) {
         if self.is_winding_down() {
             self.state = State::WoundDown;
@@ -105,8 +105,12 @@ impl HeldWorker {
                 self.outcome = Some(WorkerOutcome::Killed);
             }
         }
-        let is_start_cut_off = not_started.is_some() && term.work.has_begun();
-        if was_killed && (is_start_cut_off || children.unlinked_worker_outcome().is_some()) {
+        let is_start_cut_off =
+            was_killed && self.outcome.is_none() && not_started.is_some() && term.work.has_begun();
+        if is_start_cut_off && let Some(leadership) = term.work.leadership() {
+            leadership.mark_interrupted();
+        }
+        if was_killed && children.unlinked_worker_outcome().is_some() {
             self.outcome.get_or_insert(WorkerOutcome::Killed);
         }
         if let Some(reason) = not_started {

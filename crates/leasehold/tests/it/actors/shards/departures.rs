@@ -320,3 +320,21 @@ async fn a_leaver_finds_a_member_of_whose_arrival_nobody_has_told_it() {
     fleet.until_led().await;
     assert_warm(&fleet);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_invitation_is_repeated_with_its_proposal() {
+    let mut fleet = Fleet::of(1, 4).await;
+    fleet.join("good").await;
+    fleet.join_with("hung", |group| group.warm_up(|_| pending::<()>())).await;
+    let faults = fleet.replicas["r0"].faults.clone();
+    let begun = Instant::now();
+    let exit = begin_exit(&mut fleet, "r0", 18 * SECOND);
+    sleep(2500 * MS).await;
+    faults.always(Verb::Send, Fault::LoseRequest);
+    sleep(SECOND).await;
+    faults.heal();
+    assert_eq!(exit.await.unwrap(), Stopped::Clean);
+    assert_eq!(begun.elapsed().as_secs(), 5);
+    fleet.until_led().await;
+    assert_warm(&fleet);
+}
