@@ -457,8 +457,8 @@ impl UntypedBuilder {
                 let warm_up = warm_up.as_ref().map(|warm_up| {
                     let group = group.clone();
                     let lease = lease.clone();
-                    let report = move |outcome| {
-                        drop(group.send_message(GroupMsg::WarmUpEnded(lease.clone(), outcome)));
+                    let report = move |progress| {
+                        drop(group.send_message(GroupMsg::WarmUp(lease.clone(), progress)));
                     };
                     warm_up(key, Observer::new(move_within, report))
                 });

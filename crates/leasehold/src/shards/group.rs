@@ -19,7 +19,7 @@ use super::{
     starts::Start,
     suspects::SuspectExchange,
     view::{Role, View},
-    warm_ups::WarmUps,
+    warm_ups::{Progress, WarmUps},
 };
 use crate::{
     client::handle::Subscription,
@@ -325,8 +325,13 @@ impl Group {
                 self.view.set_leases(leases, now);
             }
             GroupMsg::Shard(name, news) => self.on_news(&name, *news, now),
-            GroupMsg::WarmUpEnded(_, Ok(())) => return self.warm_ups.on_success(now),
-            GroupMsg::WarmUpEnded(name, Err(error)) => self.on_warm_up_failed(&name, &masked(&error), now),
+            GroupMsg::WarmUp(name, progress @ (Progress::Begun | Progress::Succeeded)) => {
+                return self.warm_ups.on_progress(&name, progress, now);
+            }
+            GroupMsg::WarmUp(name, Progress::Failed(error)) => {
+                self.on_warm_up_failed(&name, &masked(&error), now)
+            }
+            GroupMsg::WarmUp(name, progress) => self.warm_ups.on_progress(&name, progress, now),
             GroupMsg::Weight(weight) => {
                 self.settings.weight = weight;
                 self.moves.set_due([]);
@@ -453,7 +458,11 @@ impl Group {
     fn on_warm_up_failed(&mut self, name: &LeaseName, error: &str, now: Instant) {
         let incidents = self.settings.node.store_handle().incidents();
         log_or_count!(warn, target: module_path!(), incidents, name, cause: error, "the warm-up for a shard has failed on this replica", error);
-        if self.warm_ups.on_failure(name, now)
+        self.warm_ups.on_progress(name, Progress::Failed(error.into()), now);
+    }
+
+    fn judge_warm_ups(&mut self, now: Instant) {
+        if let Some(error) = self.warm_ups.take_blame(self.settings.move_within / 2, now).as_deref()
             && let Some(pause) = self.quarantine.blame_warm_ups(error, now)
         {
             let group = &self.settings.names.group;
@@ -551,6 +560,7 @@ impl Group {
 
     /// Returns this replica's share.
     fn announce(&mut self, now: Instant) -> Share {
+        self.judge_warm_ups(now);
         for strike in self.view.take_strikes(now) {
             if let Some(pause) = self.quarantine.strike(strike, now)
                 && let Some(cause) = self.quarantine.cause(now)

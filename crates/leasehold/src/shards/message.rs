@@ -1,6 +1,6 @@
 //! The messages to the actor of a group.
 
-use super::{loads::PublishedLoads, suspects::Suspects, warm_ups::Outcome};
+use super::{loads::PublishedLoads, suspects::Suspects, warm_ups::Progress};
 use crate::{
     election::Position,
     handoff::{Ending, HandOffError},
@@ -36,7 +36,7 @@ pub(super) enum GroupMsg {
     Invite(LeaseName, ReplicaId),
     SendInvitations,
     Shard(LeaseName, Box<News>),
-    WarmUpEnded(LeaseName, Outcome),
+    WarmUp(LeaseName, Progress),
     Weight(u16),
     /// The store has another layout, for this reason.
     Replaced(String),

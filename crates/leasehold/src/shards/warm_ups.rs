@@ -4,7 +4,7 @@ use crate::{term::panic_text, worker::BoxError};
 use futures_util::FutureExt;
 use leasehold_core::LeaseName;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     panic::{AssertUnwindSafe, resume_unwind},
     sync::Arc,
     time::Duration,
@@ -20,19 +20,24 @@ const EXCUSED_FOR: Duration = Duration::from_mins(10);
 /// How long a failure counts. That is longer than any quarantine.
 const FORGOTTEN_AFTER: Duration = Duration::from_mins(30);
 
-pub(super) type Outcome = Result<(), Arc<str>>;
+pub(super) enum Progress {
+    Begun,
+    Succeeded,
+    Failed(Arc<str>),
+    Cancelled,
+}
 
-/// Reports how the warm-ups for one shard end.
+/// Reports how the warm-ups for one shard begin and end.
 #[derive(Clone)]
 pub(super) struct Observer {
-    report: Arc<dyn Fn(Outcome) + Send + Sync>,
+    report: Arc<dyn Fn(Progress) + Send + Sync>,
     overdue_after: Duration,
 }
 
 impl Observer {
     /// A warm-up is also cancelled if another member is quicker, or if a shutdown is short. So it is overdue only when it has used most of
     /// the time that a move for balance gives it, which is half of `move_within`.
-    pub(super) fn new(move_within: Duration, report: impl Fn(Outcome) + Send + Sync + 'static) -> Self {
+    pub(super) fn new(move_within: Duration, report: impl Fn(Progress) + Send + Sync + 'static) -> Self {
         Self { report: Arc::new(report), overdue_after: move_within / 5 * 2 }
     }
 
@@ -40,12 +45,13 @@ impl Observer {
         self,
         warm_up: impl Future<Output = Result<T, BoxError>>,
     ) -> Result<T, BoxError> {
+        (self.report)(Progress::Begun);
         let mut attempt = Attempt { observer: self, begun: Instant::now(), outcome: None };
         let ended = AssertUnwindSafe(warm_up).catch_unwind().await;
         attempt.end(match &ended {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(error.to_string().into()),
-            Err(panic) => Err(panic_text("the warm-up", &**panic)),
+            Ok(Ok(_)) => Progress::Succeeded,
+            Ok(Err(error)) => Progress::Failed(error.to_string().into()),
+            Err(panic) => Progress::Failed(panic_text("the warm-up", &**panic)),
         });
         ended.unwrap_or_else(|panic| resume_unwind(panic))
     }
@@ -55,11 +61,11 @@ impl Observer {
 struct Attempt {
     observer: Observer,
     begun: Instant,
-    outcome: Option<Outcome>,
+    outcome: Option<Progress>,
 }
 
 impl Attempt {
-    fn end(&mut self, outcome: Outcome) {
+    fn end(&mut self, outcome: Progress) {
         self.outcome = Some(outcome);
     }
 }
@@ -70,10 +76,12 @@ impl Drop for Attempt {
         if let Some(outcome) = self.outcome.take() {
             report(outcome);
         } else if self.begun.elapsed() >= *overdue_after {
-            report(Err(format!(
+            report(Progress::Failed(format!(
                 "the warm-up has not ended after {overdue_after:?}; if it needs longer, raise `move_within`"
             )
             .into()));
+        } else {
+            report(Progress::Cancelled);
         }
     }
 }
@@ -84,16 +92,59 @@ pub(super) struct WarmUps {
     succeeded_at: Option<Instant>,
     /// The last failures since then that count.
     failures: VecDeque<(LeaseName, Instant)>,
+    failing: BTreeMap<LeaseName, FailingShard>,
+    running: usize,
+    /// Since when enough have failed, and with which error.
+    blame: Option<(Instant, Arc<str>)>,
+}
+
+/// A shard whose last warm-up here has failed.
+struct FailingShard {
+    failed_at: Instant,
+    /// Whether another shard has warmed up since this one began to fail.
+    is_the_cause: bool,
 }
 
 impl WarmUps {
-    pub(super) fn on_success(&mut self, now: Instant) {
-        self.succeeded_at = Some(now);
-        self.failures.clear();
+    pub(super) fn on_progress(&mut self, shard: &LeaseName, progress: Progress, now: Instant) {
+        match progress {
+            Progress::Begun => {
+                self.running += 1;
+                return;
+            }
+            Progress::Succeeded => self.on_success(shard, now),
+            Progress::Failed(error) => {
+                if self.on_failure(shard, now) {
+                    self.blame.get_or_insert((now, error));
+                }
+            }
+            Progress::Cancelled => {}
+        }
+        self.running = self.running.saturating_sub(1);
     }
 
-    /// Returns whether this replica is to blame.
-    pub(super) fn on_failure(&mut self, shard: &LeaseName, now: Instant) -> bool {
+    /// The error, if this replica is to blame. Failures are often quicker than successes, so running warm-ups get `patience` to end.
+    pub(super) fn take_blame(&mut self, patience: Duration, now: Instant) -> Option<Arc<str>> {
+        let (_, error) = self.blame.take_if(|(since, _)| self.running == 0 || now >= *since + patience)?;
+        Some(error)
+    }
+
+    fn on_success(&mut self, shard: &LeaseName, now: Instant) {
+        self.succeeded_at = Some(now);
+        self.failures.clear();
+        self.blame = None;
+        self.failing.remove(shard);
+        self.failing.values_mut().for_each(|other| other.is_the_cause = true);
+    }
+
+    /// Returns whether enough have failed.
+    fn on_failure(&mut self, shard: &LeaseName, now: Instant) -> bool {
+        self.failing.retain(|_, other| now < other.failed_at + FORGOTTEN_AFTER);
+        let is_the_cause = self.failing.get(shard).is_some_and(|known| known.is_the_cause);
+        self.failing.insert(shard.clone(), FailingShard { failed_at: now, is_the_cause });
+        if is_the_cause {
+            return false;
+        }
         self.failures.retain(|(_, at)| now < *at + FORGOTTEN_AFTER);
         let is_excused = self.succeeded_at.is_some_and(|at| now < at + EXCUSED_FOR);
         let is_repeated = self
@@ -124,7 +175,7 @@ mod tests {
             |warm_ups: &mut WarmUps| (0..1000).find(|at| warm_ups.on_failure(&shard, start + *at * SECOND));
         let mut warm_ups = WarmUps::default();
         assert_eq!(blamed_after(&mut warm_ups), Some(20));
-        warm_ups.on_success(start);
+        warm_ups.on_success(&shard, start);
         assert_eq!(blamed_after(&mut warm_ups), Some(610));
     }
 
@@ -134,7 +185,10 @@ mod tests {
         let observer = Observer::new(30 * SECOND, move |outcome| sender.send(outcome).unwrap());
         for (seconds, failures) in [(11, 0), (14, 1)] {
             timeout(seconds * SECOND, observer.clone().observe::<()>(pending())).await.unwrap_err();
-            assert_eq!(outcomes.try_iter().filter(Result::is_err).count(), failures);
+            assert_eq!(
+                outcomes.try_iter().filter(|step| matches!(step, Progress::Failed(_))).count(),
+                failures
+            );
         }
     }
 }

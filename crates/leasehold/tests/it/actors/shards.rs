@@ -14,3 +14,4 @@ mod partitions;
 mod saturation;
 mod stops;
 mod suspects;
+mod warm_ups;
