@@ -24,12 +24,15 @@ const TOLERANCE: f64 = 0.2;
 const QUIET_BELOW: f64 = 0.25;
 /// A quiet time ends when a shard has reported more than zero so often.
 const LOW_SAMPLES: u32 = 180;
+/// Traffic for at most so many rounds in a row does not restart that count. Otherwise regular bursts would keep old loads for hours.
+const LONGEST_BURST: u32 = 12;
 
 #[derive(Default)]
 pub(super) struct Averages {
     shards: BTreeMap<ShardKey, Average>,
     /// Whether the last round has seen a reset, which is carried out once.
     was_resetting: bool,
+    rounds_since_quiet: u32,
 }
 
 #[derive(Default)]
@@ -71,6 +74,7 @@ impl Averages {
     ) -> Traffic {
         let mean = published.mean();
         let is_quiet = self.is_quiet(samples, mean);
+        self.rounds_since_quiet = if is_quiet { 0 } else { self.rounds_since_quiet.saturating_add(1) };
         let must_reset = published.is_resetting && !self.was_resetting;
         self.was_resetting = published.is_resetting;
         for (shard, average) in &mut self.shards {
@@ -78,7 +82,7 @@ impl Averages {
                 average.rounds_since_end += 1;
                 continue;
             };
-            if !is_quiet {
+            if self.rounds_since_quiet > LONGEST_BURST {
                 average.quiet = QuietSamples::default();
             }
             match sample {

@@ -147,3 +147,19 @@ async fn one_failure_of_a_heavy_shard_moves_no_other_twice() {
         assert!(terms.iter().filter(|term| term.shard == shard).count() <= 1, "{terms:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_low_load_with_short_bursts_is_balanced_in_the_end() {
+    let mut fleet = Fleet::new(6);
+    join(&mut fleet, "a").await;
+    join(&mut fleet, "b").await;
+    fleet.report(&[1000.0, 100.0, 100.0, 100.0, 100.0, 100.0]);
+    sleep(150 * SECOND).await;
+    assert_eq!(fleet.loads(), [1, 5]);
+    for (load, seconds) in [(10.0, 595), (300.0, 5), (10.0, 595)] {
+        fleet.report(&[load; 6]);
+        sleep(seconds * SECOND).await;
+    }
+    fleet.assert_balanced();
+}
