@@ -15,8 +15,11 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result {
     println!("cargo::rerun-if-changed=.");
-    println!("cargo::rerun-if-changed=../README.md");
-    let mut pages = vec![PathBuf::from("../README.md")];
+    let mut pages = Vec::new();
+    for readme in ["../README.md", "../crates/leasehold-entity/README.md"] {
+        println!("cargo::rerun-if-changed={readme}");
+        pages.push(PathBuf::from(readme));
+    }
     collect_pages(Path::new("."), &mut pages)?;
     pages.sort();
     let mut tests = String::new();

@@ -97,14 +97,18 @@ fn git_url() -> Result<String> {
 
 /// The README's manifest that depends on `library`, with that from `source`, and the program that follows it.
 fn readme_blocks(library: &str, source: &str) -> Result<(String, String)> {
-    let readme = fs::read_to_string(crate::root().join("README.md"))?;
+    let file = match library {
+        "leasehold" => "README.md".to_owned(),
+        _ => format!("crates/{library}/README.md"),
+    };
+    let readme = fs::read_to_string(crate::root().join(&file))?;
     // The first line of a block is its language.
     let mut blocks = readme.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
     let manifest = blocks.find_map(|(language, text)| match language {
         "toml" => with_source(text, library, source),
         _ => None,
     });
-    let manifest = manifest.with_context(|| format!("no manifest of the README depends on {library}"))?;
+    let manifest = manifest.with_context(|| format!("no manifest of {file} depends on {library}"))?;
     let program = blocks.next().filter(|(language, _)| language.starts_with("rust"));
     let (_, program) =
         program.with_context(|| format!("no program follows the README's manifest with {library}"))?;
