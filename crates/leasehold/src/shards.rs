@@ -40,6 +40,7 @@
 //! | three times, a shard fails on a replica within 30 s and then works on one that had no failure | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets only those that have failed and stay vacant for half a ttl. If all members are in quarantine for 5 s, it ends |
 //! | terms of a replica expire, and a member whose own terms have not takes over | that counts like such a failure, at most once in a ttl |
 //! | three warm-ups in a row fail on a replica, or are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within) | it is in quarantine, and again after each further failure. One shard counts once in 10 s, and only once if a warm-up has succeeded there within ten minutes |
+//! | a replica leaves while another is in quarantine for its warm-ups | that quarantine is suspended for 30 s, or up to 5 minutes while warm-ups run. A cancelled warm-up does not count meanwhile, and one that succeeds ends the quarantine |
 //! | a replica has crashed twice in a row under one id | it starts in quarantine, which doubles with each further crash. A crash counts for 20 to 30 minutes, or until the replica leaves the group in order |
 //! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), it stays vacant for a growing time |
 //! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
@@ -69,6 +70,7 @@
 mod assignment;
 mod builder;
 mod change_log;
+mod departures;
 mod error;
 mod expiries;
 mod group;

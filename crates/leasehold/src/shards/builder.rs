@@ -447,6 +447,7 @@ impl UntypedBuilder {
         let before_work = suspects.clone().map(SuspectExchange::before_work).unwrap_or_default();
         let (sampled, terms) = mpsc::unbounded_channel();
         let setup = TermSetup { keeps_note, sampled };
+        let warms_up = warm_up.is_some();
         let elect = {
             let node = node.clone();
             let names = names.clone();
@@ -484,6 +485,7 @@ impl UntypedBuilder {
             node,
             names,
             elect,
+            warms_up,
             weight,
             health,
             new_until,

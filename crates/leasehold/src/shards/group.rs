@@ -5,6 +5,7 @@ mod moving;
 
 use super::{
     change_log::ChangeLog,
+    departures::Departures,
     invitation::Invitations,
     layout::Names,
     loads::LoadExchange,
@@ -79,6 +80,7 @@ pub(super) struct Settings {
     pub(super) node: Node,
     pub(super) names: Names,
     pub(super) elect: Box<Elect>,
+    pub(super) warms_up: bool,
     pub(super) weight: u16,
     pub(super) health: Health,
     /// Until then, a replica that has joined a running group takes no shards before another process has reached it.
@@ -130,6 +132,7 @@ pub(super) struct Group {
     moves: Moves,
     quarantine: Quarantine,
     warm_ups: WarmUps,
+    departures: Departures,
     /// The id of this replica's entry in the roster.
     member: AttemptId,
     cause: Option<QuarantineCause>,
@@ -229,6 +232,7 @@ impl Actor for GroupActor {
             member,
             cause: None,
             warm_ups: WarmUps::default(),
+            departures: Departures::default(),
             paused: Vec::new(),
             start: Some(start),
             layout_doubt,
@@ -278,6 +282,7 @@ impl Group {
                         .iter()
                         .any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
                 }
+                self.departures.on_roster(&roster, self.member, now);
                 let has_changed = self.view.on_roster(&roster, now);
                 self.reconciler.on_roster(has_changed, now);
                 if has_changed {
@@ -326,12 +331,9 @@ impl Group {
             }
             GroupMsg::Shard(name, news) => self.on_news(&name, *news, now),
             GroupMsg::WarmUp(name, progress @ (Progress::Begun | Progress::Succeeded)) => {
-                return self.warm_ups.on_progress(&name, progress, now);
+                return self.on_warm_up(&name, progress, now);
             }
-            GroupMsg::WarmUp(name, Progress::Failed(error)) => {
-                self.on_warm_up_failed(&name, &masked(&error), now)
-            }
-            GroupMsg::WarmUp(name, progress) => self.warm_ups.on_progress(&name, progress, now),
+            GroupMsg::WarmUp(name, progress) => self.on_warm_up(&name, progress, now),
             GroupMsg::Weight(weight) => {
                 self.settings.weight = weight;
                 self.moves.set_due([]);
@@ -455,18 +457,42 @@ impl Group {
         self.change_log.record(led_before, report.borrow().leading.len(), now);
     }
 
+    fn on_warm_up(&mut self, name: &LeaseName, progress: Progress, now: Instant) {
+        match progress {
+            // A leaver asks several members, and cancels all but the quickest.
+            Progress::Overdue(_) if self.departures.is_under_way() => {
+                self.warm_ups.on_progress(name, Progress::Cancelled, now);
+            }
+            Progress::Failed(error) | Progress::Overdue(error) => {
+                self.on_warm_up_failed(name, &masked(&error), now);
+            }
+            Progress::Succeeded => {
+                self.quarantine.on_warmed_up(now);
+                self.warm_ups.on_progress(name, progress, now);
+            }
+            Progress::Begun | Progress::Cancelled => self.warm_ups.on_progress(name, progress, now),
+        }
+    }
+
     fn on_warm_up_failed(&mut self, name: &LeaseName, error: &str, now: Instant) {
         let incidents = self.settings.node.store_handle().incidents();
         log_or_count!(warn, target: module_path!(), incidents, name, cause: error, "the warm-up for a shard has failed on this replica", error);
         self.warm_ups.on_progress(name, Progress::Failed(error.into()), now);
     }
 
+    /// Whether a quarantine is on, and not suspended for [`Departures`].
+    fn is_quarantined(&self, now: Instant) -> bool {
+        let is_suspended = self.quarantine.is_for_warm_ups(now) && self.departures.is_under_way();
+        self.quarantine.is_on(now) && !is_suspended
+    }
+
     fn judge_warm_ups(&mut self, now: Instant) {
+        self.departures.update(self.warm_ups.is_running(), now);
         if let Some(error) = self.warm_ups.take_blame(self.settings.move_within / 2, now).as_deref()
             && let Some(pause) = self.quarantine.blame_warm_ups(error, now)
         {
             let group = &self.settings.names.group;
-            tracing::warn!(%group, ?pause, error, "this replica cannot warm up; it takes no more shards for a while");
+            tracing::warn!(%group, ?pause, error, "this replica cannot warm up; for a while, it is offered only the shards of members that leave");
         }
     }
 
@@ -577,7 +603,7 @@ impl Group {
         let is_shared = !has_better && self.view.has_other(|share| matches!(share, Share::Quarantined(_)));
         self.quarantine.on_members(is_shared, now);
         let is_new = has_better && now < *new_until && health.is_unproven();
-        let share = Share::new(weight, !health.is_fit() || is_new || self.quarantine.is_on(now));
+        let share = Share::new(weight, !health.is_fit() || is_new || self.is_quarantined(now));
         let cause =
             health.refusal().or_else(|| self.quarantine.cause(now).map(Arc::from)).filter(|_| weight > 0);
         if cause.as_ref() != self.cause.as_ref().map(|announced| &announced.text) {
@@ -603,7 +629,7 @@ impl Group {
             count,
             led,
             vacant,
-            quarantined: self.quarantine.is_on(now),
+            quarantined: self.is_quarantined(now),
             crashes: self.start.as_ref().map_or(0, Start::crashes),
             fails_warm_ups: self.quarantine.is_for_warm_ups(now),
             lacks_database: health.unmet_need().is_some(),

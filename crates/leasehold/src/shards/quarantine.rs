@@ -71,6 +71,12 @@ impl Quarantine {
         self.is_on(now) && matches!(self.begun_by, Cause::WarmUps(_))
     }
 
+    pub(super) fn on_warmed_up(&mut self, now: Instant) {
+        if self.is_for_warm_ups(now) {
+            self.until = Some(now);
+        }
+    }
+
     /// `is_shared` says that the other members are in quarantine too. They may be unfit, and this one is then the best.
     pub(super) fn on_members(&mut self, is_shared: bool, now: Instant) {
         self.shared_since = (is_shared && self.is_on(now)).then(|| self.shared_since.unwrap_or(now));

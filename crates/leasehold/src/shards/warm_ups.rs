@@ -24,6 +24,8 @@ pub(super) enum Progress {
     Begun,
     Succeeded,
     Failed(Arc<str>),
+    /// Cancelled after most of the time that a move for balance gives it.
+    Overdue(Arc<str>),
     Cancelled,
 }
 
@@ -76,7 +78,7 @@ impl Drop for Attempt {
         if let Some(outcome) = self.outcome.take() {
             report(outcome);
         } else if self.begun.elapsed() >= *overdue_after {
-            report(Progress::Failed(format!(
+            report(Progress::Overdue(format!(
                 "the warm-up has not ended after {overdue_after:?}; if it needs longer, raise `move_within`"
             )
             .into()));
@@ -113,7 +115,7 @@ impl WarmUps {
                 return;
             }
             Progress::Succeeded => self.on_success(shard, now),
-            Progress::Failed(error) => {
+            Progress::Failed(error) | Progress::Overdue(error) => {
                 if self.on_failure(shard, now) {
                     self.blame.get_or_insert((now, error));
                 }
@@ -121,6 +123,10 @@ impl WarmUps {
             Progress::Cancelled => {}
         }
         self.running = self.running.saturating_sub(1);
+    }
+
+    pub(super) const fn is_running(&self) -> bool {
+        self.running > 0
     }
 
     /// The error, if this replica is to blame. Failures are often quicker than successes, so running warm-ups get `patience` to end.
@@ -186,7 +192,7 @@ mod tests {
         for (seconds, failures) in [(11, 0), (14, 1)] {
             timeout(seconds * SECOND, observer.clone().observe::<()>(pending())).await.unwrap_err();
             assert_eq!(
-                outcomes.try_iter().filter(|step| matches!(step, Progress::Failed(_))).count(),
+                outcomes.try_iter().filter(|step| matches!(step, Progress::Overdue(_))).count(),
                 failures
             );
         }

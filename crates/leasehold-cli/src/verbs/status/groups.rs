@@ -70,7 +70,7 @@ pub(crate) struct Member {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) weight: Option<u16>,
     pub(crate) shards: Vec<Shard>,
-    /// Why it is in quarantine, if it says so.
+    /// Why it is in quarantine, if it says so. An active member has a cause while its quarantine is suspended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
     /// Whether it is in quarantine only because no other replica has reached it yet.
@@ -267,14 +267,15 @@ fn total_load(loads: &BTreeMap<Shard, Load>, shards: &[Shard]) -> Option<Load> {
 
 impl Row {
     async fn read_causes(&mut self, store: &StoreHandle) {
-        let quarantined = self.replicas.iter_mut().filter(|member| member.state == "quarantined");
+        let members =
+            self.replicas.iter_mut().filter(|member| matches!(member.state, "active" | "quarantined"));
         let mut reads = Vec::new();
-        for member in quarantined {
+        for member in members {
             let Some(entry) = member.entry else { continue };
             reads.push(async move {
                 if let Ok(cause) = QuarantineCause::read(store, entry).await {
                     // Every other quarantine announces its cause.
-                    member.joining = cause.is_none();
+                    member.joining = member.state == "quarantined" && cause.is_none();
                     member.cause = cause.map(|cause| masked(&cause).into());
                 }
             });
@@ -342,10 +343,11 @@ pub(super) fn text(rows: &[Row]) -> String {
             ));
         }
         text.extend(pauses.iter().map(|line| escape::line(line) + "\n"));
-        for Member { replica, cause, balance_by_load, .. } in replicas {
+        for Member { replica, state, cause, balance_by_load, .. } in replicas {
             let line =
                 |trouble: &str| escape::line(&format!("replica {replica} of {group} {trouble}")) + "\n";
-            text.extend(cause.as_ref().map(|cause| line(&format!("is quarantined: {cause}"))));
+            let verdict = if *state == "active" { "is active, but" } else { "is quarantined:" };
+            text.extend(cause.as_ref().map(|cause| line(&format!("{verdict} {cause}"))));
             if *balance_by_load == Some(false) {
                 text += &line(LACKS_SETTING);
             }

@@ -5,6 +5,7 @@ use super::{DEBOUNCE, Group, TICK};
 use crate::{
     departure::{Departure, FirstChoices, Inviter, Successors},
     log_or_count,
+    presence::Share,
     shards::{
         local_shard::LocalShard,
         message::{GroupMsg, MoveError},
@@ -26,6 +27,9 @@ pub(super) struct Leaving {
     first_choices: FirstChoices,
     /// Whether the others can read that.
     pub(super) is_announced: bool,
+    /// A member in quarantine for its warm-ups takes shards again once it has read that. Standbys need time to follow, or the old
+    /// ones would win all shards that are released cold.
+    expects_taker: bool,
     pub(super) worst: Stopped,
 }
 
@@ -156,6 +160,8 @@ impl Group {
             departure,
             first_choices: FirstChoices::default(),
             is_announced: false,
+            expects_taker: self.settings.warms_up
+                && self.view.has_other(|share| matches!(share, Share::Quarantined(_))),
             worst: Stopped::Clean,
         });
         leaving.departure.plan = leaving.departure.plan.min(plan);
@@ -175,7 +181,7 @@ impl Group {
         }
         let plan = leaving.departure.plan;
         // A member that has only just joined shows in the same read of the roster.
-        if !leaving.is_announced && now < plan.announce_until {
+        if (!leaving.is_announced || leaving.expects_taker) && now < plan.announce_until {
             return self.steer_at(plan.announce_until);
         }
         // An election that is ready to take over must learn that nobody could follow it.
