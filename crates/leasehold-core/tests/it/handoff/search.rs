@@ -71,12 +71,12 @@ impl Game {
                     self.answers.push((now, Event::Candidates(Some(roster))));
                 }
                 Action::Send { to, message } if message.kind == MessageKind::Abort => {
-                    self.log.push(format!("drop {to}"))
+                    self.log.push(format!("drop {to}"));
                 }
                 Action::Send { to, message } => self.answer(to.as_str(), &message),
                 Action::ReportStep(Step::Proposed(to)) => self.log.push(format!("{now} ask {to}")),
                 Action::Quiesce { within } => {
-                    self.log.push(format!("{now} stop within {}", within.as_millis()))
+                    self.log.push(format!("{now} stop within {}", within.as_millis()));
                 }
                 Action::Release { successor: Some((to, _)) } => self.log.push(format!("to {to}")),
                 _ => {}
