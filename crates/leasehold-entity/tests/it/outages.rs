@@ -248,11 +248,12 @@ async fn overloaded_key(site: Site, _: &PostgresServer) -> Monitoring {
 }
 
 async fn vacant_shards(site: Site, _: &PostgresServer) -> Monitoring {
-    let mut shop = site.open(2).await;
-    // Only a replica without a share remains.
-    shop.replicas[0].shards.set_weight(0);
-    eventually("it has no shards", async || shop.replicas[0].shards.leading().is_empty()).await;
-    let _ = shop.replicas.remove(1).shards.stop(SECOND).await;
+    let mut shop = site.open(1).await;
+    // Only a replica without a share remains. One that is drained would take a shard back if the stop ended its move.
+    shop.site.weight = 0;
+    shop.replicas.push(Box::pin(shop.site.replica("b")).await);
+    shop.orders = shop.site.caller(&shop.replicas[1]).await;
+    let _ = shop.replicas.remove(0).shards.stop(SECOND).await;
     shop.until_reported(1, &["leasehold_shards_vacant", "} 4"]).await;
     failing(&shop, &["no replica holds the lease"])
         .await

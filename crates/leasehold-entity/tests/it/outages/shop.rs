@@ -92,6 +92,7 @@ pub(super) struct Site {
     pub(super) leases: String,
     pub(super) entities: String,
     pub(super) ttl: Duration,
+    pub(super) weight: u16,
     files: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
     key: KeyPair,
@@ -111,7 +112,7 @@ impl Site {
         fs::write(files.path().join("ca"), authority.pem()).unwrap();
         fs::write(files.path().join("key"), key.serialize_pem()).unwrap();
         let (name, entities) = (name.into(), url.clone());
-        let site = Self { name, leases: url, entities, ttl: 30 * SECOND, files, authority, key };
+        let site = Self { name, leases: url, entities, ttl: 30 * SECOND, weight: 1, files, authority, key };
         site.issue(60);
         site
     }
@@ -147,8 +148,12 @@ impl Site {
         let host = Storage::install(&self.entities).await.unwrap().host::<Order>(());
         // Some metrics appear with the first renewal.
         let renew_every = (self.ttl / 3).min(10 * SECOND);
-        let group =
-            node.shards("orders", SHARDS).ttl(self.ttl).renew_every(renew_every).settle(Duration::ZERO);
+        let group = node
+            .shards("orders", SHARDS)
+            .ttl(self.ttl)
+            .renew_every(renew_every)
+            .settle(Duration::ZERO)
+            .weight(self.weight);
         let shards = host.task::<Charge>().max_failures(1).serve(&network, group).await.unwrap();
         Replica { telemetry, node, _network: network, shards }
     }
