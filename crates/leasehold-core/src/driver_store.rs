@@ -4,6 +4,7 @@
 //! leases      acquire, renew, release, …: decide on the known state (`lease`), compare and swap; after a conflict decide again
 //! ├─ cache    the last known state of each lease, which saves reads
 //! ├─ sharing  the same for the sharers of a term; `name_locks` orders those of one process
+//! │           `contention` pauses after lost swaps, or asks the others to
 //! ├─ prune    removes unused leases
 //! fences      fence marks of resources
 //! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
@@ -16,6 +17,7 @@
 
 mod cache;
 mod candidates;
+mod contention;
 mod dyn_driver;
 mod fences;
 mod forward;

@@ -12,6 +12,7 @@ mod sharing;
 mod text;
 
 pub use change::{Decision, Next};
+pub(crate) use sharing::ChangeTime;
 
 use crate::{
     AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, NotHolder, Predecessor, ReplicaId,

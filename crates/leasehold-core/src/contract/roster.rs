@@ -1,5 +1,10 @@
 //! Candidates for a lease, and their order.
 
+mod hint;
+
+#[doc(hidden)]
+pub use hint::{Barrier, LULL_TTL};
+
 use crate::{AttemptId, LeaseName, ReplicaId};
 
 /// A replica's announcement that it wants to lead. It expires unless it is repeated.

@@ -32,6 +32,7 @@ use crate::{
     LeaseRecord, Message, NameSet, Note, Release, Renew, ReplicaId, ResourceName, Scope, StoreError,
     StoreErrorKind, TraceContext, Verb, Watch, WorkEnd,
     listing::{Paged, PruneOptions, Pruned, Rosters},
+    roster::Barrier,
     schedule::Ledgers,
 };
 use futures_util::{future::join_all, stream};
@@ -74,8 +75,18 @@ pub struct ReleaseOptions {
 pub enum ShareMode {
     /// It joins the shared term, or begins one.
     JoinOrBegin,
+    /// The same, but it does not join while this barrier applies.
+    UnlessBarred(Barrier),
     /// It gets only a vacant lease. This is for a sharer that overtakes an exclusive waiter, and must not prolong that one's wait for ever.
     BeginOnly,
+}
+
+impl ShareMode {
+    /// For a sharer that may join, and has found this barrier in the roster.
+    #[must_use]
+    pub fn behind(barrier: Option<Barrier>) -> Self {
+        barrier.map_or(Self::JoinOrBegin, Self::UnlessBarred)
+    }
 }
 
 /// Who has joined a shared term. They need not be alive.
@@ -87,6 +98,10 @@ pub struct Sharers {
     pub seats: Vec<ReplicaId>,
     /// Whether others have joined for whom no seat was left.
     pub has_more: bool,
+    /// The time that each write gives to the term.
+    pub ttl: Duration,
+    /// Set if no seat has written within its ttl: the barrier that lets the term expire.
+    pub overdue: Option<Barrier>,
 }
 
 /// A store that keeps leases.

@@ -26,8 +26,12 @@ fn text(candidacy: &Candidacy) -> String {
     serde_json::to_string(&text).unwrap_or_default()
 }
 
-fn announce_swap(candidacy: &Candidacy, ttl: Duration) -> Swap {
+pub(super) fn announce_swap(candidacy: &Candidacy, ttl: Duration) -> Swap {
     Swap::put(key(candidacy), Condition::Always, text(candidacy), Some(ttl))
+}
+
+pub(super) fn withdraw_swap(candidacy: &Candidacy) -> Swap {
+    Swap::delete(key(candidacy), Condition::Always)
 }
 
 /// `None` for an unreadable entry: a candidacy grants nothing, so skipping a damaged one is safe.
@@ -88,8 +92,7 @@ impl Roster for ErasedStore {
     }
 
     fn withdraw<'a>(&'a self, candidacy: &'a Candidacy) -> BoxFuture<'a, Result<(), StoreError>> {
-        let swap = Swap::delete(key(candidacy), Condition::Always);
-        Box::pin(self.change(swap, Verb::Withdraw, &candidacy.name))
+        Box::pin(self.change(withdraw_swap(candidacy), Verb::Withdraw, &candidacy.name))
     }
 
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>> {

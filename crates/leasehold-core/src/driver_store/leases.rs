@@ -1,6 +1,6 @@
 //! The operations on leases.
 
-use super::{ErasedStore, Outcome, Shared, cache::Snapshot, prune};
+use super::{ErasedStore, Outcome, Shared, cache::Snapshot, contention::Contention, prune};
 use crate::{
     Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, Granted, LeaseName,
     LeaseRecord, LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope,
@@ -48,6 +48,19 @@ impl Shared {
         verb: Verb,
         decide: impl Fn(&Lease, Liveness) -> Decision<A> + Send + Sync,
     ) -> Result<A, DriverError> {
+        let mut contention = Contention::new(self, name);
+        let answer = self.swap_exclusive(name, verb, decide, &mut contention).await;
+        contention.finish().await;
+        answer
+    }
+
+    async fn swap_exclusive<A>(
+        &self,
+        name: &LeaseName,
+        verb: Verb,
+        decide: impl Fn(&Lease, Liveness) -> Decision<A> + Send + Sync,
+        contention: &mut Contention<'_>,
+    ) -> Result<A, DriverError> {
         let key = Key::lease(name);
         let mut seen = self.cache.recall(name);
         // Whether `seen` was just read from the store. A remembered state may be outdated.
@@ -91,6 +104,10 @@ impl Shared {
                     seen = self.read(&key, entry.as_ref())?;
                     self.cache.remember(name, seen.clone());
                     is_certain = true;
+                    // If whole terms pass within its round trip, a caller is never refused, and so never queues.
+                    if verb == Verb::Acquire && !seen.liveness.is_live() {
+                        Box::pin(contention.on_conflict(Duration::ZERO)).await;
+                    }
                 }
                 Err(error) => {
                     self.cache.forget(name);
@@ -476,7 +493,7 @@ impl LeaseStore for ErasedStore {
     fn sharers<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
         Box::pin(async move {
             let seen = self.shared.get(name, &Key::lease(name)).await;
-            seen.map(|seen| seen.lease.sharers(seen.liveness))
+            seen.map(|seen| seen.lease.sharers(seen.liveness, self.shared.change_time()))
                 .map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))
         })
     }

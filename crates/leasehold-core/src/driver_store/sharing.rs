@@ -1,23 +1,29 @@
 //! The operations of sharers, who all write the one entry of their lease.
 
-use super::{Shared, cache::Snapshot};
+use super::{Shared, cache::Snapshot, contention::Contention};
 use crate::{
     Acquire, AcquireRequest, Claim, Fence, LeaseName, Release, ReleaseOptions, Renew, Renewal,
-    StoreErrorKind, Verb,
-    driver::{DriverError, Key, Liveness, Swap, Swapped, link::backoff},
-    lease::{Decision, Lease},
+    StoreErrorKind, SystemWallClock, Verb, WallClock,
+    driver::{DriverError, Key, Liveness, Swap, Swapped},
+    lease::{ChangeTime, Decision, Lease},
     store::ShareMode,
 };
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, time::UNIX_EPOCH};
 use tokio::time::Instant;
 
 /// How often a change is decided again because another sharer wrote first.
 const MAX_ATTEMPTS: usize = 128;
-/// After this many conflicts in a row, a change pauses. Without pauses, n sharers that come together would send n² / 2 swaps.
-const CONFLICTS_BEFORE_PAUSE: usize = 2;
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+/// A pause leaves time for a swap of each seat, and for so many of sharers that are about to join.
+const UNSEEN_SHARERS: u32 = 8;
 
 impl Shared {
+    pub(super) fn change_time(&self) -> ChangeTime {
+        let store = self.driver.time();
+        let wall =
+            || SystemWallClock.time().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+        ChangeTime { store, stamp: store.unwrap_or_else(wall) }
+    }
+
     pub(super) async fn share(
         &self,
         request: &AcquireRequest,
@@ -29,7 +35,7 @@ impl Shared {
         let _lock = self.sharers.lock(&request.name).await;
         let new_floor = self.prepare(request)?.floor;
         let decide = |seen: &Snapshot, _: Option<&Lease>| {
-            seen.lease.share(seen.liveness, self.driver.time(), request, mode, new_floor)
+            seen.lease.share(seen.liveness, self.change_time(), request, mode, new_floor)
         };
         self.change_shared(&request.name, Verb::Acquire, decide).await
     }
@@ -37,7 +43,7 @@ impl Shared {
     /// Renews sharers of one lease. It does not wait for this process's other sharers, because their writes count for it.
     pub(super) async fn renew_shared(&self, name: &LeaseName, renewals: &[&Renewal]) -> Vec<Renew> {
         let decide = |seen: &Snapshot, first_conflict: Option<&Lease>| {
-            seen.lease.renew_shared(seen.liveness, renewals, first_conflict)
+            seen.lease.renew_shared(seen.liveness, self.change_time(), renewals, first_conflict)
         };
         let answers = self.change_shared(name, Verb::Renew, decide).await;
         answers.unwrap_or_else(|error| vec![self.failure_outcome(error, Verb::Renew, name); renewals.len()])
@@ -73,12 +79,25 @@ impl Shared {
         verb: Verb,
         decide: impl Fn(&Snapshot, Option<&Lease>) -> Decision<A> + Send + Sync,
     ) -> Result<A, DriverError> {
+        let mut contention = Contention::new(self, name);
+        let answer = self.swap_shared(name, verb, decide, &mut contention).await;
+        contention.finish().await;
+        answer
+    }
+
+    async fn swap_shared<A>(
+        &self,
+        name: &LeaseName,
+        verb: Verb,
+        decide: impl Fn(&Snapshot, Option<&Lease>) -> Decision<A> + Send + Sync,
+        contention: &mut Contention<'_>,
+    ) -> Result<A, DriverError> {
         let key = Key::lease(name);
         let begun = Instant::now();
         let mut seen = self.cache.recall(name);
         let mut is_certain = false;
         let mut first_conflict: Option<Arc<Lease>> = None;
-        for attempt in 1..=MAX_ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             self.recover_counter(name, verb, &mut seen).await?;
             let (next, answer) = match decide(&seen, first_conflict.as_deref()) {
                 Decision::Write(next, answer) => (next, answer),
@@ -94,6 +113,7 @@ impl Shared {
             self.pace(&seen, &next).await;
             // Only a join needs copies, as only a grant does.
             let swap = Swap { confirmed: verb == Verb::Acquire, ..seen.swap_to(&key, &next) };
+            let sent = Instant::now();
             match self.swap(swap).await.inspect_err(|_| self.cache.forget(name))? {
                 Swapped::Done(version) => {
                     let liveness = next.ttl.map_or(Liveness::Expired, Liveness::Live);
@@ -112,10 +132,11 @@ impl Shared {
                     first_conflict.get_or_insert_with(|| seen.lease.clone());
                 }
             }
-            if verb != Verb::Renew && attempt % CONFLICTS_BEFORE_PAUSE == 0 {
-                let longest = (begun.elapsed() * 2).min(LONGEST_PAUSE);
-                tokio::time::sleep(backoff(longest, longest).jitter(longest)).await;
-                // The state is outdated by now, and a read costs less than a swap that fails.
+            let round = sent.elapsed() * (seen.lease.seat_count() + UNSEEN_SHARERS);
+            // A release goes first, because a writer may wait for it.
+            let longest_pause = if verb == Verb::Release { round } else { round * 2 };
+            if verb != Verb::Renew && contention.on_conflict(longest_pause).await {
+                // A read costs less than a swap that fails.
                 seen = self.get(name, &key).await?;
             }
         }

@@ -4,7 +4,11 @@
 //!
 //! 1. Every change is a write, never an extension. So each is sent after the one before it was applied, and a late one cannot shorten
 //!    another sharer's time.
-//! 2. Every write that keeps the term gives it the whole `ttl_ms`, which never shrinks.
+//! 2. Every write that keeps the term gives it the whole `ttl_ms`, which covers each sharer that has not left, dead or alive.
+
+mod term;
+
+pub(super) use term::SharedTerm;
 
 use super::{
     Lease,
@@ -14,35 +18,21 @@ use crate::{
     Acquire, AcquireRequest, AttemptId, Claim, Fence, Release, ReleaseOptions, Renew, Renewal, ReplicaId,
     StoreErrorKind,
     driver::{Attachment, Liveness},
+    roster::Barrier,
     store::{ShareMode, Sharers},
 };
-use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// No seat is added beyond this size. An entry may have 4,096 bytes, and its numbers still grow.
 const MAX_SEATED_BYTES: usize = 4_000;
 
-/// What the holder of a shared term stands for.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct SharedTerm {
-    /// The longest ttl of all who have joined.
-    ttl_ms: u64,
-    /// Counts the writes of this term.
-    writes: u64,
-    seats: BTreeMap<AttemptId, ReplicaId>,
-    /// Whether somebody has joined without a seat. The term then ends only by expiry.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    more: bool,
-}
-
-impl SharedTerm {
-    const fn ttl(&self) -> Duration {
-        Duration::from_millis(self.ttl_ms)
-    }
-
-    fn raise_ttl(&mut self, ttl: Duration) {
-        self.ttl_ms = self.ttl_ms.max(u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX));
-    }
+/// The time of a change, in milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ChangeTime {
+    /// By the store's clock, if it has one.
+    pub(crate) store: Option<u64>,
+    /// The same, or else by the wall clock. It only serves to guess whether a seat is dead.
+    pub(crate) stamp: u64,
 }
 
 impl Lease {
@@ -50,7 +40,7 @@ impl Lease {
     pub(crate) fn share(
         &self,
         liveness: Liveness,
-        now: Option<u64>,
+        now: ChangeTime,
         request: &AcquireRequest,
         mode: ShareMode,
         new_floor: Option<Fence>,
@@ -64,14 +54,18 @@ impl Lease {
         let is_repeated = term.seats.contains_key(&request.attempt);
         // Resources refuse the token of an outranked term, and newcomers would keep that term alive for ever.
         let is_outranked = request.floor > Some(fence);
-        if !is_repeated && (mode == ShareMode::BeginOnly || is_outranked) {
+        let may_join = match mode {
+            ShareMode::JoinOrBegin => true,
+            ShareMode::UnlessBarred(barrier) => barrier != Barrier::new(fence, term.renewals()),
+            ShareMode::BeginOnly => false,
+        };
+        if !is_repeated && (!may_join || is_outranked) {
             return held_answer(&ReplicaId::shared(), fence, liveness, false);
         }
         let mut term = term.clone();
-        term.raise_ttl(request.ttl);
-        term.seats.insert(request.attempt, request.replica.clone());
+        term.join(request.attempt, &request.replica, request.ttl, now.stamp);
         let mut next = self.keep_shared(term.clone());
-        if !is_repeated && next.lease.to_text().len() > MAX_SEATED_BYTES {
+        if !is_repeated && next.lease.is_overfull() {
             term.seats.remove(&request.attempt);
             term.more = true;
             next = self.keep_shared(term);
@@ -83,7 +77,7 @@ impl Lease {
     fn begin_shared(
         &self,
         liveness: Liveness,
-        now: Option<u64>,
+        now: ChangeTime,
         request: &AcquireRequest,
         floor: Option<Fence>,
     ) -> Decision<Acquire> {
@@ -94,11 +88,10 @@ impl Lease {
             crash_witness: false,
             ..request.clone()
         };
-        match self.acquire(liveness, now, &holder) {
+        match self.acquire(liveness, now.store, &holder) {
             Decision::Write(begun, Acquire::Granted(granted)) => {
                 let mut term = SharedTerm::default();
-                term.raise_ttl(request.ttl);
-                term.seats.insert(request.attempt, request.replica.clone());
+                term.join(request.attempt, &request.replica, request.ttl, now.stamp);
                 let mut next = begun.lease.keep_shared(term);
                 next.attachment = begun.attachment;
                 Decision::Write(next, grant_answer(request, granted.claim.fence, &granted.predecessor))
@@ -114,31 +107,35 @@ impl Lease {
     pub(crate) fn renew_shared(
         &self,
         liveness: Liveness,
+        now: ChangeTime,
         renewals: &[&Renewal],
         first_conflict: Option<&Self>,
     ) -> Decision<Vec<Renew>> {
-        let mut longest = None;
+        let mut renewed = Vec::new();
         let mut answers = Vec::new();
         for Renewal { claim, ttl } in renewals {
             if self.is_shared_by(liveness, claim) {
-                longest = longest.max(Some(*ttl));
+                renewed.push((claim.attempt, *ttl));
                 answers.push(Renew::Renewed { remaining: *ttl });
             } else {
                 answers.push(Renew::NotHolder(self.not_holder(liveness)));
             }
         }
-        let Some((term, longest)) = self.shared_term(liveness).zip(longest) else {
-            return Decision::Answer(answers);
+        let term = match self.shared_term(liveness) {
+            Some(term) if !renewed.is_empty() => term,
+            _ => return Decision::Answer(answers),
         };
         if let Some(first) = first_conflict
             && first.owner == self.owner
             && first.shared.as_ref().is_some_and(|first| term.writes.saturating_sub(first.writes) >= 2)
-            && term.ttl() >= longest
+            && renewed.iter().all(|(attempt, ttl)| term.ttl_of(*attempt) >= *ttl)
         {
             return Decision::Answer(answers);
         }
         let mut term = term.clone();
-        term.raise_ttl(longest);
+        for (attempt, ttl) in renewed {
+            term.renew(attempt, ttl, now.stamp);
+        }
         Decision::Write(self.keep_shared(term), answers)
     }
 
@@ -153,7 +150,7 @@ impl Lease {
             Some(term) if self.is_shared_by(liveness, claim) => term.clone(),
             _ => return Decision::Answer(Release::NotHolder(self.not_holder(liveness))),
         };
-        if term.seats.remove(&claim.attempt).is_none() {
+        if !term.leave(claim.attempt) {
             return Decision::Answer(Release::Released);
         }
         if term.more || !term.seats.is_empty() {
@@ -168,11 +165,18 @@ impl Lease {
     }
 
     /// Who has joined the live term, if it is shared.
-    pub(crate) fn sharers(&self, liveness: Liveness) -> Option<Sharers> {
+    pub(crate) fn sharers(&self, liveness: Liveness, now: ChangeTime) -> Option<Sharers> {
         let term = self.shared_term(liveness)?;
         let mut seats: Vec<_> = term.seats.values().cloned().collect();
         seats.sort();
-        Some(Sharers { fence: self.fence?, seats, has_more: term.more })
+        let fence = self.fence?;
+        let overdue = term.is_overdue(now.stamp).then(|| Barrier::new(fence, term.renewals()));
+        Some(Sharers { fence, seats, has_more: term.more, ttl: term.ttl(), overdue })
+    }
+
+    /// How many seats its last term has, if that is shared.
+    pub(crate) fn seat_count(&self) -> u32 {
+        self.shared.as_ref().map_or(0, |term| term.seats.len() as u32)
     }
 
     fn shared_term(&self, liveness: Liveness) -> Option<&SharedTerm> {
@@ -186,10 +190,19 @@ impl Lease {
 
     /// Every write that keeps a shared term is made here.
     fn keep_shared(&self, mut term: SharedTerm) -> Box<Next> {
-        term.writes = term.writes.saturating_add(1);
+        term.prepare_write();
         let ttl = Some(term.ttl());
-        let lease = Self { shared: Some(Arc::new(term)), ..self.clone() };
+        let mut lease = Self { shared: Some(Arc::new(term)), ..self.clone() };
+        if lease.is_overfull()
+            && let Some(term) = &mut lease.shared
+        {
+            Arc::make_mut(term).drop_records();
+        }
         Box::new(Next { lease, ttl, attachment: Attachment::Keep })
+    }
+
+    fn is_overfull(&self) -> bool {
+        self.to_text().len() > MAX_SEATED_BYTES
     }
 }
 

@@ -2,6 +2,7 @@
 //! rules that any store shows.
 
 mod model;
+mod records;
 mod stepped;
 
 use crate::common::{self, MS, lease};
@@ -55,7 +56,9 @@ async fn the_seats_are_stored_inside_of_the_holder() {
     let expected = concat!(
         r#"{"v":1,"fence":1,"owner":{"holder":{"replica":"(shared)","attempt":"0101010101010101010101010173688d","since":7,"#,
         r#""shared":{"ttl_ms":1000001,"writes":2,"seats":{"#,
-        r#""01010101010101010101010101736872":"web-1","02020202020202020202020202736872":"web-2"}}}}}"#,
+        r#""01010101010101010101010101736872":"web-1","02020202020202020202020202736872":"web-2"},"own":{"#,
+        r#""01010101010101010101010101736872":{"ttl":1000000,"at":7},"#,
+        r#""02020202020202020202020202736872":{"ttl":1000001,"at":7}},"visits":2}}}}"#,
     );
     assert_eq!(&*entry(&store).await.value, expected);
 }
@@ -69,10 +72,7 @@ async fn a_sharer_without_a_seat_raises_the_ttl_and_the_term_ends_by_expiry() {
     }
     claims.push(join(&store, 100, 2 * TTL).await);
     let text = entry(&store).await.value;
-    assert!(
-        text.len() <= 4_096 && text.ends_with(r#"},"more":true}}}}"#) && !text.contains("web-100"),
-        "{text}"
-    );
+    assert!(text.len() <= 4_096 && text.contains(r#"},"more":true"#) && !text.contains("web-100"), "{text}");
     for claim in &claims {
         leave(&store, claim).await;
     }

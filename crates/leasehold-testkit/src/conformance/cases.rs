@@ -52,6 +52,7 @@ macro_rules! __leasehold_cases {
             sharing::sharers_hand_on_the_note_and_the_failure_of_a_writer
             sharing::sharers_do_not_join_an_outranked_term
             sharing::sharers_that_overtake_get_only_a_vacant_lease
+            sharing::sharers_take_their_ttl_with_them_and_a_watcher_sees_the_earlier_expiry
             sharing::sharers_wake_a_watcher_when_the_last_has_left
             watching::rule_07_the_present_states_come_first
             watching::rule_07_every_change_is_told_vacancy_too

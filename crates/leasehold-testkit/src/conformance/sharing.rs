@@ -90,16 +90,18 @@ pub(super) async fn sharers_give_the_term_its_longest_ttl_with_every_write(s: Su
     let term = s.record(NAME).await.claim().expect("a holder").clone();
     s.assert_renewed(&term, asked).await;
     let short = request("c", s.short_ttl);
-    for write in ["leave", "join", "repeated join", "renewal"] {
+    for write in ["join", "repeated join", "renewal", "leave"] {
         s.age().await;
         asked = BootClock.now();
         match write {
-            "leave" => s.release(&longest).await,
+            "leave" => s.release(&short.granted(first.fence)).await,
             "renewal" => assert!(renews(&s.store, &first, s.short_ttl).await),
             _ => assert!(won(ask(&s.other, &short).await).remaining <= short.ttl),
         }
         s.assert_renewed(&term, asked).await;
     }
+    s.release(&longest).await;
+    assert_eq!(sharers(&s).await.ttl, (s.ttl / 2).max(s.short_ttl), "the ttl has left with its sharer");
 }
 
 pub(super) async fn sharers_may_repeat_a_join_and_a_release(s: Subject) {
@@ -163,7 +165,8 @@ pub(super) async fn sharers_without_a_seat_keep_writers_out(s: Subject) {
     for claim in &seated {
         s.release(claim).await;
     }
-    assert_eq!(sharers(&s).await, Sharers { fence: unseated.fence, seats: Vec::new(), has_more: true });
+    let Sharers { fence, seats, has_more, .. } = sharers(&s).await;
+    assert_eq!((fence, seats, has_more), (unseated.fence, Vec::new(), true));
     assert!(renews(&s.other, &unseated, s.ttl).await);
     s.release(&unseated).await;
     assert_writers_wait(&s, &unseated).await;
@@ -204,6 +207,17 @@ pub(super) async fn sharers_that_overtake_get_only_a_vacant_lease(s: Subject) {
     let a = won(s.store.share(&first, ShareMode::BeginOnly).await).claim;
     assert_eq!(won(s.store.share(&first, ShareMode::BeginOnly).await).claim, a);
     assert_eq!(expect_held(s.other.share(&request("b", s.ttl), ShareMode::BeginOnly).await).fence, a.fence);
+}
+
+pub(super) async fn sharers_take_their_ttl_with_them_and_a_watcher_sees_the_earlier_expiry(s: Subject) {
+    let guest = join(&s.store, "guest", s.ttl).await;
+    let crashed = join(&s.store, "crashed", s.short_ttl).await;
+    let mut watch = s.other.watch(Scope::Names([lease(NAME)].into())).await.expect("a watch");
+    until(&mut watch, |record| record.claim().is_some()).await;
+    s.release(&guest).await;
+    s.expire(NAME).await;
+    let vacant = until(&mut watch, |record| record.state == LeaseState::Vacant).await;
+    assert_eq!(vacant.predecessor.fence(), Some(crashed.fence));
 }
 
 pub(super) async fn sharers_wake_a_watcher_when_the_last_has_left(s: Subject) {

@@ -6,6 +6,7 @@ use leasehold_core::{
     Acquire, Claim, Fence, Force, LeaseStore, Note, Release, ReleaseOptions, Renew, store::ShareMode,
 };
 use proptest::prelude::*;
+use std::collections::BTreeMap;
 
 /// Times are multiples of [`TTL`]. Claims are counted back from the latest.
 #[derive(Debug, Clone, Copy)]
@@ -33,9 +34,9 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Debug, Default)]
 struct Model {
     token: u64,
-    holders: Vec<usize>,
+    /// Each with its ttl: for a sharer, the longest that it has asked for.
+    holders: BTreeMap<usize, u32>,
     is_shared: bool,
-    ttl: u32,
     left: u32,
     /// The token of the writer whose note the next writer gets.
     note: Option<u64>,
@@ -46,37 +47,36 @@ impl Model {
         if self.holders.is_empty() {
             self.token = self.token.max(floor) + 1;
             self.is_shared = mode.is_some();
-            self.ttl = 0;
         } else if !self.is_shared || mode != Some(ShareMode::JoinOrBegin) || floor > self.token {
             return false;
         }
-        self.holders.push(claim);
+        self.holders.insert(claim, 0);
         self.renew(claim, ttl)
     }
 
     fn renew(&mut self, claim: usize, ttl: u32) -> bool {
-        if !self.holders.contains(&claim) {
-            return false;
-        }
-        self.ttl = if self.is_shared { self.ttl.max(ttl) } else { ttl };
-        self.left = self.ttl;
+        let Some(own) = self.holders.get_mut(&claim) else { return false };
+        *own = if self.is_shared { ttl.max(*own) } else { ttl };
+        self.left = self.longest_ttl();
         true
     }
 
     fn release(&mut self, claim: usize, floor: u64) -> bool {
-        if !self.holders.contains(&claim) {
+        if self.holders.remove(&claim).is_none() {
             return false;
         }
-        self.holders.retain(|holder| *holder != claim);
-        self.left = self.ttl;
+        self.left = self.longest_ttl();
         if !self.is_shared {
             self.note = Some(self.token);
         }
         if self.holders.is_empty() {
             self.token = self.token.max(floor);
-            self.left = 0;
         }
         true
+    }
+
+    fn longest_ttl(&self) -> u32 {
+        self.holders.values().copied().max().unwrap_or(0)
     }
 
     fn abort_term(&mut self) -> bool {
