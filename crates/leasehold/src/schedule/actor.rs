@@ -256,6 +256,7 @@ impl Scheduling {
     fn drain(&mut self) {
         self.stop_reporting();
         self.lanes.retain(|_, lane| matches!(lane, Lane::Trying { .. }));
+        self.lanes.values_mut().for_each(Lane::stop_waiting);
         self.end_if_idle();
     }
 
@@ -392,22 +393,29 @@ impl Scheduling {
         if is_quiet {
             self.pauses.reset();
         }
-        if self.is_outdated || !self.leads() {
+        let may_run = !self.is_outdated && self.leads();
+        for (number, lane) in &mut self.lanes {
+            if !may_run || !(outlook.due == Some(*number) || outlook.under_way.contains(number)) {
+                lane.stop_waiting();
+            }
+        }
+        if !may_run {
             return;
         }
         let due = outlook.due.filter(|lane| self.is_idle(*lane));
         let under_way: Vec<u8> = outlook.under_way.into_iter().filter(|lane| self.is_idle(*lane)).collect();
         for lane in under_way {
-            match self.lanes.remove(&lane) {
+            if self.lanes.contains_key(&lane) {
                 // The lane's holder is gone, and has left an unfinished run.
-                Some(Lane::Free) => self.attempt(lane),
-                _ => self.stand_by(lane),
+                self.attempt(lane);
+            } else {
+                self.stand_by(lane);
             }
         }
         if let Some(lane) = due {
             self.attempt(lane);
         }
-        self.lanes.retain(|_, lane| !matches!(lane, Lane::Free));
+        self.lanes.retain(|_, lane| !lane.is_idle());
     }
 
     /// The outlook of a ledger for this replica, which comes later than others for the retry of its own failure.
@@ -423,7 +431,7 @@ impl Scheduling {
 
     /// Whether this replica is not doing anything about a lane.
     fn is_idle(&self, lane: u8) -> bool {
-        matches!(self.lanes.get(&lane), None | Some(Lane::Free))
+        self.lanes.get(&lane).is_none_or(Lane::is_idle)
     }
 
     fn leads(&self) -> bool {
@@ -434,8 +442,12 @@ impl Scheduling {
     fn attempt(&mut self, lane: u8) {
         let Some(node) = self.args.node.upgrade() else { return self.me.stop(None) };
         let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
-        let lease = Lease::with(node, name, self.args.options.clone()).try_once();
-        let trying = Lane::attempt(&self.me, &self.args.settings, lease, lane, self.known.clone());
+        let queues = matches!(self.lanes.get(&lane), Some(Lane::Shared));
+        if queues {
+            tracing::info!(schedule = %self.args.settings.name, "a slot is due, and waits until the sharers of its lease have left");
+        }
+        let lease = Lease::with(node, name, self.args.options.clone());
+        let trying = Lane::attempt(&self.me, &self.args.settings, lease, queues, lane, self.known.clone());
         self.lanes.insert(lane, trying);
     }
 
@@ -481,10 +493,10 @@ impl Scheduling {
     }
 
     fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
-        if let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane)
-            && standing_by.is_free(record)
-        {
-            self.lanes.insert(lane, Lane::Free);
+        let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane) else { return };
+        let is_shared = record.claim().is_some_and(|claim| claim.replica.is_shared());
+        if is_shared || standing_by.is_free(record) {
+            self.lanes.insert(lane, if is_shared { Lane::Shared } else { Lane::Free });
             self.refresh();
         }
     }

@@ -13,6 +13,7 @@ use crate::{
     error::HoldError,
     lease::{Lease, StopHandle},
     support::reply::Reply,
+    term::Term,
 };
 use leasehold_core::{
     LeaseName, LeaseRecord, LeaseState,
@@ -21,47 +22,91 @@ use leasehold_core::{
     sync::{AbortOnDrop, spawn},
 };
 use ractor::ActorRef;
-use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::task::AbortHandle;
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{sync::oneshot, task::AbortHandle};
 
 /// What this replica is doing about a lane. Dropping it stops that.
 pub(super) enum Lane {
     /// It asks for the lease, and runs due slots under it.
-    Trying { task: AbortHandle, hold: Option<StopHandle> },
+    Trying {
+        task: AbortHandle,
+        hold: Option<StopHandle>,
+        /// Set if it queues for the lease. Its drop ends that wait, but no job.
+        queued: Option<oneshot::Sender<()>>,
+    },
     /// Another replica holds the lease. This one waits until that is over.
     StandingBy(StandingBy),
     /// The lease is free. The ledger may contain an unfinished run.
     Free,
+    /// The same, but sharers have the lease. They may never leave a gap, unless somebody queues.
+    Shared,
 }
 
 impl Lane {
-    /// Asks once for the lease, and runs due slots under it.
+    /// Asks once for the lease, or `queues` for it, and runs due slots under it.
     pub(super) fn attempt(
         me: &ActorRef<ScheduleMsg>,
         settings: &Arc<Settings>,
         lease: Lease,
+        queues: bool,
         lane: u8,
         known: Option<StoredLedger>,
     ) -> Self {
         let (me, settings) = (me.clone(), settings.clone());
+        let lease = if queues { lease } else { lease.try_once() };
+        let (queued, unwanted) = oneshot::channel();
         let task = spawn(async move {
             let on_start = |hold: &StopHandle| {
                 drop(me.cast(ScheduleMsg::HoldStarted { lane, hold: hold.clone() }));
             };
             let by = me.clone();
             let claimed = move |ledger| drop(by.cast(ScheduleMsg::Changed(ledger)));
-            let work = move |term| async move {
-                Ok::<_, Infallible>(attempt(settings, lane, known, term, claimed).await)
+            // Either the work begins, or the wait is given up, whichever sets this first.
+            let is_decided = Arc::new(AtomicBool::new(false));
+            let is_given_up = is_decided.clone();
+            let work = move |term: Term| async move {
+                if is_given_up.swap(true, Ordering::Relaxed) {
+                    term.pass_on();
+                    return Ok(None);
+                }
+                Ok::<_, Infallible>(Some(attempt(settings, lane, known, term, claimed).await))
             };
-            let held = lease.hold_as(work, on_start).await;
+            let give_up = async {
+                let _ = unwanted.await;
+                !is_decided.swap(true, Ordering::Relaxed)
+            };
+            let held = tokio::select! {
+                biased;
+                held = lease.hold_as(work, on_start) => held.map(|finished| finished.output),
+                true = give_up, if queues => Ok(None),
+            };
             let end = match held {
-                Ok(finished) => AttemptEnd::Held(finished.output),
-                Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }) => AttemptEnd::Busy,
+                Ok(Some(result)) => AttemptEnd::Held(result),
+                Ok(None) | Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }) => AttemptEnd::Busy,
                 Err(error) => AttemptEnd::Failed(error),
             };
             let _ = me.cast(ScheduleMsg::Ended { lane, end });
         });
-        Self::Trying { task: task.abort_handle(), hold: None }
+        Self::Trying { task: task.abort_handle(), hold: None, queued: queues.then_some(queued) }
+    }
+
+    /// Leaves the queue of the lease. A job that has begun goes on.
+    pub(super) fn stop_waiting(&mut self) {
+        if let Self::Trying { queued, .. } = self {
+            *queued = None;
+        }
+    }
+
+    /// Whether this replica is not doing anything about it.
+    pub(super) const fn is_idle(&self) -> bool {
+        matches!(self, Self::Free | Self::Shared)
     }
 
     /// Asks the job to stop within this time.

@@ -9,6 +9,7 @@ mod model;
 mod operated;
 mod outages;
 mod retries;
+mod sharers;
 mod versions;
 mod who;
 
