@@ -116,6 +116,23 @@ async fn holder(session: &Session, name: &LeaseName) -> Option<Claim> {
     (!held.is_empty()).then_some(claim)
 }
 
+/// Warns if an ancestor holds a lease that a hold of several names would acquire after this one.
+pub(crate) async fn warn_of_order(session: &Session, awaited: &LeaseName) {
+    let store = store_id(&session.url);
+    for held in ancestor_leases() {
+        if held.store == store
+            && held.lease.as_str() > awaited.as_str()
+            && let Ok(outer) = LeaseName::new(held.lease)
+            && holder(session, &outer).await.is_some()
+        {
+            return say::note(format_args!(
+                "still waiting for lease {awaited}, whose name sorts before {outer}, which the command that started this one holds; \
+                 that can deadlock with a hold of both names: let the outer name sort first, or take both with --and"
+            ));
+        }
+    }
+}
+
 /// Refuses to wait for any one of these leases if ancestors hold all of them.
 pub(crate) async fn refuse_deadlock(
     session: &Session,

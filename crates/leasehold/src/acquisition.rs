@@ -10,7 +10,7 @@ use crate::{
     client::store_client::{AcquireMode, Acquired, StoreClientMsg},
     context::Context,
     observe::event::Happening,
-    queue,
+    queue::{self, Join},
     support::{reply::Reply, seed},
     term::ClaimState,
 };
@@ -42,6 +42,50 @@ pub(crate) struct Win {
     /// The remaining time that the store has reported.
     pub(crate) remaining: Duration,
     pub(crate) claim: ClaimState,
+}
+
+impl Win {
+    /// Reports the grant, and makes the claim.
+    pub(crate) fn new(
+        ctx: &Context,
+        options: &AcquireOptions,
+        sent: Moment,
+        granted: Granted,
+        acquired_in: TraceContext,
+    ) -> Self {
+        let Granted { claim, remaining, predecessor, inherited } = granted;
+        ctx.origins.remember(&claim.name, claim.fence, &acquired_in);
+        ctx.origins.remember_ended(&claim.name, &predecessor);
+        let trusted_until = options.timing.trusted_until(sent, remaining);
+        let now = ctx.now();
+        let acquired = Happening::Acquired {
+            predecessor: predecessor.clone(),
+            waited: now.since(options.begun),
+            trusted: trusted_until.since(now),
+        };
+        ctx.events.emit_of(&claim, acquired, options.is_quiet);
+
+        let mut claim = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
+        claim.store = Some(Arc::downgrade(ctx.store.shared()));
+        claim.predecessor = predecessor;
+        claim.inherited = inherited;
+        if !claim.grant.is_shared() {
+            claim.max_note = ctx.store.capabilities().max_note;
+        }
+        claim.acquired_in = acquired_in;
+        Self { sent, remaining, claim }
+    }
+
+    /// The grant of a sharer, for other holds to copy.
+    pub(crate) fn to_join(&self, timing: Timing) -> Join {
+        let granted = Granted {
+            claim: self.claim.grant.claim().clone(),
+            remaining: self.remaining,
+            predecessor: self.claim.predecessor.clone(),
+            inherited: None,
+        };
+        Join { sent: self.sent, timing, granted }
+    }
 }
 
 pub(crate) struct Acquisition {
@@ -164,27 +208,7 @@ impl Acquisition {
         if let Some(trace) = &self.campaign_trace {
             trace.on_won(ctx, &granted, self.options.timing.ttl(), &self.answered_in);
         }
-        let Granted { claim, remaining, predecessor, inherited } = granted;
-        ctx.origins.remember(&claim.name, claim.fence, &self.answered_in);
-        ctx.origins.remember_ended(&claim.name, &predecessor);
-        let trusted_until = self.options.timing.trusted_until(sent, remaining);
-        let now = ctx.now();
-        let acquired = Happening::Acquired {
-            predecessor: predecessor.clone(),
-            waited: now.since(self.options.begun),
-            trusted: trusted_until.since(now),
-        };
-        ctx.events.emit_of(&claim, acquired, self.options.is_quiet);
-
-        let mut claim = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
-        claim.store = Some(Arc::downgrade(ctx.store.shared()));
-        claim.predecessor = predecessor;
-        claim.inherited = inherited;
-        if !claim.grant.is_shared() {
-            claim.max_note = ctx.store.capabilities().max_note;
-        }
-        claim.acquired_in = std::mem::take(&mut self.answered_in);
-        Win { sent, remaining, claim }
+        Win::new(ctx, &self.options, sent, granted, std::mem::take(&mut self.answered_in))
     }
 
     /// Logs trouble with the store while the campaign goes on. A single try ends soon, and its caller is told the cause.

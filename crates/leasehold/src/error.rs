@@ -95,8 +95,8 @@ pub enum HoldError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The lease was not acquired, and the work was not started. After a lost answer, the lease
-    /// [may be held](Defeat::may_be_held) all the same.
-    #[error("lease {name} was not acquired: {defeat}{}", if defeat.may_be_held() { MAY_BE_HELD } else { "" })]
+    /// [may be held](Defeat::may_be_held) all the same. After a wait beside a shared term, the message says who was in the way.
+    #[error("lease {name} was not acquired: {defeat}{}", details(name, defeat))]
     NotAcquired {
         /// The lease.
         name: LeaseName,
@@ -136,6 +136,13 @@ pub enum HoldError {
 const NEVER_BEGAN: &str = "never began, because its node was stopped";
 const CUT_OFF: &str = "was stopped, because its node was stopped; it may have run in part";
 const MAY_BE_HELD: &str = "; the work did not run, but the lease may be held until its ttl ends";
+
+fn details(name: &LeaseName, defeat: &Defeat) -> String {
+    if defeat.may_be_held() {
+        return MAY_BE_HELD.to_owned();
+    }
+    name.blockers().map(|blockers| format!("; {blockers}")).unwrap_or_default()
+}
 
 /// The error of the work often repeats why the lease was lost.
 fn failure(lost: Option<&LostCause>, error: &(dyn Error + 'static)) -> String {

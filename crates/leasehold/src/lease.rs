@@ -6,7 +6,7 @@
 //! | `handle` | the caller's end of the task |
 //! | `task`, `inbox` | the task of one hold, and what wakes it |
 //! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
-//! | `wait_span` | the span of that half |
+//! | `wait_span`, `long_wait` | the span of that half, and what it says about who is in the way |
 //! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
 //! | `semaphore` | the same hold, with a choice of leases |
 //! | `several` | one work under several holds |
@@ -17,6 +17,7 @@ mod erased;
 mod handle;
 mod holding;
 mod inbox;
+mod long_wait;
 mod nesting;
 mod request;
 mod scoped;
@@ -62,7 +63,8 @@ use tokio::sync::oneshot;
 /// [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`]. A task that the work has spawned is a caller of its
 /// own, and waits.
 ///
-/// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info.
+/// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info. Work that waits
+/// for a name which sorts before one that it holds can deadlock with a hold of both, and gets a warning after 10 s.
 #[derive(Debug)]
 #[must_use = "a lease is acquired only once `hold` is called"]
 pub struct Lease {
@@ -80,7 +82,7 @@ pub struct Lease {
 #[derive(Debug, Clone, Copy)]
 enum Wait {
     Forever,
-    /// With zero, the caller asks once, and does not queue.
+    /// With zero, the caller asks once, and does not enter the roster.
     For(Duration),
 }
 
@@ -128,10 +130,11 @@ impl Lease {
     /// [`try_once`](Self::try_once).
     ///
     /// All sharers of a term have the same fencing token. It is above that of each earlier exclusive holder, and below that of each later
-    /// one. They neither get nor leave a note. If one crashes, the term ends a ttl after the last has left: the longest ttl of them all.
-    /// So does a term that had more than about 60 sharers at once. The note of the last exclusive holder is then lost, as by any expiry.
+    /// one. They neither get nor leave a note. If one crashes, the term ends only by expiry, a ttl after the others have left.
+    /// So does a term that had more than about 60 seats at once. The note of the last exclusive holder is then lost, as by any expiry.
     ///
-    /// Each sharer writes the lease's entry three times in a ttl, so this suits jobs, and not requests. It cannot have a
+    /// Overlapping holds of one node with the same ttl, margin, grace and renewal interval use one *seat* in the store, so most of them
+    /// write nothing. Such a hold may begin with one renewal interval less of [`Term::remaining`]. A sharer cannot have a
     /// [`crash_witness`](Self::crash_witness).
     pub const fn shared(mut self) -> Self {
         self.access = Access::Shared;
@@ -171,7 +174,7 @@ impl Lease {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), leasehold::BoxError> {
     /// # let node = leasehold::Node::connect("memory:").await?;
-    /// let transfer = node.lease("account/bob").and("account/ada").and_shared("maintenance");
+    /// let transfer = node.lease("account/bob").and("account/ada").and_shared("account");
     /// let fence = transfer.hold_scoped(async |term| term.of("account/ada").map(|ada| ada.fence()).ok_or("no such lease"));
     /// assert_eq!(fence.await?.output?.get(), 1);
     /// # Ok(())
@@ -204,7 +207,8 @@ impl Lease {
     }
 
     /// Asks for the lease once. If another replica holds it, [`hold`](Self::hold) returns [`HoldError::NotAcquired`]
-    /// at once. It does not queue, so it can take a lease that was just released before those who wait.
+    /// at once. It does not queue, so it can take a lease that was just released before those who wait. A [sharer](Self::shared)
+    /// first leaves a free lease to a waiting exclusive caller: usually for 100 ms, and at most for the time of a [first answer](Self::wait).
     ///
     /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) is watched for at most its ttl first. If the
     /// answer is lost, the request is repeated for at most 5 s, to learn its outcome.
@@ -281,7 +285,7 @@ impl Lease {
         let Outcome { returned, ended, has_begun } = if self.others.is_empty() {
             let (term_sender, term) = oneshot::channel();
             let nesting = self.nesting()?;
-            let mut hold = self.begin(WorkSite::Caller(term_sender), None, true)?;
+            let mut hold = self.begin(WorkSite::Caller(term_sender), &nesting, None, true)?;
             let mut has_begun = false;
             let work = |term| {
                 has_begun = true;
@@ -323,8 +327,10 @@ impl Lease {
     ) -> Result<Finished<ErasedOutput>, HoldError> {
         let returned = ResultSlot::new();
         let nesting = self.nesting()?;
-        let work = once(move |term| nesting.enclose(term, |term| work.run(term)), &returned);
-        let mut hold = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))), None, false)?;
+        let enclosing = nesting.clone();
+        let work = once(move |term| enclosing.enclose(term, |term| work.run(term)), &returned);
+        let mut hold =
+            self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))), &nesting, None, false)?;
         on_start(&hold.stop);
         let ended = hold.join().await;
         // The worker of a node that was killed may still be on its way.
@@ -351,6 +357,7 @@ impl Lease {
     fn begin(
         self,
         site: WorkSite,
+        nesting: &Nesting,
         work: Option<Arc<WorkState>>,
         is_quiet: bool,
     ) -> Result<HoldHandle, HoldError> {
@@ -372,20 +379,22 @@ impl Lease {
             return Err(HoldError::Stopped { name: wanted.name }.with_begun(false));
         };
         let mut ticket = None;
-        if options.patience != Patience::Try {
+        if options.patience != Patience::Try || self.access.is_shared() {
             let demand = Demand {
                 access: self.access,
                 priority: self.options.priority,
-                ttl: settings.timing.ttl(),
+                timing: settings.timing,
+                time_for_answer: waiting::time_for_answer(&inbox, &options),
                 wait: self.wait.limit(),
             };
-            let caller = Caller { demand, on_offer: inbox.callback(Msg::Offer) };
+            let caller = Caller { demand, on_news: inbox.callback(Msg::Queue) };
             // It is taken here, because tasks do not start in the order of their callers.
             ticket = Some(Ticket::take(ctx, self.node.queues(), &wanted, caller));
         }
         let (feed, standings) = Standings::open();
         let task = HoldTask {
             ticket,
+            outer_lease: nesting.lease_after(&wanted).map(Box::new),
             wanted,
             access: self.access,
             priority: self.options.priority,

@@ -2,31 +2,38 @@
 //!
 //! Each waiter has an entry in the *roster*, a list in the store that orders the waiters of all nodes. A waiter asks the store only
 //! when its queue *offers* it a place. The order grants nothing, so a wrong view of it costs fairness or time, never exclusion.
-//! `docs/contributing/holds.md` has the rules.
+//! Only `seats` bears on safety. `docs/contributing/holds.md` has the rules.
 //!
 //! | file | its job |
 //! |---|---|
 //! | `ticket` | what a caller tells its queue |
 //! | `runner` | carries out what the arbiter decides |
-//! | `arbiter` | decides who may ask, from the next four |
+//! | `arbiter` | decides who may ask, from the next seven |
 //! | `place` | what is known about one lease |
 //! | `roster` | who is ahead |
 //! | `reads` | how old that knowledge is |
 //! | `window` | how long this node needs to take a free lease |
+//! | `hints` | the barrier and the lulls in the roster |
+//! | `seats` | which shared holds use one seat, and when that is released |
+//! | `entries` | which sharers use one roster entry |
 //! | `id` | what the id of a roster entry says |
 
 mod arbiter;
 mod choice;
+mod entries;
+mod hints;
 mod id;
+mod key;
 mod place;
 mod reads;
 mod roster;
 mod runner;
+mod seats;
 mod ticket;
 mod window;
 
-pub(crate) use arbiter::Demand;
-pub(crate) use choice::{Access, LeaseChoice};
+pub(crate) use choice::{Access, Demand, LeaseChoice};
 pub(crate) use id::{is_attempt_of, is_exclusive_waiter, new_attempt};
-pub(crate) use runner::{Caller, Offer, Queues};
+pub(crate) use runner::{Caller, Offer, QueueNews, Queues};
+pub(crate) use seats::Join;
 pub(crate) use ticket::Ticket;

@@ -102,8 +102,13 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             None => configured!(sharing.apply(node.lease(&holding.name))).hold(|term| work(None, term)).await,
         }
     };
-    let held =
-        until_asked_to_end(held, &mut signals, &working, report_wait(&session, &awaited, &working)).await;
+    let reports = async {
+        report_wait(&session, &awaited, &working).await;
+        if limit.is_none() {
+            report_nested_wait(&session, &awaited, &working).await;
+        }
+    };
+    let held = until_asked_to_end(held, &mut signals, &working, reports).await;
     // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
     closing::close(&node, &holding.name, opened_in).await;
     reaper.settle().await;
@@ -166,6 +171,16 @@ async fn report_wait(session: &Session, names: &[LeaseName], working: &AtomicBoo
         let held_by =
             if replica.is_shared() { "sharers hold".into() } else { format!("replica {replica} holds") };
         say::note(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
+    }
+}
+
+/// After eight more seconds, warns of a wait that may be part of a deadlock.
+async fn report_nested_wait(session: &Session, names: &[LeaseName], working: &AtomicBool) {
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    if !working.load(Ordering::Relaxed)
+        && let Some(claim) = blocking_claim(session, names).await
+    {
+        ancestor::warn_of_order(session, &claim.name).await;
     }
 }
 

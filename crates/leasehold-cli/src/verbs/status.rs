@@ -103,7 +103,7 @@ impl Row {
             crash_witness: false,
             shared: record.claim().and_then(Seats::of),
             predecessor: PreviousTerm::of(&record.predecessor),
-            candidates: candidates.iter().map(Waiting::of).collect(),
+            candidates: candidates.iter().filter(|entry| !entry.is_hint()).map(Waiting::of).collect(),
         };
         match &record.state {
             LeaseState::Vacant => {}

@@ -61,6 +61,25 @@ fn sharers_run_together_and_wait_in_one_order_with_a_writer_as_status_shows() {
 }
 
 #[test]
+fn a_nested_wait_against_the_order_of_names_warns() {
+    let store = Store::new();
+    let _holder = started(store.run(&[], UNTIL_END_OF_INPUT), "1");
+    let mut nested = store.leasehold([
+        "run",
+        "maintenance",
+        "--ttl=180s",
+        "--",
+        PROGRAM,
+        "run",
+        JOB,
+        "--wait=15s",
+        "--",
+        "true",
+    ]);
+    exits(&mut nested, 75, "lease job, whose name sorts before maintenance");
+}
+
+#[test]
 fn status_tells_of_sharers_without_a_seat() {
     let store = Store::new();
     block_on(async {

@@ -11,7 +11,8 @@ use futures_util::{
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Inbox, LeaseName, LeaseRecord,
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
-    StoreError, StoreErrorKind, Verb, Watch, WatchEvent, store::ShareMode,
+    StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
+    store::{ShareMode, Sharers},
 };
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::{
@@ -256,6 +257,10 @@ impl StoreHandle {
 
     pub async fn inspect(&self, name: &LeaseName) -> Result<LeaseRecord, StoreError> {
         self.call_for_lease(Verb::Inspect, name, || self.store.inspect(name)).await
+    }
+
+    pub(crate) async fn sharers(&self, name: &LeaseName) -> Result<Option<Sharers>, StoreError> {
+        self.call_for_lease(Verb::Inspect, name, || self.store.sharers(name)).await
     }
 
     pub async fn candidates(&self, name: &LeaseName) -> Result<Vec<Candidacy>, StoreError> {

@@ -1,11 +1,13 @@
 //! The messenger announces this replica's candidacies in the rosters, and reads its messages.
 
+mod barrier;
 mod candidacies;
 mod inbox;
 mod rank;
 mod readers;
+mod withdrawal;
 
-pub(crate) use candidacies::AfterAnnounce;
+pub(crate) use candidacies::{AfterAnnounce, EntryLife};
 pub(crate) use rank::Rank;
 
 use crate::{
@@ -14,7 +16,8 @@ use crate::{
     support::reply::{Callback, Reply},
 };
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, Message, ReplicaId, Retry, handoff::request, sync::AbortOnDrop,
+    AttemptId, Candidacy, LeaseName, Message, ReplicaId, Retry, handoff::request, store::Sharers,
+    sync::AbortOnDrop,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{
@@ -23,13 +26,17 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::oneshot::{self, error::TryRecvError},
+    sync::{
+        oneshot::{self, error::TryRecvError},
+        watch,
+    },
     time::timeout,
 };
 
 use candidacies::Candidacies;
 use futures_util::{StreamExt, stream};
 use readers::Readers;
+use withdrawal::Withdrawal;
 
 #[derive(Debug)]
 pub(crate) enum MessengerMsg {
@@ -37,6 +44,7 @@ pub(crate) enum MessengerMsg {
     Enlist {
         candidacy: Candidacy,
         ttl: Duration,
+        life: EntryLife,
         announced: AfterAnnounce,
     },
     Withdraw {
@@ -77,6 +85,11 @@ pub(crate) enum MessengerMsg {
         name: LeaseName,
         done: Reply<Option<Vec<Candidacy>>>,
     },
+    /// A caller has given up on a shared term: set a barrier if its sharers seem dead. The reply comes after that.
+    ExamineSharers {
+        name: LeaseName,
+        done: Reply<Option<Sharers>>,
+    },
     /// The tasks that `Close` waits for have ended.
     Drained,
     /// Withdraw all candidacies, then reply.
@@ -108,6 +121,7 @@ pub(crate) struct Messaging {
     /// For each requester of a handoff, a channel that closes when the latest news for it was sent.
     last_news: HashMap<ReplicaId, oneshot::Receiver<()>>,
     closing: Vec<Reply<()>>,
+    is_closing: watch::Sender<bool>,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -131,6 +145,7 @@ impl Actor for Messenger {
             reader: None,
             last_news: HashMap::new(),
             closing: Vec::new(),
+            is_closing: watch::Sender::new(false),
         })
     }
 
@@ -142,9 +157,9 @@ impl Actor for Messenger {
     ) -> Result<(), ActorProcessingErr> {
         match msg {
             MessengerMsg::Listen => messaging.listen(),
-            MessengerMsg::Enlist { candidacy, ttl, announced } => {
+            MessengerMsg::Enlist { candidacy, ttl, life, announced } => {
                 messaging.listen();
-                messaging.candidacies.enter(candidacy, ttl, announced);
+                messaging.candidacies.enter(candidacy, ttl, life, announced);
             }
             MessengerMsg::Announce => messaging.announce(),
             MessengerMsg::Refresh => messaging.candidacies.refresh(),
@@ -168,6 +183,7 @@ impl Actor for Messenger {
             MessengerMsg::Received(message) => messaging.on_message(&message),
             MessengerMsg::Send { to, message } => messaging.send(to, message),
             MessengerMsg::Candidates { name, done } => messaging.candidates(name, done),
+            MessengerMsg::ExamineSharers { name, done } => messaging.examine_sharers(name, done),
             MessengerMsg::Drained => messaging.on_drained(),
             MessengerMsg::Close { done } => messaging.close(done),
         }
@@ -225,13 +241,21 @@ impl Messaging {
         self.candidacies.start_batch(batch, task);
     }
 
-    fn withdraw(&mut self, candidacy: Candidacy) {
+    fn withdraw(&mut self, withdrawal: Withdrawal) {
+        self.calls.start(withdrawal.run(self.store.clone(), self.is_closing.subscribe()));
+    }
+
+    fn examine_sharers(&mut self, name: LeaseName, done: Reply<Option<Sharers>>) {
         let store = self.store.clone();
         self.calls.start(async move {
-            // An entry that could not be withdrawn expires.
-            if let Err(error) = store.withdraw(&candidacy).await {
-                telemetry::roster_request_failed(&candidacy.name, &error);
+            // If this fails, the next caller that gives up does it.
+            let sharers = store.sharers(&name).await.ok().flatten();
+            if let Some(sharers) = &sharers
+                && let Err(error) = barrier::set_if_overdue(&store, &name, sharers).await
+            {
+                telemetry::roster_request_failed(&name, &error);
             }
+            done.send(sharers);
         });
     }
 
@@ -298,8 +322,9 @@ impl Messaging {
 
     fn close(&mut self, done: Reply<()>) {
         self.stop_listening();
-        for candidacy in self.candidacies.close() {
-            self.withdraw(candidacy);
+        self.is_closing.send_replace(true);
+        for left in self.candidacies.close() {
+            self.withdraw(left);
         }
         self.closing.push(done);
         self.finish_closing();

@@ -11,11 +11,13 @@ mod release;
 mod renewal_meters;
 mod renewals;
 mod settle;
+mod tenure_id;
 mod urgent;
 
 pub(crate) use acquire::{AcquireMode, Acquired};
 pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{Keep, LastSeen, News};
+pub(crate) use tenure_id::TenureId;
 
 use crate::{
     client::{floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
@@ -63,13 +65,9 @@ pub(crate) enum StoreClientMsg {
         begun: Vec<Action>,
     },
     /// The renewer of a claim has ended.
-    Forget {
-        attempt: AttemptId,
-    },
+    Forget(TenureId),
     /// A claim is in doubt: ask the store now.
-    Recheck {
-        attempt: AttemptId,
-    },
+    Recheck(TenureId),
     /// Wakes an idle store client for an [`Urgent`](urgent::Urgent) message.
     Urgent,
     /// Send the due renewals.
@@ -81,6 +79,11 @@ pub(crate) enum StoreClientMsg {
     Inspect {
         name: LeaseName,
         within: Duration,
+        done: Reply<Result<LeaseRecord, StoreError>>,
+    },
+    /// The same, but never by a request that is in flight already. It has the timeout of a release.
+    InspectAnew {
+        name: LeaseName,
         done: Reply<Result<LeaseRecord, StoreError>>,
     },
     /// The answer to `Inspect`.
@@ -158,13 +161,14 @@ impl Actor for StoreClient {
             StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.acquire_done(attempt, acquired),
             StoreClientMsg::Undo { name, attempt, ttl } => in_flight.undo(name, attempt, ttl),
             StoreClientMsg::Keep { keep, begun } => in_flight.renew(|renewals| renewals.keep(keep, begun)),
-            StoreClientMsg::Forget { attempt } => in_flight.renew(|renewals| renewals.forget(attempt)),
-            StoreClientMsg::Recheck { attempt } => in_flight.renew(|renewals| renewals.recheck(attempt)),
+            StoreClientMsg::Forget(id) => in_flight.renew(|renewals| renewals.forget(id)),
+            StoreClientMsg::Recheck(id) => in_flight.renew(|renewals| renewals.recheck(id)),
             StoreClientMsg::Urgent => {}
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
             StoreClientMsg::Release(request) => in_flight.release(request),
             StoreClientMsg::Outranked(claim) => in_flight.on_outranked(claim),
             StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
+            StoreClientMsg::InspectAnew { name, done } => in_flight.inspect_anew(name, done),
             StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),
             StoreClientMsg::Drained => in_flight.on_drained(),
             StoreClientMsg::Close { done } => in_flight.close(done),

@@ -4,7 +4,7 @@ use super::pacer::Pacer;
 use crate::{
     acquisition::{AcquireOptions, Acquisition, Win},
     client::{
-        messenger::{AfterAnnounce, MessengerMsg, Rank},
+        messenger::{AfterAnnounce, EntryLife, MessengerMsg, Rank},
         store_client::{AcquireMode, Acquired, READ_WITHIN, StoreClientMsg},
         watcher::Following,
     },
@@ -231,7 +231,9 @@ impl Candidate {
         let is_shard = self.pacer.is_some();
         let announced =
             if is_shard { AfterAnnounce::RankUntilFirst(ranked) } else { AfterAnnounce::Rank(ranked) };
-        let _ = ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl: options.timing.ttl(), announced });
+        let ttl = options.timing.ttl();
+        let _ =
+            ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, life: EntryLife::FourTtls, announced });
         let me = self.me.clone();
         let observe = move |record| me.call(CampaignMsg::Observed(record));
         self.following = Some(Following::begin(&ctx.watcher, &options.name, observe));

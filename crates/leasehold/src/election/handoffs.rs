@@ -217,7 +217,7 @@ pub(super) fn keep_ring(args: &ElectionArgs) -> Option<JoinSet<()>> {
         loop {
             if let Ok(line) = ctx.store.candidates(&name).await {
                 let leader = leader.borrow();
-                let line = line.iter().map(|candidate| &candidate.replica);
+                let line = line.iter().filter(|entry| !entry.is_hint()).map(|candidate| &candidate.replica);
                 ring.set(&ctx.replica, line.chain(leader.as_ref().map(|leader| &leader.replica)));
             }
             sleep(RING_EVERY.max(ctx.store.capabilities().wake_up * 4)).await;

@@ -14,7 +14,7 @@ pub(crate) use news::RenewerNews;
 pub(crate) use worker_cell::{KillOnDrop, WorkerCell};
 
 use crate::{
-    client::store_client::{Keep, LastSeen, News, StoreClientMsg},
+    client::store_client::{Keep, LastSeen, News, StoreClientMsg, TenureId},
     context::Context,
     observe::{event::Happening, probe::Probing, standing::StandingFeed},
     support::{
@@ -79,6 +79,7 @@ pub(crate) struct Renewer {
 }
 
 pub(crate) struct RenewerState {
+    id: TenureId,
     args: RenewerArgs,
     me: Callback<RenewerMsg>,
     pub(crate) alarm: Alarm,
@@ -179,7 +180,14 @@ impl RenewerState {
             ctx.on_outranked(&claim, stale);
             renewer.call(RenewerMsg::Outranked(stale));
         });
-        Self { _probing: args.ctx.probe.during(args.timing), args, me, alarm, notify: None }
+        Self {
+            id: TenureId::fresh(),
+            _probing: args.ctx.probe.during(args.timing),
+            args,
+            me,
+            alarm,
+            notify: None,
+        }
     }
 
     /// Starts the worker, unless the term is over already. After an error, here and in `on`, the renewer must end.
@@ -210,10 +218,7 @@ impl RenewerState {
             RenewerMsg::Guard => self.guard(),
             RenewerMsg::Actions(todo) => self.perform(todo),
             RenewerMsg::Outranked(stale) => self.end(LostCause::Stale(stale)),
-            RenewerMsg::Recheck => {
-                let attempt = self.args.term.claim.grant.claim().attempt;
-                Ok(self.args.ctx.store_client.cast(StoreClientMsg::Recheck { attempt })?)
-            }
+            RenewerMsg::Recheck => Ok(self.args.ctx.store_client.cast(StoreClientMsg::Recheck(self.id))?),
         }
     }
 
@@ -234,6 +239,7 @@ impl RenewerState {
             News::Actions(todo) => me.call(RenewerMsg::Actions(todo)),
         });
         let keep = Keep {
+            id: self.id,
             tenure,
             timing: *timing,
             term: term.clone(),
@@ -300,7 +306,6 @@ impl RenewerState {
 
 impl Drop for RenewerState {
     fn drop(&mut self) {
-        let attempt = self.args.term.claim.grant.claim().attempt;
-        let _ = self.args.ctx.store_client.cast(StoreClientMsg::Forget { attempt });
+        let _ = self.args.ctx.store_client.cast(StoreClientMsg::Forget(self.id));
     }
 }

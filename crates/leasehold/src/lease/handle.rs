@@ -49,6 +49,12 @@ impl HoldHandle {
             Ok(Err(Abandoned::Defeat(defeat))) => {
                 return Err(HoldError::NotAcquired { name: self.name.clone(), defeat });
             }
+            Ok(Err(Abandoned::Blocked(defeat, blockers))) => {
+                return Err(HoldError::NotAcquired {
+                    name: self.name.clone().with_blockers(blockers),
+                    defeat,
+                });
+            }
             Ok(Err(Abandoned::Stopped)) | Err(_) => {
                 return Err(HoldError::Stopped { name: self.name.clone() });
             }

@@ -8,13 +8,13 @@ use crate::{
         holder::{HolderMsg, TermNews},
         renewer::{Order, RenewerMsg},
     },
-    queue::Offer,
+    queue::QueueNews,
     support::{
         mailbox::{Mailbox, Sender},
         reply::{Callback, Reply},
     },
 };
-use leasehold_core::{Candidacy, Moment};
+use leasehold_core::{Candidacy, Moment, store::Sharers};
 use ractor::ActorStatus;
 use std::{borrow::Cow, future::pending, time::Duration};
 
@@ -29,8 +29,10 @@ pub(super) enum Msg {
     /// The deadline that was given to [`Inbox::next`] may have passed.
     Wake,
 
-    // These three come while the hold waits.
-    Offer(Offer),
+    // These four come while the hold waits.
+    Queue(QueueNews),
+    /// `None` if the term is over, or could not be read.
+    Sharers(Option<Box<Sharers>>),
     /// `None` if the roster could not be read.
     Roster(Option<Vec<Candidacy>>),
     /// The store's answer. `None` says that the lease is not new.

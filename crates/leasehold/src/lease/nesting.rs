@@ -1,4 +1,4 @@
-//! Notices a hold that is called by the work of a hold of the same lease.
+//! Notices a hold that is called by the work of a hold of the same lease, or of one that sorts after it.
 //!
 //! Between two exclusive holds, this is only logged, because the inner call may have a time limit, or its future may outlive the outer work.
 
@@ -53,10 +53,24 @@ impl Nesting {
         }
     }
 
+    /// A lease of these terms that a hold of several names would acquire after this one.
+    pub(super) fn lease_after(&self, wanted: &LeaseChoice) -> Option<LeaseName> {
+        // A semaphore is never one of several names.
+        if wanted.is_semaphore() {
+            return None;
+        }
+        let outer = self.claims().find(|claim| claim.place.is_none() && *claim.grant.name() > wanted.name)?;
+        Some(outer.grant.name().clone())
+    }
+
     fn claim_of(&self, lease: &LeaseName) -> Option<Arc<ClaimState>> {
+        self.claims().find(|claim| claim.grant.name() == lease)
+    }
+
+    /// The claims of this node that have not ended.
+    fn claims(&self) -> impl Iterator<Item = Arc<ClaimState>> {
         let ours = self.terms.iter().filter(|(node, _)| *node == self.node);
-        ours.filter_map(|(_, claim)| claim.upgrade())
-            .find(|claim| claim.grant.name() == lease && claim.grant.cause().is_none())
+        ours.filter_map(|(_, claim)| claim.upgrade()).filter(|claim| claim.grant.cause().is_none())
     }
 
     /// The work, within these terms and its own.

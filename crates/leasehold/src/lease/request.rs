@@ -24,6 +24,8 @@ pub(super) enum Abandoned {
     /// Its caller or its node has stopped it.
     Stopped,
     Defeat(Defeat),
+    /// The same beside a shared term, with a clause that says who was in the way.
+    Blocked(Defeat, Box<str>),
 }
 
 pub(super) struct Request<'a> {

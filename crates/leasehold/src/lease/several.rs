@@ -152,7 +152,8 @@ impl Several {
             let owner = self.lease.owner.clone();
             let lease = Lease { access: *access, wait: self.next_wait(), owner, ..lease };
             let (sender, mut term) = oneshot::channel();
-            let mut hold = lease.begin(WorkSite::Caller(sender), Some(work.clone()), self.is_quiet)?;
+            let mut hold =
+                lease.begin(WorkSite::Caller(sender), &self.nesting, Some(work.clone()), self.is_quiet)?;
             let next = tokio::select! {
                 biased;
                 () = all.wait_for_kill() => None,

@@ -3,6 +3,7 @@
 use super::{
     holding::{Holding, WorkSite},
     inbox::{Inbox, Msg},
+    long_wait::LongWait,
     request::Abandoned,
     wait_span::WaitSpan,
     waiting::{Waiting, WonPlace},
@@ -17,7 +18,7 @@ use crate::{
     queue::{Access, LeaseChoice, Ticket},
     term::{SemaphorePlace, Term, WorkState},
 };
-use leasehold_core::LeaseName;
+use leasehold_core::{LeaseName, campaign::Patience};
 use std::sync::Arc;
 
 /// The lease that was held, and how its term has ended.
@@ -27,8 +28,10 @@ pub(super) struct HoldReport {
 }
 
 pub(super) struct HoldTask {
-    /// `None` for a caller that does not queue.
+    /// `None` for an exclusive caller that only tries.
     pub(super) ticket: Option<Ticket>,
+    /// A lease that the calling work holds, and that sorts after the wanted one.
+    pub(super) outer_lease: Option<Box<LeaseName>>,
     pub(super) wanted: LeaseChoice,
     pub(super) access: Access,
     pub(super) priority: i32,
@@ -65,7 +68,7 @@ impl HoldTask {
     /// Each half is boxed, so that a waiter does not carry the memory of a holder, and the reverse.
     async fn wait_and_hold(&mut self, site: WorkSite) -> Result<HoldReport, Abandoned> {
         let mut span = None;
-        if self.ticket.is_some() {
+        if self.options.patience != Patience::Try {
             span = WaitSpan::begin(&self.inbox.ctx, &self.wanted, self.access, &mut self.options.trace);
         }
         let waiting = Waiting::new(
@@ -75,6 +78,7 @@ impl HoldTask {
             self.access,
             self.priority,
             span.as_deref_mut(),
+            LongWait::new(self.options.begun, self.outer_lease.take()),
         );
         let won = Box::pin(waiting.acquire(&mut self.ticket)).await;
         if let Some(mut span) = span {

@@ -69,7 +69,7 @@ impl WaitSpan {
                 self.outcome = "failed";
                 Failure::of_store(error).record(&self.span);
             }
-            Abandoned::Defeat(defeat) => {
+            Abandoned::Defeat(defeat) | Abandoned::Blocked(defeat, _) => {
                 self.outcome = "timed-out";
                 if let Defeat::TimedOut { last } = defeat {
                     self.on_obstacle(last.as_ref());

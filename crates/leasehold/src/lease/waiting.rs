@@ -2,18 +2,21 @@
 
 use super::{
     inbox::{Inbox, Msg, earliest},
+    long_wait::{self, LongWait},
     request::{Abandoned, Answer, Request, next_unless_stopped},
     wait_span::WaitSpan,
 };
 use crate::{
     acquisition::{AcquireOptions, Win},
     client::{messenger::MessengerMsg, store_client::AcquireMode},
-    queue::{Access, LeaseChoice, Offer, Ticket, is_exclusive_waiter},
+    queue::{Access, LeaseChoice, Offer, QueueNews, Ticket, is_exclusive_waiter},
+    support::reply::Reply,
 };
 use leasehold_core::{
     Candidacy, Held, Moment,
     campaign::{Defeat, Obstacle, Patience},
-    store::ShareMode,
+    roster::Barrier,
+    store::{ShareMode, Sharers},
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,13 +24,22 @@ use std::{collections::BTreeMap, time::Duration};
 const OVERDUE_EVERY: Duration = Duration::from_secs(2);
 /// The least time that the store has for its first answer about a lease, however short the wait is.
 const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A longer wait is logged once.
-const LONG_WAIT: Duration = Duration::from_secs(30);
+/// How long a writer whose wait is over still waits for the names of the sharers, and for its barrier.
+const EXAMINE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The lease that a hold has got, with its index among the wanted ones.
 pub(super) struct WonPlace {
     pub(super) place: usize,
     pub(super) win: Box<Win>,
+}
+
+/// How the time in the queue has ended.
+enum QueueEnd {
+    Won(WonPlace),
+    /// This term is in the way of an impatient sharer.
+    Refused(Held),
+    /// The time is over, or the store fails. The queue's obstacle may be outdated.
+    Undecided,
 }
 
 pub(super) struct Waiting<'a> {
@@ -42,7 +54,10 @@ pub(super) struct Waiting<'a> {
     first_answer_within: Option<Duration>,
     /// The places that this caller has asked for, with their holders.
     refusals: BTreeMap<usize, Held>,
+    /// Set once the wait of a sharer is over: until when the queue may still serve or dismiss it.
+    impatient_until: Option<Moment>,
     span: Option<&'a mut WaitSpan>,
+    long_wait: LongWait,
 }
 
 impl<'a> Waiting<'a> {
@@ -53,6 +68,7 @@ impl<'a> Waiting<'a> {
         access: Access,
         priority: i32,
         span: Option<&'a mut WaitSpan>,
+        long_wait: LongWait,
     ) -> Self {
         let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
         let within = time_for_answer(inbox, options);
@@ -66,76 +82,178 @@ impl<'a> Waiting<'a> {
             end,
             first_answer_within: is_short.then_some(within),
             refusals: BTreeMap::new(),
+            impatient_until: (options.patience == Patience::Try).then(|| options.begun.after(within)),
             span,
+            long_wait,
         }
     }
 
     /// Waits in the queue, or without a ticket, asks once for each place. The ticket is dropped when the wait is over in vain.
     pub(super) async fn acquire(mut self, ticket: &mut Option<Ticket>) -> Result<WonPlace, Abandoned> {
         let Some(mut queued) = ticket.take() else {
-            return self.try_places((0..self.wanted.places.len()).collect(), None).await;
+            let tried = self.try_places((0..self.wanted.places.len()).collect(), None).await;
+            if let Err(Abandoned::Defeat(Defeat::Busy(held))) = &tried {
+                self.examine_sharers(held, Reply::new(drop));
+            }
+            return tried;
         };
-        if let Some(won) = self.wait_in_queue(&queued).await? {
-            queued.on_granted(won.place, won.win.claim.grant.fence(), won.win.remaining);
-            *ticket = Some(queued);
-            return Ok(won);
-        }
-        let obstacle = queued.obstacle();
+        let refusal = match self.wait_in_queue(&mut queued).await {
+            Ok(QueueEnd::Won(won)) => {
+                *ticket = Some(queued);
+                return Ok(won);
+            }
+            Ok(QueueEnd::Refused(held)) => Some(held),
+            Ok(QueueEnd::Undecided) => None,
+            Err(abandoned) => {
+                if let Some(Obstacle::Held(held)) = queued.obstacle() {
+                    self.examine_sharers(&held, Reply::new(drop));
+                }
+                return Err(abandoned);
+            }
+        };
+        // It is boxed, because each waiter would have room for it.
+        Box::pin(self.leave_queue(queued, refusal)).await
+    }
+
+    /// The queue has not served the caller. It must still get what a single try gets.
+    async fn leave_queue(&mut self, ticket: Ticket, refusal: Option<Held>) -> Result<WonPlace, Abandoned> {
+        let obstacle = refusal.clone().map(Obstacle::Held).or_else(|| ticket.obstacle());
+        let blockers = match &obstacle {
+            Some(Obstacle::Held(held)) if held.by.is_shared() => self.find_blockers(&ticket, held).await?,
+            _ => None,
+        };
         let mut unasked = Vec::new();
-        let has_shared_term = matches!(&obstacle, Some(Obstacle::Held(held)) if held.by.is_shared());
-        if self.access.is_shared() && (has_shared_term || self.first_answer_within.is_some()) {
-            // It may have waited only for other sharers of this node, or for an exclusive waiter that has left unseen.
-            self.first_answer_within = Some(time_for_answer(self.inbox, self.options));
+        if let Some(held) = refusal {
+            self.refusals.insert(0, held);
+        } else if self.impatient_until.is_some() {
             self.refusals.clear();
             unasked.push(0);
         } else if self.first_answer_within.is_some() {
-            unasked = queued.free_places();
+            unasked = ticket.free_places();
             unasked.retain(|place| !self.refusals.contains_key(place));
         }
-        drop(queued);
-        self.try_places(unasked, obstacle).await
+        drop(ticket);
+        match (self.try_places(unasked, obstacle).await, blockers) {
+            (Err(Abandoned::Defeat(defeat)), Some(blockers)) if is_by_sharers(&defeat) => {
+                Err(Abandoned::Blocked(defeat, blockers.into()))
+            }
+            (result, _) => result,
+        }
     }
 
-    /// Asks for each place that the queue offers. `None` if the wait is over.
-    async fn wait_in_queue(&mut self, ticket: &Ticket) -> Result<Option<WonPlace>, Abandoned> {
-        let mut log_at = Some(self.options.begun.after(LONG_WAIT));
+    /// Who is in the way beside a shared term. A writer stays in the roster meanwhile, so that no newcomer joins before its barrier.
+    async fn find_blockers(&mut self, ticket: &Ticket, held: &Held) -> Result<Option<String>, Abandoned> {
+        if self.access.is_shared() {
+            self.examine_sharers(held, Reply::new(drop));
+            return Ok(ticket.blocker().map(|blocker| blocker.to_string()));
+        }
+        self.examine_sharers(held, self.inbox.callback(Msg::Sharers).reply(|sharers| sharers.map(Box::new)));
+        let give_up_at = self.inbox.ctx.now().after(EXAMINE_WITHIN);
         loop {
-            let msg = next_unless_stopped(self.inbox, earliest([self.end, log_at])).await;
+            match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
+                Msg::Sharers(sharers) => return Ok(sharers.as_deref().map(long_wait::describe)),
+                Msg::Wake => return Ok(None),
+                _ => {}
+            }
+        }
+    }
+
+    /// The caller gives up. If it has needed the end of a shared term, that term gets a barrier if its sharers seem dead.
+    fn examine_sharers(&self, held: &Held, done: Reply<Option<Sharers>>) {
+        let ctx = &self.inbox.ctx;
+        let name = &self.wanted.name;
+        let needs_end = match self.access {
+            Access::Exclusive => true,
+            Access::Shared => ctx.floors.get(name) > Some(held.fence),
+            Access::SharedAtOnce => false,
+        };
+        if held.by.is_shared() && needs_end {
+            let _ = ctx.messenger.cast(MessengerMsg::ExamineSharers { name: name.clone(), done });
+        }
+    }
+
+    /// Follows the news of the queue until the wait is over.
+    async fn wait_in_queue(&mut self, ticket: &mut Ticket) -> Result<QueueEnd, Abandoned> {
+        loop {
+            let end = self.impatient_until.or(self.end);
+            let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
             if let Some(span) = &mut self.span {
                 span.on_obstacle(ticket.obstacle().as_ref());
             }
-            if let Msg::Offer(offer) = msg?
-                && let Some(won) = self.accept(offer, ticket).await?
+            if let Msg::Queue(news) = msg?
+                && let Some(end) = self.on_news(news, ticket).await?
             {
-                return Ok(Some(won));
+                return Ok(end);
             }
-            let now = self.inbox.ctx.now();
-            if self.end.is_some_and(|end| now >= end) {
-                return Ok(None);
+            if end.is_some_and(|end| self.inbox.ctx.now() >= end) && !self.become_impatient(ticket) {
+                return Ok(QueueEnd::Undecided);
             }
-            if log_at.take_if(|at| *at <= now).is_some() {
-                match ticket.obstacle() {
-                    Some(Obstacle::Held(held)) => self.log_long_wait(&held),
-                    // The request logs trouble with the store.
-                    _ => log_at = Some(now.after(LONG_WAIT)),
-                }
-            }
+            self.long_wait.log_if_due(&self.inbox.ctx, &self.wanted.name, ticket);
         }
     }
 
-    async fn accept(&mut self, offer: Offer, ticket: &Ticket) -> Result<Option<WonPlace>, Abandoned> {
+    /// Returns whether a sharer stays after its wait. It may have waited only for this node, or for a writer that has left unseen.
+    fn become_impatient(&mut self, ticket: &Ticket) -> bool {
+        if !self.access.is_shared() || self.impatient_until.is_some() {
+            return false;
+        }
+        let has_chance = match ticket.obstacle() {
+            _ if self.first_answer_within.is_some() => true,
+            Some(Obstacle::Held(held)) => held.by.is_shared(),
+            obstacle => obstacle.is_none(),
+        };
+        if has_chance {
+            let within = time_for_answer(self.inbox, self.options);
+            self.first_answer_within = Some(within);
+            self.impatient_until = Some(self.inbox.ctx.now().after(within));
+            ticket.on_impatient();
+        }
+        has_chance
+    }
+
+    async fn on_news(&mut self, news: QueueNews, ticket: &mut Ticket) -> Result<Option<QueueEnd>, Abandoned> {
+        Ok(Some(match news {
+            QueueNews::Offer(offer) => return self.accept(offer, ticket).await,
+            QueueNews::Attached(join) => {
+                ticket.on_attached();
+                let trace = self.options.trace.clone();
+                let win = Win::new(&self.inbox.ctx, self.options, join.sent, join.granted.clone(), trace);
+                QueueEnd::Won(WonPlace { place: 0, win: Box::new(win) })
+            }
+            QueueNews::Dismissed(obstacle) => match obstacle.as_deref() {
+                Some(Obstacle::Held(held)) => QueueEnd::Refused(held.clone()),
+                _ => QueueEnd::Undecided,
+            },
+        }))
+    }
+
+    /// Asks for a place that the queue offers. `None` if the caller waits on.
+    async fn accept(&mut self, offer: Offer, ticket: &mut Ticket) -> Result<Option<QueueEnd>, Abandoned> {
         let Offer { place, mode } = offer;
         if let Some(span) = &mut self.span
             && let Some(fence) = mode.released_term()
         {
             span.on_holder(&self.inbox.ctx.replica, fence);
         }
+        let is_begin_only = matches!(mode, AcquireMode::Shared(ShareMode::BeginOnly));
         let request = Request { mode, ticket: Some(ticket), ..self.request(place) };
         match request.send(self.inbox).await {
-            Ok(Answer::Granted(win)) => return Ok(Some(WonPlace { place, win })),
+            Ok(Answer::Granted(win)) => {
+                if self.access.is_shared() {
+                    ticket.on_joined(win.to_join(self.options.timing));
+                } else {
+                    ticket.on_granted(place, win.claim.grant.fence(), win.remaining);
+                }
+                return Ok(Some(QueueEnd::Won(WonPlace { place, win })));
+            }
             Ok(Answer::Held(held)) => {
                 self.refusals.insert(place, held.clone());
-                ticket.on_refused(Some(held));
+                ticket.on_refused(Some(held.clone()));
+                // A late read of the roster may still allow it to join.
+                let may_join_later = is_begin_only && held.by.is_shared();
+                if self.impatient_until.is_some() && !may_join_later {
+                    return Ok(Some(QueueEnd::Refused(held)));
+                }
             }
             Ok(Answer::NotNew) => ticket.on_refused(None),
             Err(Abandoned::Defeat(Defeat::TimedOut { last: None })) => {
@@ -202,7 +320,7 @@ impl<'a> Waiting<'a> {
         Ok(None)
     }
 
-    /// Even a sharer that does not queue reads the roster. If it joined ahead of an exclusive waiter, the term might never end.
+    /// Even here a sharer reads the roster. If it joined ahead of an exclusive waiter, the term might never end.
     async fn mode_outside_queue(&mut self) -> Result<AcquireMode, Abandoned> {
         match self.access {
             Access::Exclusive => return Ok(AcquireMode::Plain),
@@ -220,7 +338,7 @@ impl<'a> Waiting<'a> {
         loop {
             match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
                 Msg::Roster(Some(roster)) if !roster.iter().any(is_ahead) => {
-                    return Ok(AcquireMode::Shared(ShareMode::JoinOrBegin));
+                    return Ok(AcquireMode::Shared(ShareMode::behind(Barrier::latest_in(&roster))));
                 }
                 Msg::Roster(_) | Msg::Wake => return Ok(AcquireMode::Shared(ShareMode::BeginOnly)),
                 _ => {}
@@ -233,27 +351,19 @@ impl<'a> Waiting<'a> {
             options: AcquireOptions { name: self.wanted.places[place].clone(), ..self.options.clone() },
             mode: AcquireMode::Plain,
             ticket: None,
-            first_answer_within: if self.refusals.contains_key(&place) {
+            first_answer_within: if self.refusals.contains_key(&place) && self.impatient_until.is_none() {
                 None
             } else {
                 self.first_answer_within
             },
         }
     }
-
-    /// To wait for another replica is normal. Callers of one node that wait so long may be waiting for each other.
-    fn log_long_wait(&self, held: &Held) {
-        let Held { by: holder, fence, .. } = held;
-        let lease = &self.wanted.name;
-        let waited_s = self.inbox.ctx.now().since(self.options.begun).as_secs();
-        if *holder == self.inbox.ctx.replica {
-            tracing::warn!(%lease, %holder, %fence, waited_s, "still waiting for the lease, which this replica itself holds");
-        } else {
-            tracing::info!(%lease, %holder, %fence, waited_s, "still waiting for the lease");
-        }
-    }
 }
 
-fn time_for_answer(inbox: &Inbox, options: &AcquireOptions) -> Duration {
+fn is_by_sharers(defeat: &Defeat) -> bool {
+    matches!(defeat, Defeat::Busy(held) | Defeat::TimedOut { last: Some(Obstacle::Held(held)) } if held.by.is_shared())
+}
+
+pub(super) fn time_for_answer(inbox: &Inbox, options: &AcquireOptions) -> Duration {
     FIRST_ANSWER_WITHIN.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2)
 }

@@ -6,28 +6,35 @@
 //! 2. A place that stays free for a window of each node ahead goes to this node's next waiter.
 //! 3. An offer needs a fresh read of the roster, unless that takes too long.
 //!
-//! A sharer counts only the exclusive waiters before it, and takes a place with a shared term for free.
+//! The rules for sharers are in `sharers`.
 //!
 //! Three cases save a round trip. A lease that may be new is asked for without the roster, on the condition that it is new. A node that
 //! becomes the first in line reads the roster while the holder still works. And if the next waiter is on this node, its request
 //! carries the release before it: see [`Arbiter::pass_on`].
 
+mod sharers;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use sharers::Blocker;
+
 use super::{
-    choice::Access,
+    choice::{Access, Demand},
+    entries::SharedEntries,
+    hints::Hints,
     id::QueueId,
+    key::Key,
     place::{Place, Source},
-    reads::{Freshness, Reads},
+    reads::{Freshness, Reads, STALE_AFTER},
     roster::{Ahead, Roster, SeenGrant},
+    seats::Seats,
     window::{OwnWindow, SHORTEST_WINDOW},
 };
 use leasehold_core::{
-    AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError,
-    campaign::Obstacle, store::ShareMode,
+    AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, Timing,
+    campaign::Obstacle, roster::LULL_TTL, store::ShareMode,
 };
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 /// For how long a place stays free before the first nodes check whether those ahead still wait.
 const FIRST_RECHECK: Duration = Duration::from_millis(10);
@@ -50,19 +57,6 @@ impl Config {
     }
 }
 
-/// Orders the waiters of one queue, and names each of them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Key {
-    priority: Reverse<i32>,
-    arrival: u64,
-}
-
-impl Key {
-    pub(super) const fn priority(self) -> i32 {
-        self.priority.0
-    }
-}
-
 /// Whether the lease was ever held, as far as the node can tell before it asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Novelty {
@@ -79,6 +73,10 @@ pub(super) enum Action {
     OfferIfNew(Key),
     /// This sharer may ask for the only place.
     OfferShared(Key, ShareMode),
+    /// This sharer has got a seat of this node, and has left the queue.
+    Attached(Key),
+    /// This impatient sharer has left the queue because of its obstacle.
+    Dismissed(Key),
     /// Enter all waiters in the roster that are not there yet.
     Enlist,
     /// Ask the other nodes for a window of this length.
@@ -88,26 +86,28 @@ pub(super) enum Action {
     ReadRoster,
     /// Read the record of this place.
     ReadRecord(usize),
+    /// The same for sharers, by a request that begins only now.
+    CheckLease,
     /// Call `advance` again by then.
     WakeAt(Moment),
 }
 
-/// What a caller wants.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Demand {
-    pub(crate) access: Access,
-    pub(crate) priority: i32,
-    /// The ttl of its lease.
-    pub(crate) ttl: Duration,
-    /// Its time limit.
-    pub(crate) wait: Duration,
+/// What has become of the next waiter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// It has an offer, or a seat.
+    Served,
+    /// It waits only for a request or a lull.
+    Delayed,
+    /// It may be waiting for a holder, or for those ahead.
+    Blocked,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Waiter {
     id: AttemptId,
     access: Access,
-    ttl: Duration,
+    timing: Timing,
     /// The longest time for which it leaves a free place to others.
     patience: Duration,
     since: Moment,
@@ -116,6 +116,8 @@ struct Waiter {
     may_join: bool,
     /// Whether the place of its last offer was held.
     was_refused: bool,
+    /// The number of arrivals when this sharer became impatient.
+    impatient_from: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -126,6 +128,14 @@ pub(super) struct Arbiter {
     arrivals: u64,
     roster: Roster,
     reads: Reads,
+    hints: Hints,
+    pub(super) seats: Seats,
+    pub(super) shared_entries: SharedEntries,
+    /// The sharers whose wait is over, by their `impatient_from`.
+    impatient: BTreeMap<u64, Key>,
+    checks: Reads,
+    /// The highest token that the node knows. Only sharers need it.
+    pub(super) floor: Option<Fence>,
     own_window: OwnWindow,
     /// `Known` from the first offer on.
     novelty: Novelty,
@@ -144,6 +154,12 @@ impl Arbiter {
             arrivals: 0,
             roster: Roster::new(config.id, config.window()),
             reads: Reads::default(),
+            hints: Hints::default(),
+            seats: Seats::default(),
+            shared_entries: SharedEntries::default(),
+            impatient: BTreeMap::new(),
+            checks: Reads::default(),
+            floor: None,
             own_window: OwnWindow::new(config.window()),
             novelty,
             obstacle: None,
@@ -154,7 +170,7 @@ impl Arbiter {
 
     /// `id` is that of the waiter's roster entry.
     pub(super) fn join(&mut self, now: Moment, id: AttemptId, demand: Demand) -> Key {
-        let Demand { access, priority, ttl, wait } = demand;
+        let Demand { access, priority, timing, .. } = demand;
         if access.is_shared() {
             self.novelty = Novelty::Known;
         }
@@ -162,26 +178,31 @@ impl Arbiter {
             self.forget_other_nodes(now);
         }
         self.arrivals += 1;
-        let key = Key { priority: Reverse(priority), arrival: self.arrivals };
+        let key = Key::new(priority, self.arrivals);
         self.waiters.insert(
             key,
             Waiter {
                 id,
                 access,
-                ttl,
+                timing,
                 may_join: false,
-                patience: wait / 3,
+                patience: demand.patience(),
                 since: now,
                 has_offer: false,
                 was_refused: false,
+                impatient_from: None,
             },
         );
+        if demand.is_try() {
+            self.on_impatient(key);
+        }
         key
     }
 
     /// Nothing was watched while nobody waited.
     fn forget_other_nodes(&mut self, now: Moment) {
         self.own_window = OwnWindow::new(self.config.window());
+        self.hints.forget_heeded();
         for place in self.places.iter_mut().filter(|place| !place.has_own_term()) {
             *place = Place::unknown(now);
         }
@@ -193,7 +214,13 @@ impl Arbiter {
     pub(super) fn leave(&mut self, now: Moment, key: Key) {
         self.end_offer(now, key, None);
         if let Some(waiter) = self.waiters.remove(&key) {
-            self.roster.on_left(waiter.id);
+            self.shared_entries.on_left(waiter.id);
+            if !self.shared_entries.is_used(waiter.id) {
+                self.roster.on_left(waiter.id);
+            }
+            if let Some(from) = waiter.impatient_from {
+                self.impatient.remove(&from);
+            }
         }
         if self.waiters.is_empty() {
             // An emptied map keeps a kilobyte, for as long as the lease is held.
@@ -206,7 +233,7 @@ impl Arbiter {
         if let Some(held) = &held
             && self.waiters.get(&key).is_some_and(|waiter| waiter.may_join)
         {
-            self.places[0].on_join_refused(held.fence);
+            self.places[0].on_join_refused(now, held.fence);
         }
         self.end_offer(now, key, held);
     }
@@ -244,10 +271,6 @@ impl Arbiter {
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         self.record_grant(now, id, idle, access.is_shared());
         self.leave(now, key);
-    }
-
-    pub(super) fn on_sharer_left(&mut self, now: Moment, fence: Fence) {
-        self.places[0].on_sharer_left(now, fence);
     }
 
     /// An exclusive term of this queue is over.
@@ -306,8 +329,13 @@ impl Arbiter {
     }
 
     /// A waiter's entry was written or refreshed. Its rank matters only if no waiter without an offer is before it.
-    pub(super) fn on_enlisted(&mut self, key: Key) {
-        if self.next_waiter().is_none_or(|next| key <= next) {
+    pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
+        // The entry of a writer is refreshed much more often than its rank is needed.
+        let is_rank_known = self.waiters.get(&key).is_some_and(|waiter| {
+            self.roster.lists(waiter.id)
+                && self.reads.last_at().is_some_and(|at| now.since(at) < waiter.timing.ttl())
+        });
+        if !is_rank_known && self.next_waiter().is_none_or(|next| key <= next) {
             self.reads.is_wanted = true;
         }
     }
@@ -315,7 +343,8 @@ impl Arbiter {
     /// `None` if the roster could not be read.
     pub(super) fn on_roster(&mut self, now: Moment, entries: Option<Vec<Candidacy>>) {
         self.reads.on_answer(now, entries.is_some());
-        if let Some(entries) = entries {
+        if let Some(mut entries) = entries {
+            self.hints.take_from(&mut entries);
             let own_waiters = self.waiters.values().map(|waiter| waiter.id).collect();
             self.roster.on_read(now, entries, &own_waiters);
         }
@@ -327,18 +356,13 @@ impl Arbiter {
     /// What to do after any event.
     pub(super) fn advance(&mut self, now: Moment) -> Vec<Action> {
         while let Some(key) = self.next_waiter() {
-            if self.novelty != Novelty::Known {
-                self.offer_if_new(now, key);
-            } else if self.waiters[&key].access.is_shared() {
-                let Some(mode) = self.share_to_offer(now, key) else { break };
-                self.record_offer(key, 0);
-                self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode == ShareMode::JoinOrBegin);
-                self.actions.push(Action::OfferShared(key, mode));
-            } else {
-                let Some(place) = self.place_to_offer(now, key) else { break };
-                self.record_offer(key, place);
-                self.actions.push(Action::Offer(key, place));
+            let turn = self.serve(now, key);
+            if turn != Turn::Served && !self.dismiss_impatient(now, turn) {
+                break;
             }
+        }
+        if self.seats.awaits_check() {
+            self.check_lease(now);
         }
         std::mem::take(&mut self.actions)
     }
@@ -365,6 +389,20 @@ impl Arbiter {
     pub(super) fn free_places(&self, waiter: AttemptId) -> Vec<usize> {
         let is_free = |place: &Place| place.available_since().is_some() || place.is_offered_to(waiter);
         (0..self.places.len()).filter(|at| is_free(&self.places[*at])).collect()
+    }
+
+    fn serve(&mut self, now: Moment, key: Key) -> Turn {
+        if self.novelty != Novelty::Known {
+            self.offer_if_new(now, key);
+            return Turn::Served;
+        }
+        if self.waiters[&key].access.is_shared() {
+            return self.serve_sharer(now, key);
+        }
+        let Some(place) = self.place_to_offer(now, key) else { return Turn::Blocked };
+        self.record_offer(key, place);
+        self.actions.push(Action::Offer(key, place));
+        Turn::Served
     }
 
     /// Nobody waits for a lease that was never held, so the roster is needed only if the lease exists.
@@ -396,41 +434,7 @@ impl Arbiter {
             // To try the places one by one would take a slow node long.
             self.enlist_and_watch();
         }
-        self.confirm_order(now, key).then_some(place)
-    }
-
-    /// The same for a sharer. The sharers of one node ask one after the other, because they all write one entry.
-    fn share_to_offer(&mut self, now: Moment, key: Key) -> Option<ShareMode> {
-        let waiter = self.waiters[&key];
-        let is_joinable = self.places[0].is_joinable();
-        let is_reserved = self.places[0].is_reserved_here && self.places[0].available_since().is_some();
-        if (is_joinable || is_reserved) && waiter.access == Access::SharedAtOnce {
-            return Some(ShareMode::JoinOrBegin);
-        }
-        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);
-        // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for ever.
-        let is_first = !self.reads.has_last_failed
-            && !self.roster.has_exclusive_ahead(key.priority(), self.listed_before(key));
-        let may_join = is_first && self.freshness(now, key).counts();
-        if is_joinable && is_first {
-            return (self.confirm_order(now, key) && may_join).then_some(ShareMode::JoinOrBegin);
-        }
-        if self.missed_place(now, ahead, waiter.patience).is_some() {
-            // The place may only seem free.
-            let mode = if may_join { ShareMode::JoinOrBegin } else { ShareMode::BeginOnly };
-            return self.confirm_order(now, key).then_some(mode);
-        }
-        self.wait(now, key, ahead);
-        if is_joinable && self.reads.in_flight_since().is_none() {
-            // No watch reports that the exclusive waiter has left, so the roster is read with pauses that double.
-            let last = self.reads.last_at().unwrap_or(waiter.since);
-            let pause =
-                last.since(waiter.since).min(waiter.ttl / 3).max(self.config.stride).max(FIRST_RECHECK);
-            if self.is_due_or_wake(now, last.after(pause)) {
-                self.read_roster(now);
-            }
-        }
-        None
+        self.may_ask(now, key).then_some(place)
     }
 
     /// The free places without an offer, in the order in which all nodes share them out.
@@ -467,6 +471,31 @@ impl Arbiter {
             Some(last) if last >= first => last.after(last.since(free_since).max(stride / 2)),
             _ => first,
         }
+    }
+
+    /// Whether a waiter whose turn it is may send its request now.
+    fn may_ask(&mut self, now: Moment, key: Key) -> bool {
+        if !self.confirm_order(now, key) {
+            return false;
+        }
+        let Waiter { access, patience, .. } = self.waiters[&key];
+        let Some(since) = self.hints.heed_lulls(now) else { return true };
+        // A store without a clock removes an abandoned lull only when a process has seen it expire.
+        let longest = (LULL_TTL + SHORTEST_WINDOW).min(patience);
+        if access == Access::SharedAtOnce || self.is_due_or_wake(now, since.after(longest)) {
+            return true;
+        }
+        self.actions.push(Action::WakeAt(now.after(STALE_AFTER)));
+        self.delay(now, key);
+        false
+    }
+
+    /// A short delay is not worth an entry in the roster.
+    fn delay(&mut self, now: Moment, key: Key) -> Turn {
+        if self.is_due_or_wake(now, self.waiters[&key].since.after(self.config.window())) {
+            self.actions.push(Action::Enlist);
+        }
+        Turn::Delayed
     }
 
     /// Reads the roster if necessary. Returns whether the waiter may ask without waiting for that.
@@ -506,7 +535,7 @@ impl Arbiter {
 
     fn enlist_and_watch(&mut self) {
         self.actions.push(Action::Enlist);
-        if !self.places.iter().all(Place::is_local) {
+        if self.impatient.len() < self.waiters.len() && !self.places.iter().all(Place::is_local) {
             self.actions.push(Action::Watch);
         }
     }
@@ -516,6 +545,7 @@ impl Arbiter {
         waiter.has_offer = true;
         self.places[place].offer_to(waiter.id);
         self.roster.on_offer();
+        self.hints.forget_heeded();
     }
 
     /// The first waiter without an offer.
@@ -528,9 +558,13 @@ impl Arbiter {
         self.next_waiter().filter(|key| self.roster.is_first(key.priority(), self.listed_before(*key)))
     }
 
-    /// How many of this queue's waiters before this one are in the roster.
+    /// How many of this queue's waiters before this one have another entry in the roster.
     fn listed_before(&self, key: Key) -> usize {
-        self.waiters.range(..key).filter(|(_, waiter)| self.roster.lists(waiter.id)).count()
+        let own = self.waiters[&key].id;
+        self.waiters
+            .range(..key)
+            .filter(|(_, waiter)| waiter.id != own && self.roster.lists(waiter.id))
+            .count()
     }
 
     fn freshness(&self, now: Moment, key: Key) -> Freshness {

@@ -1,7 +1,7 @@
 //! What the callers of a queue wait for.
 
-use leasehold_core::LeaseName;
-use std::sync::Arc;
+use leasehold_core::{LeaseName, Timing};
+use std::{sync::Arc, time::Duration};
 
 /// Leases of which a caller wants any one. A plain lease is a choice with one place.
 #[derive(Debug, Clone)]
@@ -38,5 +38,30 @@ pub(crate) enum Access {
 impl Access {
     pub(crate) const fn is_shared(self) -> bool {
         !matches!(self, Self::Exclusive)
+    }
+}
+
+/// What a caller wants.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Demand {
+    pub(crate) access: Access,
+    pub(crate) priority: i32,
+    pub(crate) timing: Timing,
+    /// Its time limit. Only a sharer queues without any time.
+    pub(crate) wait: Duration,
+    /// The time that the store has for an answer, however short the wait is.
+    pub(crate) time_for_answer: Duration,
+}
+
+impl Demand {
+    /// Such a caller gets no entry in the roster.
+    pub(super) const fn is_try(&self) -> bool {
+        self.wait.is_zero()
+    }
+
+    /// The longest time for which it leaves a free place to others. A stream of hasty sharers would keep a writer out.
+    pub(super) fn patience(&self) -> Duration {
+        let least = if self.access.is_shared() { self.time_for_answer } else { Duration::ZERO };
+        least.max(self.wait / 3)
     }
 }

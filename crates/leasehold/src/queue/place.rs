@@ -63,8 +63,8 @@ pub(super) struct Place {
     pub(super) is_reserved_here: bool,
     /// The latest term that is known to be shared.
     shared_term: Option<Fence>,
-    /// A term that has refused a sharer of this queue, although it was free to join.
-    closed_term: Option<Fence>,
+    /// A term that has refused a sharer of this queue, although it was free to join, and when that was.
+    closed_term: Option<(Fence, Moment)>,
     /// The exclusive term of this queue that has not ended yet.
     own_term: Option<Fence>,
     /// Grows while the store says that the same term expires at once, which would otherwise be a hot loop.
@@ -104,11 +104,19 @@ impl Place {
         }
     }
 
-    /// Whether it has a shared term that a sharer could join now.
-    pub(super) fn is_joinable(&self) -> bool {
-        let is_shared = self.shared_term.is_some()
-            && self.version == Version { term: self.shared_term, stage: Stage::Held };
-        is_shared && self.shared_term != self.closed_term && self.offer.is_none()
+    /// Whether it has a shared term.
+    pub(super) fn is_shared(&self) -> bool {
+        self.shared_term.is_some() && self.version == Version { term: self.shared_term, stage: Stage::Held }
+    }
+
+    /// When its shared term has last refused a sharer of this queue.
+    pub(super) fn join_refused_at(&self) -> Option<Moment> {
+        let (term, at) = self.closed_term?;
+        (self.is_shared() && self.shared_term == Some(term)).then_some(at)
+    }
+
+    pub(super) const fn is_offered(&self) -> bool {
+        self.offer.is_some()
     }
 
     /// For how long it has been free.
@@ -161,11 +169,11 @@ impl Place {
         }
     }
 
-    pub(super) const fn on_join_refused(&mut self, fence: Fence) {
-        self.closed_term = Some(fence);
+    pub(super) const fn on_join_refused(&mut self, now: Moment, fence: Fence) {
+        self.closed_term = Some((fence, now));
     }
 
-    /// A sharer of this queue has left. Only the store knows whether it was the last.
+    /// This queue has given up a seat. Only the store knows whether it was the last.
     pub(super) fn on_sharer_left(&mut self, now: Moment, fence: Fence) {
         if self.term() == Some(fence) && !matches!(self.state, State::Free { .. }) {
             self.state = State::Taken { until: now };

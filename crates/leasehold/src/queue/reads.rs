@@ -1,11 +1,11 @@
-//! When a queue has read its roster. It has at most one read in flight.
+//! When a queue has read its roster, or checked its lease. It has at most one read of each in flight.
 
 use leasehold_core::Moment;
 use std::time::Duration;
 
 /// How long a read is relied on. So a caller in a loop pays for one read in this time, and can only overtake waiters that have come
 /// since.
-const STALE_AFTER: Duration = Duration::from_millis(50);
+pub(super) const STALE_AFTER: Duration = Duration::from_millis(50);
 const AGING_AFTER: Duration = Duration::from_millis(25);
 
 /// How far a waiter can rely on the last read.
@@ -21,6 +21,15 @@ pub(super) enum Freshness {
 }
 
 impl Freshness {
+    /// That of an answer which came at `answered`.
+    pub(super) fn of(now: Moment, answered: Option<Moment>) -> Self {
+        match answered.map(|at| now.since(at)) {
+            Some(age) if age < AGING_AFTER => Self::Fresh,
+            Some(age) if age < STALE_AFTER => Self::Aging,
+            _ => Self::Stale,
+        }
+    }
+
     pub(super) const fn counts(self) -> bool {
         matches!(self, Self::Fresh | Self::Aging)
     }
@@ -74,13 +83,16 @@ impl Reads {
         self.last.map(|read| read.at)
     }
 
+    /// How many waiters had come when the last read began.
+    pub(super) fn last_arrivals(&self) -> u64 {
+        self.last.map_or(0, |read| read.arrivals)
+    }
+
     /// `arrival` is the number of the waiter. It matters only if other nodes want the lease too.
     pub(super) fn freshness(&self, now: Moment, arrival: u64, is_contended: bool) -> Freshness {
         match self.last {
             Some(read) if is_contended && read.arrivals < arrival => Freshness::BeforeArrival,
-            Some(read) if now.since(read.at) < AGING_AFTER => Freshness::Fresh,
-            Some(read) if now.since(read.at) < STALE_AFTER => Freshness::Aging,
-            _ => Freshness::Stale,
+            _ => Freshness::of(now, self.last_at()),
         }
     }
 }

@@ -221,6 +221,12 @@ impl Roster {
         self.others_before(priority, own_before).any(|entry| !entry.candidacy.id.is_shared())
     }
 
+    /// The first exclusive waiter of any node with at least this priority.
+    pub(super) fn first_exclusive(&self, priority: i32) -> Option<&ReplicaId> {
+        let first = self.entries.iter().map(|entry| &entry.candidacy).find(|entry| !entry.id.is_shared())?;
+        (first.priority >= priority).then_some(&first.replica)
+    }
+
     /// Whether the attempt belongs to another node, which has no waiter before the first of this queue.
     pub(super) fn is_overtaken_by(&self, attempt: AttemptId) -> bool {
         let winner = QueueId::of(attempt);
@@ -241,8 +247,13 @@ impl Roster {
             // A winner from behind this queue's own waiter did not keep the order, so it says nothing about the others.
             _ => 0,
         };
-        if !self.remove_first(|entry| WaiterId::of(entry.candidacy.id) == waiter) {
+        let Some(at) = self.entries.iter().position(|entry| WaiterId::of(entry.candidacy.id) == waiter)
+        else {
             return;
+        };
+        // Further sharers of this queue may wait under the same entry.
+        if winner != self.me || !grant.is_shared {
+            self.entries.remove(at);
         }
         // A waiter that this queue has learned of during its own request was given no window.
         let last_read = if winner == self.me { self.read_of_last_offer } else { self.reads };

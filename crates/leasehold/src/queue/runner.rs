@@ -3,14 +3,16 @@
 //! A queue is no actor, so that an offer takes no detour. Whoever reports an event locks it, and only sends messages under that lock.
 
 use super::{
-    arbiter::{Action, Arbiter, Config, Demand, Key, Novelty},
-    choice::LeaseChoice,
-    id::{EXTENSION_PRIORITY, QueueId},
+    arbiter::{Action, Arbiter, Config, Novelty},
+    choice::{Demand, LeaseChoice},
+    id::{EXTENSION_PRIORITY, QueueId, is_exclusive_waiter},
+    key::Key,
     place::Source,
+    seats::Join,
 };
 use crate::{
     client::{
-        messenger::{AfterAnnounce, MessengerMsg},
+        messenger::{AfterAnnounce, EntryLife, MessengerMsg},
         store_client::{AcquireMode, READ_WITHIN, StoreClientMsg},
         watcher::Following,
     },
@@ -20,9 +22,9 @@ use crate::{
         reply::{Callback, Reply},
     },
 };
-use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, sync::lock};
+use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, campaign::Obstacle, sync::lock};
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -37,7 +39,17 @@ const MIN_KEPT: usize = 1_024;
 #[derive(Debug)]
 pub(crate) struct Caller {
     pub(crate) demand: Demand,
-    pub(crate) on_offer: Callback<Offer>,
+    pub(crate) on_news: Callback<QueueNews>,
+}
+
+/// What a queue tells a caller.
+#[derive(Debug)]
+pub(crate) enum QueueNews {
+    Offer(Offer),
+    /// The sharer holds the lease by this join of another hold.
+    Attached(Arc<Join>),
+    /// The sharer's wait is over, and this is in its way.
+    Dismissed(Option<Box<Obstacle>>),
 }
 
 /// A caller may ask for the place with this index.
@@ -95,6 +107,7 @@ impl Queues {
             wanted: wanted.clone(),
             arbiter: Arbiter::new(ctx.now(), config, novelty),
             was_last_new: may_be_new.then(|| self.was_last_new.clone()),
+            has_had_sharers: false,
             waiting: Waiting::default(),
         }
     }
@@ -106,18 +119,23 @@ pub(super) struct Queue {
     pub(super) arbiter: Arbiter,
     /// That of [`Queues`], until the first answer about a lease that may be new.
     was_last_new: Option<Arc<AtomicBool>>,
+    has_had_sharers: bool,
     waiting: Waiting,
 }
 
 /// What a queue has only while somebody waits.
 #[derive(Debug, Default)]
 struct Waiting {
-    callers: HashMap<Key, Caller>,
-    /// The callers that have no roster entry yet, with the ids for these entries.
-    unlisted: BTreeMap<Key, AttemptId>,
+    /// Each with the id of its roster entry.
+    callers: HashMap<Key, (Caller, AttemptId)>,
+    /// The callers that may still need a roster entry.
+    unlisted: BTreeSet<Key>,
+    listed: HashSet<AttemptId>,
     /// The ttl of the caller that was listed last, which an extension gets too.
     last_ttl: Duration,
     extension: Option<AttemptId>,
+    /// The exclusive entry of an outranked sharer.
+    stand_in: Option<AttemptId>,
     /// One for each place, or none.
     watches: Vec<Following>,
     alarm: Option<Alarm>,
@@ -132,27 +150,38 @@ impl Queue {
             id = id.into_shared();
             // Its grant does not tell whether the lease is new.
             self.was_last_new = None;
+            self.has_had_sharers = true;
         }
+        let id = self.arbiter.shared_entries.assign(now, id, &caller.demand);
         let key = self.arbiter.join(now, id, caller.demand);
-        self.waiting.callers.insert(key, caller);
-        self.waiting.unlisted.insert(key, id);
+        if !caller.demand.is_try() {
+            self.waiting.unlisted.insert(key);
+        }
+        self.waiting.callers.insert(key, (caller, id));
         (key, id)
     }
 
     /// Cleans up after a caller that has left the arbiter.
-    pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key, id: AttemptId) {
-        self.waiting.callers.remove(&key);
-        if self.waiting.unlisted.remove(&key).is_none() {
-            let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
+    pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key) {
+        let Some((_, id)) = self.waiting.callers.remove(&key) else { return };
+        self.waiting.unlisted.remove(&key);
+        if !self.arbiter.shared_entries.is_used(id) {
+            withdraw(ctx, self.waiting.listed.take(&id));
         }
         if self.waiting.callers.is_empty() {
-            self.withdraw_extension(ctx);
+            withdraw(ctx, self.waiting.extension);
+            withdraw(ctx, self.waiting.stand_in);
             self.waiting = Waiting::default();
         }
     }
 
     pub(super) fn offer(&self, key: Key, place: usize, mode: AcquireMode) {
-        self.waiting.callers[&key].on_offer.call(Offer { place, mode });
+        self.tell(key, QueueNews::Offer(Offer { place, mode }));
+    }
+
+    fn tell(&self, key: Key, news: QueueNews) {
+        let (caller, _) = &self.waiting.callers[&key];
+        caller.on_news.call(news);
     }
 
     pub(super) fn record_first_answer(&mut self, is_new: bool) {
@@ -160,11 +189,11 @@ impl Queue {
             was_last_new.store(is_new, Ordering::Relaxed);
         }
     }
+}
 
-    fn withdraw_extension(&mut self, ctx: &Context) {
-        if let Some(id) = self.waiting.extension.take() {
-            let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
-        }
+fn withdraw(ctx: &Context, entry: Option<AttemptId>) {
+    if let Some(id) = entry {
+        let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
     }
 }
 
@@ -181,46 +210,74 @@ impl Runner {
         let queue = &mut *lock(&self.queue);
         let now = self.ctx.now();
         let result = event(queue, now);
+        if queue.has_had_sharers {
+            queue.arbiter.floor = self.ctx.floors.get(&queue.wanted.name);
+        }
         for action in queue.arbiter.advance(now) {
             match action {
                 Action::Offer(key, place) => queue.offer(key, place, AcquireMode::Plain),
                 Action::OfferIfNew(key) => queue.offer(key, 0, AcquireMode::IfNew),
                 Action::OfferShared(key, mode) => queue.offer(key, 0, AcquireMode::Shared(mode)),
+                Action::Attached(key) => {
+                    let join = queue.arbiter.seats.join_of(key).expect("the sharer was just attached");
+                    queue.tell(key, QueueNews::Attached(join));
+                    queue.remove_caller(&self.ctx, key);
+                }
+                Action::Dismissed(key) => {
+                    queue.tell(key, QueueNews::Dismissed(queue.arbiter.obstacle.clone().map(Box::new)));
+                    queue.remove_caller(&self.ctx, key);
+                }
                 Action::Enlist => self.enlist(queue),
                 Action::Extend(window) => self.extend(queue, window),
                 Action::Watch => self.watch(queue),
                 Action::ReadRoster => self.read_roster(queue),
                 Action::ReadRecord(place) => self.read_record(queue, place),
+                Action::CheckLease => self.check_lease(queue),
                 Action::WakeAt(at) => self.wake_by(queue, at),
             }
         }
+        self.update_stand_in(queue);
         result
     }
 
     fn enlist(&self, queue: &mut Queue) {
-        for (key, id) in std::mem::take(&mut queue.waiting.unlisted) {
-            queue.waiting.last_ttl = queue.waiting.callers[&key].demand.ttl;
-            let done = self.handler(move |arbiter, _, ()| arbiter.on_enlisted(key));
-            self.add_entry(queue, id, key.priority(), Callback::new(done));
+        for key in std::mem::take(&mut queue.waiting.unlisted) {
+            let (Caller { demand, .. }, id) = queue.waiting.callers[&key];
+            if queue.waiting.listed.insert(id) {
+                queue.waiting.last_ttl = demand.timing.ttl();
+                let done = self.handler(move |arbiter, now, ()| arbiter.on_enlisted(now, key));
+                self.add_entry(queue, id, key.priority(), Callback::new(done));
+            }
+        }
+    }
+
+    fn update_stand_in(&self, queue: &mut Queue) {
+        let Some(key) = queue.arbiter.outranked_sharer() else {
+            return withdraw(&self.ctx, queue.waiting.stand_in.take());
+        };
+        if queue.waiting.stand_in.is_none() {
+            let config = &queue.arbiter.config;
+            let id = config.id.waiter(AttemptId::random(), config.window());
+            queue.waiting.stand_in = Some(id);
+            self.add_entry(queue, id, key.priority(), Callback::new(drop));
         }
     }
 
     fn extend(&self, queue: &mut Queue, window: Duration) {
-        queue.withdraw_extension(&self.ctx);
+        withdraw(&self.ctx, queue.waiting.extension);
         let id = queue.arbiter.config.id.extension(AttemptId::random(), window);
         queue.waiting.extension = Some(id);
         self.add_entry(queue, id, EXTENSION_PRIORITY, Callback::new(drop));
     }
 
     fn add_entry(&self, queue: &Queue, id: AttemptId, priority: i32, done: Callback<()>) {
+        let candidacy =
+            Candidacy { name: queue.wanted.roster.clone(), replica: self.ctx.replica.clone(), id, priority };
+        let keeps_sharers_out = is_exclusive_waiter(&candidacy) && !queue.wanted.is_semaphore();
         let _ = self.ctx.messenger.cast(MessengerMsg::Enlist {
-            candidacy: Candidacy {
-                name: queue.wanted.roster.clone(),
-                replica: self.ctx.replica.clone(),
-                id,
-                priority,
-            },
+            candidacy,
             ttl: queue.waiting.last_ttl,
+            life: if keeps_sharers_out { EntryLife::Short } else { EntryLife::FourTtls },
             announced: AfterAnnounce::Tell(done),
         });
     }
@@ -252,6 +309,12 @@ impl Runner {
             Err(error) => arbiter.on_unreadable_record(now, place, error),
         }));
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within: READ_WITHIN, done });
+    }
+
+    fn check_lease(&self, queue: &Queue) {
+        let done = Reply::new(self.handler(Arbiter::on_checked));
+        let _ =
+            self.ctx.store_client.cast(StoreClientMsg::InspectAnew { name: queue.wanted.name.clone(), done });
     }
 
     fn wake_by(&self, queue: &mut Queue, at: Moment) {

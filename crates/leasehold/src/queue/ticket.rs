@@ -1,15 +1,18 @@
 //! What a caller tells its queue.
 
 use super::{
-    arbiter::Key,
+    arbiter::Blocker,
     choice::LeaseChoice,
-    runner::{Caller, Queues, Runner},
+    key::Key,
+    runner::{Caller, Queue, Queues, Runner},
+    seats::Join,
 };
 use crate::{
     client::store_client::{AcquireMode, PendingRelease, ReleaseRequest},
     context::Context,
+    support::reply::Reply,
 };
-use leasehold_core::{AttemptId, Fence, Held, campaign::Obstacle};
+use leasehold_core::{AttemptId, Fence, Held, Moment, ReleaseOptions, campaign::Obstacle};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -28,7 +31,7 @@ pub(crate) struct Ticket {
 enum State {
     Waiting,
     Holding { place: usize, fence: Fence },
-    Sharing { fence: Fence },
+    Sharing,
 }
 
 impl Ticket {
@@ -48,22 +51,44 @@ impl Ticket {
     }
 
     pub(crate) fn on_granted(&mut self, place: usize, fence: Fence, remaining: Duration) {
-        self.state =
-            if self.id.is_shared() { State::Sharing { fence } } else { State::Holding { place, fence } };
+        self.state = State::Holding { place, fence };
         self.runner.step(|queue, now| {
             queue.record_first_answer(true);
             queue.arbiter.on_granted(now, self.key, place, fence, remaining);
-            queue.remove_caller(&self.runner.ctx, self.key, self.id);
+            queue.remove_caller(&self.runner.ctx, self.key);
         });
     }
 
-    /// Sends the release of the place. If the next waiter is on this node, the release goes with its request.
-    pub(crate) fn release(&mut self, request: ReleaseRequest) {
+    /// The same for a sharer. Only now may others use its attempt, because nothing undoes that any more.
+    pub(crate) fn on_joined(&mut self, join: Join) {
+        self.state = State::Sharing;
+        self.runner.step(|queue, now| {
+            queue.arbiter.on_joined(now, self.key, join);
+            queue.remove_caller(&self.runner.ctx, self.key);
+        });
+    }
+
+    /// The sharer has taken the seat that the queue gave it, and its work may begin.
+    pub(crate) const fn on_attached(&mut self) {
+        self.state = State::Sharing;
+    }
+
+    /// The sharer's wait is over. It is still served if no term is in its way.
+    pub(crate) fn on_impatient(&self) {
+        self.runner.step(|queue, _| queue.arbiter.on_impatient(self.key));
+    }
+
+    /// Sends the release of the place. If the next waiter is on this node, the release goes with its request, unless the term
+    /// `is_lost`. A seat is released by the last of its holds.
+    pub(crate) fn release(&mut self, request: ReleaseRequest, is_lost: bool) {
+        if matches!(self.state, State::Sharing) {
+            return self.runner.step(|queue, now| self.detach(queue, now, request));
+        }
         let ctx = &self.runner.ctx;
         // If no waiter gets it, its drop sends it.
         let release = PendingRelease::new(ctx.store_client.clone(), ctx.store.clone(), request);
         let State::Holding { place, fence } = self.state else { return };
-        if ctx.stop_holds.borrow().is_some() {
+        if is_lost || ctx.stop_holds.borrow().is_some() {
             return;
         }
         self.runner.step(|queue, now| {
@@ -72,6 +97,26 @@ impl Ticket {
             self.successor = Some(successor);
             queue.offer(next, place, AcquireMode::After(Box::new(release), reported));
         });
+    }
+
+    fn detach(&self, queue: &mut Queue, now: Moment, request: ReleaseRequest) {
+        if let Some(last) = queue.arbiter.seats.detach(now, self.key, request) {
+            last.send(&self.runner.ctx.store_client, &self.runner.ctx.store);
+        }
+    }
+
+    /// Gives back a seat that the caller has never heard of, and so has not worked under.
+    fn decline_seat(&self, queue: &mut Queue, now: Moment) {
+        let Some(join) = queue.arbiter.seats.join_of(self.key) else { return };
+        let request = ReleaseRequest {
+            claim: join.granted.claim.clone(),
+            options: ReleaseOptions { unused: true, ..ReleaseOptions::default() },
+            within: join.timing.ttl(),
+            lives: join.timing.ttl(),
+            done: Reply::new(drop),
+        };
+        self.detach(queue, now, request);
+        queue.arbiter.on_sharer_left(now, self.key);
     }
 
     /// The places that are not known to be taken, and that no other caller asks for.
@@ -87,6 +132,11 @@ impl Ticket {
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         self.runner.step(|queue, _| queue.arbiter.obstacle.clone())
     }
+
+    /// What keeps this caller out of a shared term, if it is a sharer.
+    pub(crate) fn blocker(&self) -> Option<Blocker> {
+        if self.id.is_shared() { self.runner.step(|queue, _| queue.arbiter.blocker(self.key)) } else { None }
+    }
 }
 
 impl Drop for Ticket {
@@ -94,9 +144,11 @@ impl Drop for Ticket {
         self.runner.step(|queue, now| match self.state {
             State::Waiting => {
                 queue.arbiter.leave(now, self.key);
-                queue.remove_caller(&self.runner.ctx, self.key, self.id);
+                queue.remove_caller(&self.runner.ctx, self.key);
+                self.decline_seat(queue, now);
             }
-            State::Sharing { fence } => queue.arbiter.on_sharer_left(now, fence),
+            // This does not detach, because the work may still run.
+            State::Sharing => queue.arbiter.on_sharer_left(now, self.key),
             State::Holding { place, fence } => queue.arbiter.on_term_ended(now, place, fence),
         });
     }

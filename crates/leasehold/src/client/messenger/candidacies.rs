@@ -1,9 +1,9 @@
 //! This replica's candidacies, and their entries in the rosters.
 //!
-//! An entry lives for four ttls, and is refreshed every one to two ttls. All entries of a process are refreshed together, so waiting
+//! An entry is refreshed after a quarter to a half of its life. All entries of a process are refreshed together, so waiting
 //! for a thousand leases costs as many requests as waiting for one.
 
-use super::{MessengerMsg, Rank};
+use super::{MessengerMsg, Rank, withdrawal::Withdrawal};
 use crate::{
     client::{handle::StoreHandle, pauses::Pauses},
     support::{alarm::Alarm, reply::Callback},
@@ -20,6 +20,10 @@ use tokio::{runtime::Handle, task::AbortHandle, time::Instant};
 const SHORTEST_REFRESH: Duration = Duration::from_secs(5);
 /// The longest refresh interval, for very long leases, so that the order of waiters stays accurate.
 const LONGEST_REFRESH: Duration = Duration::from_secs(600);
+/// A short-lived entry is refreshed at most once in the time of so many announcements. A slow store would not keep up otherwise.
+const ANNOUNCEMENTS_IN_AN_INTERVAL: u32 = 10;
+/// The first pause after a failed announcement. The shortest entry must outlive it.
+const FIRST_RETRY: Duration = Duration::from_secs(2);
 /// The longest pause after a failed announcement.
 const LONGEST_RETRY: Duration = Duration::from_secs(30);
 
@@ -37,6 +41,17 @@ pub(super) struct Candidacies {
     failed: BTreeSet<AttemptId>,
     retry: Alarm,
     pauses: Pauses,
+    min_ttl: Duration,
+    /// How long the last announcement took.
+    latency: Duration,
+}
+
+/// How long an entry outlives its process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EntryLife {
+    FourTtls,
+    /// 10 s, or up to four ttls if the store needs that.
+    Short,
 }
 
 /// What follows each announcement of a candidacy.
@@ -52,10 +67,20 @@ pub(crate) enum AfterAnnounce {
 
 struct Entry {
     candidacy: Candidacy,
+    life: EntryLife,
+    /// The refresh interval for a life of four ttls.
+    longest_interval: Duration,
+    /// The refresh interval since the last announcement.
     every: Duration,
     announced: AfterAnnounce,
     state: State,
     is_first: bool,
+}
+
+impl Entry {
+    fn into_withdrawal(self) -> Withdrawal {
+        Withdrawal { candidacy: self.candidacy, ttl: self.every * 2 }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -68,8 +93,9 @@ enum State {
 struct Batch {
     ids: Vec<AttemptId>,
     /// Those of them that must be withdrawn afterwards.
-    left: Vec<Candidacy>,
+    left: Vec<Withdrawal>,
     task: AbortHandle,
+    begun: Instant,
 }
 
 impl Candidacies {
@@ -85,14 +111,33 @@ impl Candidacies {
             alarm: Alarm::calling(move || drop(me.cast(MessengerMsg::Refresh))),
             failed: BTreeSet::new(),
             retry: Alarm::calling(move || drop(retrying.cast(MessengerMsg::Retry))),
-            pauses: store.pauses(SHORTEST_REFRESH, LONGEST_RETRY),
+            pauses: store.pauses(FIRST_RETRY, LONGEST_RETRY),
+            min_ttl: store.capabilities().min_ttl,
+            latency: Duration::ZERO,
         }
     }
 
     /// Adds a candidacy. `ttl` is the lease's.
-    pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, announced: AfterAnnounce) {
+    pub(super) fn enter(
+        &mut self,
+        candidacy: Candidacy,
+        ttl: Duration,
+        life: EntryLife,
+        announced: AfterAnnounce,
+    ) {
         let (id, every) = (candidacy.id, (ttl * 2).clamp(SHORTEST_REFRESH, LONGEST_REFRESH));
-        self.entries.insert(id, Entry { candidacy, every, announced, state: State::Fresh, is_first: false });
+        self.entries.insert(
+            id,
+            Entry {
+                candidacy,
+                life,
+                longest_interval: every,
+                every,
+                announced,
+                state: State::Fresh,
+                is_first: false,
+            },
+        );
         self.announce(id);
     }
 
@@ -105,25 +150,25 @@ impl Candidacies {
     }
 
     /// Removes a candidacy and returns it, if the caller must withdraw it from the store now.
-    pub(super) fn leave(&mut self, id: AttemptId) -> Option<Candidacy> {
-        let Entry { candidacy, state, .. } = self.entries.remove(&id)?;
-        match state {
+    pub(super) fn leave(&mut self, id: AttemptId) -> Option<Withdrawal> {
+        let entry = self.entries.remove(&id)?;
+        match entry.state {
             State::Fresh => self.fresh.retain(|fresh| *fresh != id),
             State::Due(at) => _ = self.due.remove(&(at, id)),
             State::Announcing(batch) => {
                 // The announcement must not arrive after the withdrawal.
                 if let Some(batch) = self.batches.get_mut(&batch) {
-                    batch.left.push(candidacy);
+                    batch.left.push(entry.into_withdrawal());
                     return None;
                 }
             }
         }
-        Some(candidacy)
+        Some(entry.into_withdrawal())
     }
 
     /// Removes all candidacies, and returns them. Announcements are cut off, because a shutdown has little time.
-    pub(super) fn close(&mut self) -> Vec<Candidacy> {
-        let mut all: Vec<_> = self.entries.drain().map(|(_, entry)| entry.candidacy).collect();
+    pub(super) fn close(&mut self) -> Vec<Withdrawal> {
+        let mut all: Vec<_> = self.entries.drain().map(|(_, entry)| entry.into_withdrawal()).collect();
         for (_, Batch { task, left, .. }) in self.batches.drain() {
             task.abort();
             all.extend(left);
@@ -145,16 +190,24 @@ impl Candidacies {
     pub(super) fn take_fresh(&mut self) -> (u64, Vec<(Candidacy, Duration)>) {
         self.last_batch += 1;
         let batch = self.last_batch;
+        let short_interval =
+            SHORTEST_REFRESH.max(self.min_ttl / 2).max(self.latency * ANNOUNCEMENTS_IN_AN_INTERVAL);
         let fresh = self.fresh.iter().filter_map(|id| {
             let entry = self.entries.get_mut(id)?;
             entry.state = State::Announcing(batch);
+            if entry.life == EntryLife::Short {
+                entry.every = short_interval.min(entry.longest_interval);
+            }
             Some((entry.candidacy.clone(), entry.every * 2))
         });
         (batch, fresh.collect())
     }
 
     pub(super) fn start_batch(&mut self, batch: u64, task: AbortHandle) {
-        self.batches.insert(batch, Batch { ids: std::mem::take(&mut self.fresh), left: Vec::new(), task });
+        self.batches.insert(
+            batch,
+            Batch { ids: std::mem::take(&mut self.fresh), left: Vec::new(), task, begun: Instant::now() },
+        );
     }
 
     /// The positions were read.
@@ -170,8 +223,9 @@ impl Candidacies {
     }
 
     /// An announcement has finished, successfully or not. Returns the candidacies to withdraw.
-    pub(super) fn on_announced(&mut self, batch: u64, should_retry: bool) -> Vec<Candidacy> {
-        let Some(Batch { ids, left, .. }) = self.batches.remove(&batch) else { return Vec::new() };
+    pub(super) fn on_announced(&mut self, batch: u64, should_retry: bool) -> Vec<Withdrawal> {
+        let Some(Batch { ids, left, begun, .. }) = self.batches.remove(&batch) else { return Vec::new() };
+        self.latency = begun.elapsed();
         if should_retry {
             if self.failed.is_empty() {
                 self.retry.ring_after(&Handle::current(), self.pauses.pause());

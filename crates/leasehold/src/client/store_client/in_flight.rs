@@ -163,9 +163,9 @@ impl InFlight {
                 // Each tenure limits its own attempt. The request may take until the end of trust of the last claim.
                 let within = batch.iter().map(|due| due.within).max().unwrap_or_default();
                 let (sent, renewals): (Vec<_>, Vec<_>) =
-                    batch.into_iter().map(|due| ((due.attempt, due.sent), due.renewal)).unzip();
+                    batch.into_iter().map(|due| ((due.id, due.sent), due.renewal)).unzip();
                 let answers = sent.into_iter().zip(store.renew(&renewals, within).await);
-                let answered = answers.map(|((attempt, sent), answer)| (attempt, sent, answer));
+                let answered = answers.map(|((id, sent), answer)| (id, sent, answer));
                 urgent.send(Urgent::Renewed(answered.collect()));
             }
             .instrument(span),
@@ -201,6 +201,11 @@ impl InFlight {
             let answer = store.inspect(&name).await;
             let _ = me.cast(StoreClientMsg::Inspected { name, answer });
         });
+    }
+
+    pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<LeaseRecord, StoreError>>) {
+        let store = self.shared.retried_store.clone();
+        self.task(async move { done.send(store.inspect(&name).await) });
     }
 
     pub(super) fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {

@@ -7,6 +7,7 @@
 use super::{
     StoreClientArgs,
     renewal_meters::{RenewalMeters, RenewalSample},
+    tenure_id::TenureId,
     urgent::{Urgent, UrgentSender},
 };
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
     term::Term,
 };
 use leasehold_core::{
-    AttemptId, Clock, Moment, Renew, Renewal, Standing, Timing,
+    Clock, Moment, Renew, Renewal, Standing, Timing,
     tenure::{Action, Answer, Event, Tenure},
 };
 use std::{
@@ -32,6 +33,7 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// A claim to renew.
 pub(crate) struct Keep {
+    pub(crate) id: TenureId,
     pub(crate) tenure: Tenure,
     pub(crate) timing: Timing,
     pub(crate) term: Term,
@@ -75,7 +77,7 @@ pub(crate) enum News {
 }
 
 pub(super) struct DueRenewal {
-    pub(super) attempt: AttemptId,
+    pub(super) id: TenureId,
     pub(super) sent: Moment,
     /// The time until the end of trust, because a late success still counts from its sending.
     pub(super) within: Duration,
@@ -86,7 +88,7 @@ pub(super) struct Renewals {
     clock: Arc<dyn Clock>,
     meters: Option<RenewalMeters>,
     traces: Traces,
-    kept: HashMap<AttemptId, TrackedClaim>,
+    kept: HashMap<TenureId, TrackedClaim>,
     agenda: Agenda,
     /// How many claims were kept so far.
     grants: u64,
@@ -97,7 +99,7 @@ pub(super) struct Renewals {
 #[derive(Default)]
 struct Agenda {
     /// When each claim needs attention, the next one first.
-    wakes: BTreeMap<Wake, AttemptId>,
+    wakes: BTreeMap<Wake, TenureId>,
     /// The renewals to send now.
     due: Vec<DueRenewal>,
 }
@@ -132,29 +134,30 @@ impl Renewals {
 
     /// Renews a claim from now on. `begun` are the first actions of its tenure.
     pub(super) fn keep(&mut self, keep: Box<Keep>, begun: Vec<Action>) {
-        let (attempt, now) = (keep.term.claim.grant.claim().attempt, self.clock.now());
+        let id = keep.id;
+        let now = self.clock.now();
         self.grants += 1;
         let wake = Wake { at: now, grant: self.grants };
         let mut kept = TrackedClaim { keep, wake, is_in_jeopardy: false };
         if kept.perform(now, begun, &mut self.agenda).is_continue() {
-            self.kept.insert(attempt, kept);
+            self.kept.insert(id, kept);
         }
         self.set_timer(now);
     }
 
-    pub(super) fn forget(&mut self, attempt: AttemptId) {
-        if let Some(kept) = self.kept.remove(&attempt) {
+    pub(super) fn forget(&mut self, id: TenureId) {
+        if let Some(kept) = self.kept.remove(&id) {
             self.agenda.wakes.remove(&kept.wake);
         }
     }
 
     /// A claim is in doubt: the store is asked at once.
-    pub(super) fn recheck(&mut self, attempt: AttemptId) {
+    pub(super) fn recheck(&mut self, id: TenureId) {
         let now = self.clock.now();
-        if let Some(kept) = self.kept.get_mut(&attempt)
+        if let Some(kept) = self.kept.get_mut(&id)
             && kept.step(now, Event::Recheck, &mut self.agenda).is_break()
         {
-            self.forget(attempt);
+            self.forget(id);
         }
         self.set_timer(now);
     }
@@ -165,44 +168,44 @@ impl Renewals {
         let now = self.clock.now();
         let mut woken = Vec::new();
         if self.agenda.wakes.first_key_value().is_some_and(|(first, _)| first.at <= now) {
-            while let Some((&Wake { at, .. }, &attempt)) = self.agenda.wakes.first_key_value()
-                && (at <= now || self.may_go_with_others(attempt, now))
+            while let Some((&Wake { at, .. }, &id)) = self.agenda.wakes.first_key_value()
+                && (at <= now || self.may_go_with_others(id, now))
             {
                 self.agenda.wakes.pop_first();
-                woken.push((attempt, if at <= now { Event::Wake } else { Event::Batch }));
+                woken.push((id, if at <= now { Event::Wake } else { Event::Batch }));
             }
         }
-        for (attempt, event) in woken {
-            self.renew_or_end(attempt, now, event);
+        for (id, event) in woken {
+            self.renew_or_end(id, now, event);
         }
         self.set_timer(now);
     }
 
-    fn may_go_with_others(&self, attempt: AttemptId, now: Moment) -> bool {
-        let from = self.kept.get(&attempt).and_then(|kept| kept.keep.tenure.batched_from());
+    fn may_go_with_others(&self, id: TenureId, now: Moment) -> bool {
+        let from = self.kept.get(&id).and_then(|kept| kept.keep.tenure.batched_from());
         from.is_some_and(|from| from <= now)
     }
 
-    fn renew_or_end(&mut self, attempt: AttemptId, now: Moment, event: Event) {
-        let Some(kept) = self.kept.get_mut(&attempt) else { return };
+    fn renew_or_end(&mut self, id: TenureId, now: Moment, event: Event) {
+        let Some(kept) = self.kept.get_mut(&id) else { return };
         let keep = &mut kept.keep;
         // A renewer checks in once per ttl. If it hangs, it cannot end its worker, so the claim is no longer renewed, and
         // expires.
         let is_trusted = now < keep.tenure.trusted_until();
         if is_trusted && now.since(keep.term.claim.last_check_in()) > keep.timing.ttl() * 2 {
             telemetry::renewer_hangs(keep.term.claim.grant.claim());
-            return self.forget(attempt);
+            return self.forget(id);
         }
         keep.tenure.heartbeat(keep.last_seen.at(&keep.term, now));
         if kept.step(now, event, &mut self.agenda).is_break() {
-            self.forget(attempt);
+            self.forget(id);
         }
     }
 
-    pub(super) fn on_answers(&mut self, answers: Vec<(AttemptId, Moment, Renew)>) {
+    pub(super) fn on_answers(&mut self, answers: Vec<(TenureId, Moment, Renew)>) {
         let now = self.clock.now();
-        for (attempt, sent, answer) in answers {
-            let Some(kept) = self.kept.get_mut(&attempt) else { continue };
+        for (id, sent, answer) in answers {
+            let Some(kept) = self.kept.get_mut(&id) else { continue };
             kept.keep.measure(now, sent, &answer, self.meters.as_ref(), &self.traces);
             let answer = match answer {
                 Renew::Renewed { remaining } => Answer::Renewed { remaining },
@@ -211,7 +214,7 @@ impl Renewals {
                 Renew::Refused(error) | Renew::Unknown(error) => Answer::Failed(error),
             };
             if kept.step(now, Event::Answered { sent, answer }, &mut self.agenda).is_break() {
-                self.forget(attempt);
+                self.forget(id);
             }
         }
         self.set_timer(now);
@@ -244,14 +247,14 @@ impl TrackedClaim {
     fn perform(&mut self, now: Moment, todo: Vec<Action>, agenda: &mut Agenda) -> ControlFlow<()> {
         let Self { keep, wake, is_in_jeopardy } = self;
         let grant = &keep.term.claim.grant;
-        let attempt = grant.claim().attempt;
+        let id = keep.id;
         let mut for_renewer = Vec::new();
         for action in todo {
             match action {
                 // The tenure limits an attempt so that there is time for the next one. The request itself may continue until
                 // the end of trust.
                 Action::Renew { sent, .. } => agenda.due.push(DueRenewal {
-                    attempt,
+                    id,
                     sent,
                     within: keep.tenure.trusted_until().since(now),
                     renewal: Renewal { claim: grant.claim().clone(), ttl: keep.timing.ttl() },
@@ -260,7 +263,7 @@ impl TrackedClaim {
                 Action::WakeAt(at) => {
                     agenda.wakes.remove(wake);
                     wake.at = at;
-                    agenda.wakes.insert(*wake, attempt);
+                    agenda.wakes.insert(*wake, id);
                 }
                 Action::Announce(Standing::Held { until }) if !*is_in_jeopardy => {
                     keep.news.call(News::Renewed(until));

@@ -2,8 +2,8 @@
 //!
 //! A burst of callers puts thousands of messages into the mailbox. Behind them, a renewal or its answer would come too late.
 
-use super::StoreClientMsg;
-use leasehold_core::{AttemptId, Moment, Renew};
+use super::{StoreClientMsg, tenure_id::TenureId};
+use leasehold_core::{Moment, Renew};
 use ractor::ActorRef;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
@@ -12,7 +12,7 @@ pub(super) enum Urgent {
     /// Renewals may be due.
     RenewalsDue,
     /// The store's answers to renewals, with the times at which they were sent.
-    Renewed(Vec<(AttemptId, Moment, Renew)>),
+    Renewed(Vec<(TenureId, Moment, Renew)>),
 }
 
 #[derive(Clone)]

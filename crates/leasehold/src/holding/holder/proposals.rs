@@ -90,7 +90,11 @@ impl Proposals {
         let probes = if *to == To::Anyone { self.probes.clone() } else { None };
         let done = Reply::new(move |roster: Option<Vec<Candidacy>>| {
             let Some(roster) = roster else { return holder.call(HolderMsg::Candidates(None)) };
-            let mut line: Vec<_> = roster.into_iter().map(|candidacy| candidacy.replica).collect();
+            let mut line: Vec<_> = roster
+                .into_iter()
+                .filter(|entry| !entry.is_hint())
+                .map(|candidacy| candidacy.replica)
+                .collect();
             line.retain(|replica| *replica != ctx.replica);
             let Some(probes) = probes else { return holder.call(HolderMsg::Candidates(Some(line))) };
             spawn_on(&ctx.app, async move {

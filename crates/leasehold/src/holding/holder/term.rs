@@ -48,7 +48,7 @@ pub(crate) struct HeldTerm {
     pub(super) health: Option<Health>,
     /// Set during a handoff.
     pub(super) proposals: Option<Box<Proposals>>,
-    /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release.
+    /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release, or use the same seat.
     pub(crate) ticket: Option<Ticket>,
     /// Set while the renewer runs.
     renewer: Option<Callback<Order>>,
@@ -543,10 +543,10 @@ impl HeldTerm {
             done: self.me.reply(HolderMsg::Released),
         };
         // After a loss, the lease is probably not ours to pass on.
-        let is_held = self.cause.as_ref().is_none_or(LostCause::is_voluntary);
+        let is_lost = self.cause.as_ref().is_some_and(|cause| !cause.is_voluntary());
         match &mut self.ticket {
-            Some(ticket) if is_held => ticket.release(request),
-            _ => request.send(&self.ctx.store_client, &self.ctx.store),
+            Some(ticket) => ticket.release(request, is_lost),
+            None => request.send(&self.ctx.store_client, &self.ctx.store),
         }
         None
     }

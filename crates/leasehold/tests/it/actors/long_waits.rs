@@ -57,3 +57,16 @@ async fn a_long_wait_is_logged_once_with_its_holder_and_goes_on() {
         assert!(line.contains(level) && line.contains("lease=l holder=a fence=1 waited_s=30"), "{line}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_nested_wait_warns_only_against_the_order_of_names() {
+    for (outer, warnings) in [("account", 0), ("maintenance", 1)] {
+        let (lines, _captured) = Lines::capture();
+        let stage = Stage::new();
+        let _holder = super::sharing::start(stage.node("b").await.lease("account/ada"), 20 * SECOND).await;
+        let node = stage.node("a").await;
+        let nested = node.lease(outer).hold_scoped(|_| node.lease("account/ada").hold(async |_| ()));
+        assert!(nested.await.unwrap().output.is_ok());
+        assert_eq!(lines.with(&format!("lease=account/ada outer_lease={outer} holder=b")).len(), warnings);
+    }
+}

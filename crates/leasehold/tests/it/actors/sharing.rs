@@ -1,5 +1,8 @@
 //! Shared holds. Most of these tests are failures that other read-write locks have had.
 
+mod progress;
+mod seats;
+
 use super::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at};
 use futures_util::future::join_all;
 use leasehold::{ConfigError, Defeat, Fence, HoldError, Lease, Node, Stopped, Term, WorkEnd};

@@ -1,12 +1,13 @@
 //! Several arbiters, and a store that is a few milliseconds away from each. The checks use only what callers and the store see.
 
 use super::values::{
-    at, config, demand, entry, extension, fence, held, ms, released, shared, sharer, vacant,
+    at, config, demand, entry, extension, fence, held, lone_join, ms, released, shared, sharer, vacant,
 };
 use crate::queue::{
-    arbiter::{Action, Arbiter, Key, Novelty, held_in},
+    arbiter::{Action, Arbiter, Novelty, held_in},
     choice::Access,
     id::window_of_extension,
+    key::Key,
     place::Source,
 };
 use leasehold_core::{Candidacy, LeaseRecord, Moment, ReplicaId, store::ShareMode};
@@ -154,6 +155,9 @@ impl World {
                 Action::Offer(key, place) => self.acquire(node, key, place, false),
                 Action::OfferShared(key, mode) => self.acquire(node, key, 0, mode == ShareMode::JoinOrBegin),
                 Action::OfferIfNew(_) => unreachable!("the leases are known"),
+                Action::Attached(_) | Action::Dismissed(_) | Action::CheckLease => {
+                    unreachable!("each sharer waits for a seat of its own")
+                }
                 Action::Enlist => self.enlist(node),
                 Action::Extend(window) => self.replace_extension(node, Some(extension(node, window))),
                 Action::Watch => self.watch(node),
@@ -226,7 +230,7 @@ impl World {
                 self.send(node, move |world| {
                     world.roster.push(world.entry(caller));
                     world.roster.sort_by_key(|entry| Reverse(entry.priority));
-                    world.answer(node, move |arbiter, _| arbiter.on_enlisted(key));
+                    world.answer(node, move |arbiter, now| arbiter.on_enlisted(now, key));
                 });
             }
         }
@@ -309,13 +313,18 @@ impl World {
             }
         });
         self.on_node(node, self.nodes[node].latency, move |world| {
-            world.nodes[node].arbiter.on_granted(at(world.now), key, place, fence(term), ms(TTL));
+            let now = at(world.now);
+            if world.callers[caller].is_shared {
+                world.nodes[node].arbiter.on_joined(now, key, lone_join(now, term, ms(TTL)));
+            } else {
+                world.nodes[node].arbiter.on_granted(now, key, place, fence(term), ms(TTL));
+            }
             world.remove(node, key);
-            world.on_node(node, work, move |world| world.release(caller, place, term));
+            world.on_node(node, work, move |world| world.release(caller, key, place, term));
         });
     }
 
-    fn release(&mut self, caller: usize, place: usize, term: u64) {
+    fn release(&mut self, caller: usize, key: Key, place: usize, term: u64) {
         let Caller { node, is_shared, .. } = self.callers[caller];
         self.send(node, move |world| {
             world.leases[place].holders -= 1;
@@ -324,7 +333,7 @@ impl World {
             }
             world.answer(node, move |arbiter, now| {
                 if is_shared {
-                    arbiter.on_sharer_left(now, fence(term));
+                    arbiter.on_sharer_left(now, key);
                 } else {
                     arbiter.on_term_ended(now, place, fence(term));
                 }

@@ -1,10 +1,12 @@
 use super::values::{
-    at, config, demand, entry, extension, fence, held, id, ms, released, replica, shared, sharer, vacant,
+    at, config, demand, entry, extension, fence, held, id, lone_join, ms, released, replica, shared, sharer,
+    vacant,
 };
 use crate::queue::{
-    arbiter::{Action, Arbiter, Demand, Key, Novelty, held_in},
-    choice::Access,
+    arbiter::{Action, Arbiter, Novelty, held_in},
+    choice::{Access, Demand},
     id::QueueId,
+    key::Key,
     place::Source,
 };
 use leasehold_core::{
@@ -310,7 +312,7 @@ fn a_waiter_that_we_learn_of_during_our_request_keeps_its_window() {
     let first = script.join();
     let second = script.join();
     script.roster = vec![entry(1, 1), entry(ME, 1), entry(ME, 2)];
-    script.step(|arbiter, _| arbiter.on_enlisted(second));
+    script.step(|arbiter, now| arbiter.on_enlisted(now, second));
     script.grant(first, 0, 1);
     script.end_term(1);
     script.expect_at(100, Action::Offer(second, 0));
@@ -502,10 +504,10 @@ fn sharers_wait_for_no_other_sharer_but_for_an_exclusive_caller_before_them() {
     let last = script.share(Access::Shared);
     for key in keys {
         assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), 1);
-        script.grant(key, 0, 1);
+        script.step(|arbiter, now| arbiter.on_joined(now, key, lone_join(now, 1, TTL)));
     }
     script.roster.clear();
-    script.step(|arbiter, now| arbiter.on_sharer_left(now, fence(1)));
+    script.step(|arbiter, now| arbiter.on_sharer_left(now, keys[0]));
     script.run_until(100);
     assert_eq!(script.count(Action::ReadRecord(0)), 1);
     assert_eq!(script.count(Action::OfferShared(last, JoinOrBegin)), 0);
@@ -552,13 +554,22 @@ fn no_sharer_joins_ahead_of_an_exclusive_waiter_that_has_missed_its_window() {
 }
 
 #[test]
-fn a_term_that_has_refused_a_sharer_is_not_asked_again() {
+fn a_term_that_has_refused_a_sharer_is_asked_again_after_a_second_unless_it_is_outranked() {
     let mut script = Script::new(1, &[]);
     let key = script.share(Access::Shared);
     script.refuse_sharer(key);
     for term in [1, 2] {
         script.see(&shared(term, &sharer(9, 9), TTL));
         assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), term as usize);
+    }
+    for floor in [1, 2] {
+        let mut script = Script::new(1, &[]);
+        script.arbiter.floor = Some(fence(floor));
+        let key = script.share(Access::Shared);
+        script.refuse_sharer(key);
+        script.run_until(1_000);
+        assert_eq!(script.count(Action::OfferShared(key, JoinOrBegin)), if floor == 1 { 2 } else { 1 });
+        assert_eq!(script.arbiter.outranked_sharer(), (floor == 2).then_some(key));
     }
 }
 

@@ -1,13 +1,14 @@
 //! The values that the tests give to arbiters. Nodes, waiters and terms are small numbers, and times are milliseconds.
 
 use crate::queue::{
-    arbiter::{Config, Demand},
-    choice::Access,
+    arbiter::Config,
+    choice::{Access, Demand},
     id::QueueId,
+    seats::Join,
 };
 use leasehold_core::{
-    AttemptId, Candidacy, Claim, Ended, Fence, LeaseName, LeaseRecord, LeaseState, Moment, Predecessor,
-    ReplicaId, TraceContext, WorkEnd,
+    AttemptId, Candidacy, Claim, Ended, Fence, Granted, LeaseName, LeaseRecord, LeaseState, Moment,
+    Predecessor, ReplicaId, Timing, TraceContext, WorkEnd,
 };
 use std::time::Duration;
 
@@ -35,8 +36,21 @@ pub(super) fn config(node: usize, places: usize) -> Config {
     Config { id: QueueId::of(id(node, 0)), replica: replica(node), places, stride: ms(10) }
 }
 
-pub(super) const fn demand(access: Access, priority: i32) -> Demand {
-    Demand { access, priority, ttl: ms(900), wait: Duration::MAX }
+pub(super) fn demand(access: Access, priority: i32) -> Demand {
+    Demand {
+        access,
+        priority,
+        timing: Timing::new(ms(900)).unwrap(),
+        wait: Duration::MAX,
+        time_for_answer: ms(2_000),
+    }
+}
+
+/// A join with a timing of its own, so that no other sharer attaches.
+pub(super) fn lone_join(now: Moment, term: u64, ttl: Duration) -> Join {
+    let claim = Claim { name: name(), replica: replica(0), attempt: id(0, 0), fence: fence(term) };
+    let granted = Granted { claim, remaining: ttl, predecessor: Predecessor::None, inherited: None };
+    Join { sent: now, timing: Timing::new(ttl).unwrap(), granted }
 }
 
 fn name() -> LeaseName {

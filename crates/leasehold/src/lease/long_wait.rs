@@ -1,0 +1,65 @@
+//! Logs a long wait once, and says who is in the way.
+
+use crate::{context::Context, queue::Ticket};
+use leasehold_core::{Held, LeaseName, Moment, campaign::Obstacle, store::Sharers};
+use std::time::Duration;
+
+const LONG_WAIT: Duration = Duration::from_secs(30);
+/// The same for a wait that may be part of a deadlock.
+const LONG_WAIT_AGAINST_ORDER: Duration = Duration::from_secs(10);
+/// How many sharers a message names.
+const NAMED_SHARERS: usize = 5;
+
+pub(super) struct LongWait {
+    begun: Moment,
+    /// `None` once it is logged.
+    pub(super) log_at: Option<Moment>,
+    outer_lease: Option<Box<LeaseName>>,
+}
+
+impl LongWait {
+    /// `outer_lease` is held by the work that waits, and sorts after the wanted name.
+    pub(super) fn new(begun: Moment, outer_lease: Option<Box<LeaseName>>) -> Self {
+        let long = if outer_lease.is_some() { LONG_WAIT_AGAINST_ORDER } else { LONG_WAIT };
+        Self { begun, log_at: Some(begun.after(long)), outer_lease }
+    }
+
+    /// To wait for another replica is normal. Callers of one node that wait so long may be waiting for each other.
+    pub(super) fn log_if_due(&mut self, ctx: &Context, lease: &LeaseName, ticket: &Ticket) {
+        let now = ctx.now();
+        if self.log_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        let Some(Obstacle::Held(Held { by: holder, fence, .. })) = ticket.obstacle() else {
+            // The request logs trouble with the store.
+            self.log_at = Some(now.after(LONG_WAIT));
+            return;
+        };
+        let waited_s = now.since(self.begun).as_secs();
+        let because = if holder.is_shared() { ticket.blocker().map(tracing::field::display) } else { None };
+        if let Some(outer_lease) = &self.outer_lease {
+            tracing::warn!(
+                %lease, %outer_lease, %holder, %fence, waited_s, because,
+                "work waits for a lease whose name sorts before one that it holds, which can deadlock with a hold of both names; \
+                 let the outer name sort first, or take both in one hold"
+            );
+        } else if holder == ctx.replica {
+            tracing::warn!(%lease, %holder, %fence, waited_s, "still waiting for the lease, which this replica itself holds");
+        } else {
+            tracing::info!(%lease, %holder, %fence, waited_s, because, "still waiting for the lease");
+        }
+    }
+}
+
+/// The clause for the error of a writer.
+pub(super) fn describe(sharers: &Sharers) -> String {
+    let mut replicas: Vec<String> = sharers.seats.iter().map(ToString::to_string).collect();
+    replicas.dedup();
+    if replicas.is_empty() {
+        return "it had more sharers than seats, so it ends only by expiry".to_owned();
+    }
+    let others = if sharers.has_more || replicas.len() > NAMED_SHARERS { ", and more" } else { "" };
+    let overdue = if sharers.overdue.is_some() { ", which may have crashed" } else { "" };
+    replicas.truncate(NAMED_SHARERS);
+    format!("it is shared by {}{others}{overdue}", replicas.join(", "))
+}

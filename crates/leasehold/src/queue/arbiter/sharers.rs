@@ -1,0 +1,237 @@
+//! The arbiter's part for sharers. Their lease is the only place.
+//!
+//! A sharer counts only the exclusive waiters before it. If there is none, it attaches to a seat of this node, or else joins the term.
+//! If there is one, it gets only a vacant lease, after that waiter's window.
+//!
+//! A sharer whose wait is over, or that only tries, is *impatient*. It keeps to the same rules, and is dismissed once new reads of the
+//! roster and the lease show a term in its way. If it asked the store instead, it could take the lease that a writer has waited for.
+
+use super::{Action, Arbiter, Turn};
+use crate::queue::{
+    choice::Access,
+    key::Key,
+    place::Source,
+    reads::Freshness,
+    seats::{Join, SeatId},
+};
+use leasehold_core::{LeaseRecord, Moment, ReplicaId, StoreError, campaign::Obstacle, store::ShareMode};
+use std::time::Duration;
+
+/// How often a sharer beside a shared term checks whether it may join by now.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What keeps a sharer out of a shared term.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Blocker {
+    #[error("replica {0} is ahead in the queue, and waits for the sharers to leave")]
+    Writer(ReplicaId),
+    #[error("that term admits nobody until it expires, because all its sharers seem to have crashed")]
+    Barrier,
+    #[error("that term cannot be joined, because a higher fence is known")]
+    Outranked,
+    #[error("that term cannot be joined, because the list of waiters could not be read")]
+    UnreadRoster,
+}
+
+/// The events and questions.
+impl Arbiter {
+    /// The wait of a sharer is over.
+    pub(in crate::queue) fn on_impatient(&mut self, key: Key) {
+        let Some(waiter) = self.waiters.get_mut(&key) else { return };
+        // It counts as an arrival, by which later reads are told from earlier ones.
+        self.arrivals += 1;
+        waiter.impatient_from = Some(self.arrivals);
+        self.impatient.insert(self.arrivals, key);
+    }
+
+    /// A sharer has won a seat, and so leaves.
+    pub(in crate::queue) fn on_joined(&mut self, now: Moment, key: Key, join: Join) {
+        self.on_granted(now, key, 0, join.granted.claim.fence, join.granted.remaining);
+        self.seats.add(now, key, join);
+    }
+
+    /// The hold of a sharer is over.
+    pub(in crate::queue) fn on_sharer_left(&mut self, now: Moment, key: Key) {
+        if let Some(fence) = self.seats.forget(key) {
+            self.places[0].on_sharer_left(now, fence);
+        }
+    }
+
+    /// The answer to [`Action::CheckLease`].
+    pub(in crate::queue) fn on_checked(&mut self, now: Moment, read: Result<LeaseRecord, StoreError>) {
+        self.checks.on_answer(now, read.is_ok());
+        self.seats.on_checked(now, read.as_ref());
+        match read {
+            // Nothing would keep this knowledge current.
+            _ if self.waiters.is_empty() => {}
+            Ok(record) => self.on_record(now, 0, &record, Source::Read),
+            Err(error) => self.obstacle = Some(Obstacle::Store(error)),
+        }
+    }
+
+    /// The next waiter, if it is a sharer that needs the present term to end. Newcomers would prevent that, so it also waits as a writer.
+    pub(in crate::queue) fn outranked_sharer(&self) -> Option<Key> {
+        if !self.is_outranked() {
+            return None;
+        }
+        let key = self.next_waiter()?;
+        let waiter = &self.waiters[&key];
+        (waiter.access == Access::Shared && waiter.impatient_from.is_none()).then_some(key)
+    }
+
+    /// Why this sharer, which may have left, does not join the present term.
+    pub(in crate::queue) fn blocker(&self, key: Key) -> Option<Blocker> {
+        if let Some(writer) = self.roster.first_exclusive(key.priority()) {
+            Some(Blocker::Writer(writer.clone()))
+        } else if self.has_own_writer_before(key) {
+            Some(Blocker::Writer(self.config.replica.clone()))
+        } else if self.is_outranked() {
+            Some(Blocker::Outranked)
+        } else if self.places[0].join_refused_at().is_some() {
+            Some(Blocker::Barrier)
+        } else {
+            self.reads.has_last_failed.then_some(Blocker::UnreadRoster)
+        }
+    }
+
+    fn is_outranked(&self) -> bool {
+        self.places[0].join_refused_at().is_some() && self.floor > self.places[0].term()
+    }
+
+    fn has_own_writer_before(&self, key: Key) -> bool {
+        self.waiters.range(..key).any(|(_, waiter)| !waiter.access.is_shared())
+    }
+}
+
+/// The decisions.
+impl Arbiter {
+    pub(super) fn serve_sharer(&mut self, now: Moment, key: Key) -> Turn {
+        let waiter = self.waiters[&key];
+        let is_joinable = self.is_joinable(now);
+        let is_reserved = self.places[0].is_reserved_here && self.places[0].available_since().is_some();
+        if (is_joinable || is_reserved) && waiter.access == Access::SharedAtOnce {
+            return self.offer_shared(key, ShareMode::JoinOrBegin);
+        }
+        // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for ever.
+        let is_first = !self.reads.has_last_failed
+            && !self.has_own_writer_before(key)
+            && !self.roster.has_exclusive_ahead(key.priority(), self.listed_before(key));
+        if is_first && waiter.access == Access::Shared {
+            if let Some((seat, freshness)) = self.seats.find_open(now, waiter.timing, self.floor) {
+                return self.attach(now, key, seat, freshness);
+            }
+            if self.places[0].is_offered() {
+                // It can probably attach to the seat that is being asked for.
+                return self.delay(now, key);
+            }
+        }
+        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);
+        let has_open_term = is_joinable && is_first;
+        if has_open_term || self.missed_place(now, ahead, waiter.patience).is_some() {
+            // A place may only seem free.
+            let mode = match waiter.access {
+                _ if !is_first || !self.freshness(now, key).counts() => ShareMode::BeginOnly,
+                Access::SharedAtOnce => ShareMode::JoinOrBegin,
+                _ => self.hints.join_mode(),
+            };
+            let is_futile = has_open_term && mode == ShareMode::BeginOnly;
+            return if self.may_ask(now, key) && !is_futile {
+                self.offer_shared(key, mode)
+            } else {
+                Turn::Delayed
+            };
+        }
+        self.wait(now, key, ahead);
+        if is_joinable {
+            self.poll_roster(now, key, ahead.waiters);
+        }
+        Turn::Blocked
+    }
+
+    /// Whether the lease has a shared term that is worth a request. No watch reports that a barrier was lifted.
+    fn is_joinable(&mut self, now: Moment) -> bool {
+        let place = &self.places[0];
+        if !place.is_shared() || place.is_offered() || self.is_outranked() {
+            return false;
+        }
+        let again = place.join_refused_at().map(|at| at.after(POLL_INTERVAL.max(self.config.stride)));
+        again.is_none_or(|again| self.is_due_or_wake(now, again))
+    }
+
+    fn offer_shared(&mut self, key: Key, mode: ShareMode) -> Turn {
+        self.record_offer(key, 0);
+        self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode != ShareMode::BeginOnly);
+        self.actions.push(Action::OfferShared(key, mode));
+        Turn::Served
+    }
+
+    /// The roster only has to show who was there when the sharer came. So all who have waited for a slow join get its seat.
+    fn attach(&mut self, now: Moment, key: Key, seat: SeatId, of_lease: Freshness) -> Turn {
+        let of_roster = Freshness::of(self.waiters[&key].since, self.reads.last_at());
+        if of_roster != Freshness::Fresh {
+            self.read_roster(now);
+        }
+        if of_lease != Freshness::Fresh {
+            self.check_lease(now);
+        }
+        if !of_roster.counts() || !of_lease.counts() {
+            return self.delay(now, key);
+        }
+        self.seats.attach(seat, key);
+        self.leave(now, key);
+        self.actions.push(Action::Attached(key));
+        Turn::Served
+    }
+
+    /// No watch reports that an exclusive waiter has left. Behind a single one, the pauses begin short, and double.
+    fn poll_roster(&mut self, now: Moment, key: Key, writers_ahead: usize) {
+        if self.reads.in_flight_since().is_some() {
+            return;
+        }
+        let waiter = self.waiters[&key];
+        let last = self.reads.last_at().unwrap_or(waiter.since);
+        let longest = POLL_INTERVAL.min(waiter.timing.ttl() / 3);
+        let pause = if writers_ahead > 1 { longest } else { longest.min(last.since(waiter.since)) };
+        if self.is_due_or_wake(now, last.after(pause.max(self.config.window()))) {
+            self.read_roster(now);
+        }
+    }
+
+    /// The next waiter was not served, and holds up all behind it. Returns whether one of them was dismissed.
+    pub(super) fn dismiss_impatient(&mut self, now: Moment, turn: Turn) -> bool {
+        let Some((&latest, _)) = self.impatient.last_key_value() else { return false };
+        let informed = match &self.obstacle {
+            // The waiter before them may repeat its request for ever.
+            Some(Obstacle::Store(_)) => latest,
+            _ if turn == Turn::Delayed => return false,
+            _ => {
+                if self.reads.last_arrivals() < latest {
+                    self.read_roster(now);
+                }
+                if self.checks.last_arrivals() < latest {
+                    self.check_lease(now);
+                }
+                if self.places[0].expiry().is_none() {
+                    return false;
+                }
+                self.reads.last_arrivals().min(self.checks.last_arrivals())
+            }
+        };
+        let keys = self.impatient.range(..=informed).map(|(_, key)| *key);
+        let dismissed: Vec<Key> = keys.filter(|key| !self.waiters[key].has_offer).collect();
+        for key in &dismissed {
+            self.leave(now, *key);
+            self.actions.push(Action::Dismissed(*key));
+        }
+        !dismissed.is_empty()
+    }
+
+    /// Begins a check, unless one is in flight.
+    pub(super) fn check_lease(&mut self, now: Moment) {
+        if self.checks.in_flight_since().is_none() {
+            self.checks.begin(now, self.arrivals);
+            self.seats.begin_check();
+            self.actions.push(Action::CheckLease);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Which callers of a queue use which entry of the roster.
+//!
+//! Sharers that come together use one entry. Otherwise each writer would cost two writes for every reader that it holds up.
+
+use super::{
+    choice::{Access, Demand},
+    reads::Freshness,
+};
+use leasehold_core::{AttemptId, Moment};
+use std::collections::HashMap;
+
+#[derive(Debug, Default)]
+pub(super) struct SharedEntries {
+    /// How many sharers wait under each id.
+    users: HashMap<AttemptId, usize>,
+    /// The entry that the next sharer may use.
+    latest: Option<LatestEntry>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LatestEntry {
+    id: AttemptId,
+    priority: i32,
+    since: Moment,
+}
+
+impl SharedEntries {
+    /// The id for a caller: `fresh`, or that of the sharer before it. It then overtakes no more than by a fresh read of the roster.
+    pub(super) fn assign(&mut self, now: Moment, fresh: AttemptId, demand: &Demand) -> AttemptId {
+        if demand.access != Access::Shared {
+            self.latest = None;
+            return fresh;
+        }
+        if demand.is_try() {
+            return fresh;
+        }
+        let entry = match self.latest {
+            Some(latest)
+                if latest.priority == demand.priority && Freshness::of(now, Some(latest.since)).counts() =>
+            {
+                latest
+            }
+            _ => LatestEntry { id: fresh, priority: demand.priority, since: now },
+        };
+        self.latest = Some(entry);
+        *self.users.entry(entry.id).or_default() += 1;
+        entry.id
+    }
+
+    pub(super) fn on_left(&mut self, id: AttemptId) {
+        let Some(users) = self.users.get_mut(&id) else { return };
+        *users -= 1;
+        if *users == 0 {
+            self.users.remove(&id);
+            self.latest.take_if(|latest| latest.id == id);
+        }
+    }
+
+    /// Whether a sharer still waits under this id.
+    pub(super) fn is_used(&self, id: AttemptId) -> bool {
+        self.users.contains_key(&id)
+    }
+}

@@ -1,0 +1,184 @@
+//! The seats that this node has in shared terms of one lease, and the holds that use each.
+//!
+//! A hold that *attaches* to a seat gets a copy of the answer to its join. So it is like a hold whose answer came late: it trusts the
+//! lease from the sending of that join, and renews for itself. Only the release is common. It is sent when the work of every hold has
+//! ended (I29).
+
+use super::{key::Key, reads::Freshness};
+use crate::{client::store_client::ReleaseRequest, support::reply::Reply};
+use leasehold_core::{Fence, Granted, LeaseRecord, Moment, NotHolder, Release, StoreError, Timing};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
+
+/// A join that the store has granted.
+#[derive(Debug)]
+pub(crate) struct Join {
+    pub(crate) sent: Moment,
+    pub(crate) timing: Timing,
+    pub(crate) granted: Granted,
+}
+
+/// A seat is named after the hold that has won it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SeatId(Key);
+
+#[derive(Debug)]
+struct Seat {
+    join: Arc<Join>,
+    /// Until when holds may attach. `None` once it is closed.
+    open_until: Option<Moment>,
+    /// When an answer has last shown its term as live. `None` if a later one has not.
+    confirmed_at: Option<Moment>,
+    /// Whether the check in flight began after the join, and so says something about it.
+    is_being_checked: bool,
+    /// The holds whose work may still run. One that ends without a release stays here, so that the seat expires.
+    working: HashSet<Key>,
+    /// How many holds exist, with those that have detached.
+    holds: usize,
+    /// The holds that have detached, and wait to hear whether the term has outlived their work.
+    unanswered: Vec<Reply<Release>>,
+}
+
+impl Seat {
+    fn fence(&self) -> Fence {
+        self.join.granted.claim.fence
+    }
+
+    fn freshness(&self, now: Moment) -> Freshness {
+        Freshness::of(now, self.confirmed_at)
+    }
+
+    /// What the store would have answered to a release.
+    fn answer_from(&self, record: &LeaseRecord) -> Release {
+        match record.claim() {
+            Some(claim) if claim.replica.is_shared() && claim.fence == self.fence() => Release::Released,
+            other => Release::NotHolder(NotHolder {
+                holder: other.map(|claim| (claim.replica.clone(), claim.fence)),
+                highest: record.counter,
+            }),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Seats {
+    seats: BTreeMap<SeatId, Seat>,
+    of_hold: HashMap<Key, SeatId>,
+}
+
+impl Seats {
+    /// The seat is open until its first renewal is due. Later holds would begin with too little trust.
+    pub(super) fn add(&mut self, now: Moment, winner: Key, join: Join) {
+        let seat = Seat {
+            // Those that have waited for a slow join are no worse off than its winner.
+            open_until: Some(join.sent.after(join.timing.renew_every()).max(now)),
+            join: Arc::new(join),
+            confirmed_at: Some(now),
+            is_being_checked: false,
+            working: HashSet::new(),
+            holds: 0,
+            unanswered: Vec::new(),
+        };
+        self.seats.insert(SeatId(winner), seat);
+        self.attach(SeatId(winner), winner);
+    }
+
+    /// A seat for a hold with this timing, and how recently its term was seen. `floor` is the highest token that the node knows.
+    pub(super) fn find_open(
+        &self,
+        now: Moment,
+        timing: Timing,
+        floor: Option<Fence>,
+    ) -> Option<(SeatId, Freshness)> {
+        let fits = |seat: &Seat| {
+            Some(now) <= seat.open_until && seat.join.timing == timing && floor <= Some(seat.fence())
+        };
+        self.seats.iter().rfind(|(_, seat)| fits(seat)).map(|(id, seat)| (*id, seat.freshness(now)))
+    }
+
+    pub(super) fn attach(&mut self, id: SeatId, hold: Key) {
+        let seat = self.seats.get_mut(&id).expect("the seat was just found");
+        seat.working.insert(hold);
+        seat.holds += 1;
+        self.of_hold.insert(hold, id);
+    }
+
+    pub(super) fn join_of(&self, hold: Key) -> Option<Arc<Join>> {
+        Some(self.seats[self.of_hold.get(&hold)?].join.clone())
+    }
+
+    /// The work of a hold has ended. Returns the release to send if it was the last. Otherwise a read of the lease answers it.
+    pub(super) fn detach(
+        &mut self,
+        now: Moment,
+        hold: Key,
+        request: ReleaseRequest,
+    ) -> Option<ReleaseRequest> {
+        let seat = self.seats.get_mut(&self.of_hold[&hold]).expect("a seat outlives its holds");
+        seat.working.remove(&hold);
+        if seat.working.is_empty() {
+            seat.open_until = None;
+            let mut replies = std::mem::take(&mut seat.unanswered);
+            replies.push(request.done);
+            return Some(ReleaseRequest {
+                done: Reply::new(move |answer| answer_all(replies, &answer)),
+                ..request
+            });
+        }
+        if seat.freshness(now).counts() {
+            request.done.send(Release::Released);
+        } else {
+            seat.unanswered.push(request.done);
+        }
+        None
+    }
+
+    /// A hold is over. Returns the token of its seat if no other hold uses that.
+    pub(super) fn forget(&mut self, hold: Key) -> Option<Fence> {
+        let id = self.of_hold.remove(&hold)?;
+        let seat = self.seats.get_mut(&id)?;
+        if seat.working.contains(&hold) {
+            seat.open_until = None;
+        }
+        seat.holds -= 1;
+        if seat.holds > 0 {
+            return None;
+        }
+        self.seats.remove(&id).map(|seat| seat.fence())
+    }
+
+    pub(super) fn awaits_check(&self) -> bool {
+        self.seats.values().any(|seat| !seat.unanswered.is_empty())
+    }
+
+    pub(super) fn begin_check(&mut self) {
+        for seat in self.seats.values_mut() {
+            seat.is_being_checked = true;
+        }
+    }
+
+    pub(super) fn on_checked(&mut self, now: Moment, read: Result<&LeaseRecord, &StoreError>) {
+        for seat in self.seats.values_mut().filter(|seat| seat.is_being_checked) {
+            seat.is_being_checked = false;
+            let answer = match read {
+                Ok(record) => seat.answer_from(record),
+                Err(error) => Release::Unknown(error.clone().with_unknown(true)),
+            };
+            if answer == Release::Released {
+                seat.confirmed_at = Some(now);
+            } else {
+                seat.confirmed_at = None;
+                seat.open_until = None;
+            }
+            answer_all(std::mem::take(&mut seat.unanswered), &answer);
+        }
+    }
+}
+
+fn answer_all(replies: Vec<Reply<Release>>, answer: &Release) {
+    for reply in replies {
+        reply.send(answer.clone());
+    }
+}
