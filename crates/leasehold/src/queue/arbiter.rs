@@ -111,6 +111,8 @@ struct Waiter {
     /// The longest time for which it leaves a free place to others.
     patience: Duration,
     since: Moment,
+    /// Whether the first write of its roster entry is over.
+    is_enlisted: bool,
     has_offer: bool,
     /// Whether its offer is one to join a shared term.
     may_join: bool,
@@ -188,6 +190,7 @@ impl Arbiter {
                 may_join: false,
                 patience: demand.patience(),
                 since: now,
+                is_enlisted: false,
                 has_offer: false,
                 was_refused: false,
                 impatient_from: None,
@@ -330,6 +333,7 @@ impl Arbiter {
 
     /// A waiter's entry was written or refreshed. Its rank matters only if no waiter without an offer is before it.
     pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
+        self.waiters.entry(key).and_modify(|waiter| waiter.is_enlisted = true);
         // The entry of a writer is refreshed much more often than its rank is needed.
         let is_rank_known = self.waiters.get(&key).is_some_and(|waiter| {
             self.roster.lists(waiter.id)
@@ -519,7 +523,8 @@ impl Arbiter {
 
     fn wait(&mut self, now: Moment, key: Key, ahead: Ahead) {
         self.enlist_and_watch();
-        if self.reads.is_wanted || self.freshness(now, key) == Freshness::BeforeArrival {
+        let needs_read = self.reads.is_wanted || self.freshness(now, key) == Freshness::BeforeArrival;
+        if needs_read && !self.can_read_after_enlisting(now, key, ahead) {
             self.read_roster(now);
         }
         // The watch reports an expiry too, unless it is broken.
@@ -531,6 +536,13 @@ impl Arbiter {
                 self.actions.push(Action::ReadRecord(at));
             }
         }
+    }
+
+    /// A read follows the write of an exclusive waiter's entry. That is soon enough if the queue has just seen more others than places.
+    fn can_read_after_enlisting(&self, now: Moment, key: Key, ahead: Ahead) -> bool {
+        let waiter = &self.waiters[&key];
+        let is_enlisting = !waiter.access.is_shared() && !waiter.is_enlisted;
+        is_enlisting && ahead.waiters > self.places.len() && self.reads.is_recent(now)
     }
 
     fn enlist_and_watch(&mut self) {

@@ -161,6 +161,30 @@ async fn the_next_node_reads_the_roster_while_the_one_before_it_works() {
     assert_eq!(stage.faults.count(Verb::Candidates) - before, 7, "one read for each waiter");
 }
 
+/// The tests of each driver count the requests for these calls.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_turn_among_many_nodes_costs_seven_calls_of_the_store() {
+    for nodes in [8, 32, 100] {
+        let stage = Stage::new();
+        stage.faults.everything(&Fault::Slow(MS));
+        let mut callers = tokio::task::JoinSet::new();
+        for at in 0..nodes {
+            let node = stage.node(&format!("n{at}")).await;
+            callers.spawn(async move { while node.lease("l").hold(|_| sleep(5 * MS)).await.is_ok() {} });
+        }
+        sleep(SECOND).await;
+        let calls_before = stage.faults.total();
+        let holds_before = stage.faults.count(Verb::Release);
+        sleep(700 * MS).await;
+        let calls = stage.faults.total() - calls_before;
+        let holds = stage.faults.count(Verb::Release) - holds_before;
+        assert!(holds >= 99, "{nodes} nodes: {holds} holds");
+        // An entry and its withdrawal, two reads of the roster, a watch, the grant and the release.
+        assert!(calls <= 7 * (holds + 1), "{nodes} nodes: {calls} calls for {holds} holds");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
 async fn another_node_gets_its_turn_from_callers_that_never_leave_the_lease_free() {
