@@ -8,7 +8,7 @@ use crate::{compat, servers, step};
 const STORES: [&str; 8] =
     ["sqlite", "redis", "postgres", "etcd", "zookeeper", "consul", "kubernetes", "bucket"];
 
-/// On these, a second test has sharers beside a writer of release 0.1.7, which knows no shared terms.
+/// On these, a second test has sharers and writers beside those of earlier releases.
 const WITH_SHARERS: [&str; 4] = ["redis", "postgres", "etcd", "consul"];
 
 /// Plays the tests of `chaos` on one store, one after the other, and shows what they tell.
@@ -43,7 +43,7 @@ pub(crate) fn run(options: &[String]) -> Result<bool> {
         test.env("LEASEHOLD_SEED", seed.to_string());
     }
     if WITH_SHARERS.contains(&store.as_str()) {
-        compat::provide_release_without_sharers(&mut test)?;
+        compat::provide_programs_for_chaos(&mut test)?;
     }
     step::run(&mut test)?;
     Ok(true)

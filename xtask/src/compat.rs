@@ -14,6 +14,7 @@ use release::{
     LAST, OLDEST_IN_A_FLEET, Release, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS,
 };
 
+const LAST_VARIABLE: &str = "LEASEHOLD_RELEASED";
 const WITHOUT_SHARERS_VARIABLE: &str = "LEASEHOLD_RELEASED_427325E";
 
 /// The step `api` of `check`, once the documentation is built.
@@ -34,7 +35,7 @@ pub(crate) fn semver() -> Result<&'static str> {
 /// Builds the programs of earlier releases for the tests of mixed fleets. Without them, those report an unmet need.
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     for (variable, release) in [
-        ("LEASEHOLD_RELEASED", LAST),
+        (LAST_VARIABLE, LAST),
         (WITHOUT_SHARERS_VARIABLE, WITHOUT_SHARERS),
         ("LEASEHOLD_RELEASED_DD4909C", WITH_PACKS),
         ("LEASEHOLD_RELEASED_7C64444", WITHOUT_HISTORIES),
@@ -57,9 +58,10 @@ pub(crate) fn released_benchmarks(build: &[&str]) -> Result<PathBuf> {
     Ok(products)
 }
 
-/// Like [`provide_releases`], for tests that need only a writer that knows no sharers.
-pub(crate) fn provide_release_without_sharers(tests: &mut Command) -> Result<()> {
-    provide(tests, WITHOUT_SHARERS_VARIABLE, &WITHOUT_SHARERS)
+/// Like [`provide_releases`], but only `leasehold` of the last release, and of the last that knows no sharers.
+pub(crate) fn provide_programs_for_chaos(tests: &mut Command) -> Result<()> {
+    provide(tests, LAST_VARIABLE, &LAST.only_leasehold())?;
+    provide(tests, WITHOUT_SHARERS_VARIABLE, &WITHOUT_SHARERS.only_leasehold())
 }
 
 fn provide(tests: &mut Command, variable: &str, release: &Release) -> Result<()> {

@@ -71,6 +71,11 @@ pub(super) const OLDEST_IN_A_FLEET: Release = Release {
 };
 
 impl Release {
+    /// Leaves out its other programs, apart from the small example that `targets` needs.
+    pub(super) const fn only_leasehold(self) -> Self {
+        Self { targets: "--bin=leasehold --example=lease", added: &[], ..self }
+    }
+
     pub(super) fn is_in_history(&self) -> bool {
         stdout(step::at_root("git").args(["cat-file", "-e", self.commit])).is_ok()
     }

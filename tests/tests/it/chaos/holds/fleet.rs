@@ -1,8 +1,8 @@
 //! The holders, and the faults that they suffer.
 
 use super::{
-    history::{Hold, HoldHistory, RELEASED},
-    roles::{CALLERS, COMMAND, HOLDER, SETTINGS, Settings},
+    history::{Hold, HoldHistory, Release},
+    roles::{COMMAND, HOLDER, SETTINGS, Settings, WAITING_CALLERS},
 };
 use crate::chaos::trouble::Trouble;
 use leasehold_testkit::{
@@ -21,10 +21,25 @@ use std::{
 };
 
 const HOLDERS: usize = 4;
+const PROGRAMS: [Program; 4] = [
+    Program { release: Release::WithoutSharers, is_shared: false, name: 0 },
+    Program { release: Release::Last, is_shared: true, name: 0 },
+    Program { release: Release::Last, is_shared: false, name: 0 },
+    Program { release: Release::Last, is_shared: true, name: 1 },
+];
+const PROCESSES: usize = PROGRAMS.len() + HOLDERS;
 /// It is raised to the store's minimum. Some holders ask for more.
 const TTL: Duration = Duration::from_secs(1);
 /// Each look parses all that the running processes have printed.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// `leasehold run` of an earlier release.
+struct Program {
+    release: Release,
+    is_shared: bool,
+    /// The index of its lease in [`Settings::names`].
+    name: usize,
+}
 
 pub(super) struct Fleet<'a> {
     site: &'a Site,
@@ -32,7 +47,7 @@ pub(super) struct Fleet<'a> {
     /// Every other holder reaches the store through this proxy.
     proxy: Proxy,
     dice: StdRng,
-    /// The writer of release 0.1.7 comes first.
+    /// The [`PROGRAMS`] come first.
     running: Vec<Process>,
     started: usize,
     /// The holds of processes that have ended.
@@ -54,7 +69,7 @@ impl<'a> Fleet<'a> {
             forced: BTreeSet::new(),
             troubles: BTreeMap::new(),
         };
-        fleet.running = (0..=HOLDERS).map(|at| fleet.spawn(at)).collect();
+        fleet.running = (0..PROCESSES).map(|at| fleet.spawn(at)).collect();
         fleet.wait_until_all_are_served();
         fleet
     }
@@ -62,25 +77,27 @@ impl<'a> Fleet<'a> {
     fn spawn(&mut self, at: usize) -> Process {
         self.started += 1;
         let site = self.site;
+        let program = PROGRAMS.get(at);
         let settings = Settings {
             store: if at.is_multiple_of(2) { site.address().into() } else { site.address_via(&self.proxy) },
             replica: format!("r{}", self.started),
+            release: program.map_or(Release::This, |program| program.release),
             names: [site.lease(), format!("{}-other", site.lease())],
             ttl: if self.dice.random_bool(0.3) { self.ttl * 3 / 2 } else { self.ttl },
             seed: self.dice.random(),
         };
-        let mut command = if at == 0 { released_writer(&settings) } else { Process::role(HOLDER) };
+        let mut command = program.map_or_else(|| Process::role(HOLDER), |program| repeat(program, &settings));
         Process::spawn(command.env(SETTINGS, serde_json::to_string(&settings).unwrap())).unwrap()
     }
 
     /// Injects one fault, and waits until the work goes on.
     pub(super) fn meet_trouble(&mut self) {
         let trouble = Trouble::any(self.site, &mut self.dice);
-        // The command of a paused program runs on for a moment, so the writer of 0.1.7 is only killed.
-        let first = usize::from(trouble != Trouble::Kill);
-        let anyone = self.dice.random_range(first..=HOLDERS);
+        // The command of a paused program runs on for a moment, so programs are only killed.
+        let first = if trouble == Trouble::Kill { 0 } else { PROGRAMS.len() };
+        let anyone = self.dice.random_range(first..PROCESSES);
         let is_running = |hold: &Hold| hold.until > History::now();
-        let busy = (1..=HOLDERS).find(|at| holds_of(&self.running[*at]).iter().any(is_running));
+        let busy = (PROGRAMS.len()..PROCESSES).find(|at| holds_of(&self.running[*at]).iter().any(is_running));
         let at = if self.dice.random_bool(0.7) { busy.unwrap_or(anyone) } else { anyone };
         let a_while = self.ttl.mul_f64(self.dice.random_range(0.2..2.5));
         match trouble {
@@ -122,13 +139,13 @@ impl<'a> Fleet<'a> {
         self.past.extend(holds_of(&process));
     }
 
-    /// Waits until the holds that begin from now on, and finish, are enough.
+    /// Waits until the holds that begin from now on, and finish, are enough. Those that only try do not count.
     fn wait_for_holds(&self, what: &str, are_enough: impl Fn(&[Hold]) -> bool) {
         let since = History::now();
         while Duration::from_nanos(History::now() - since) < PATIENCE {
             thread::sleep(POLL_INTERVAL);
             let mut holds: Vec<_> = self.running.iter().flat_map(holds_of).collect();
-            holds.retain(|hold| hold.began > since && hold.is_finished);
+            holds.retain(|hold| hold.began > since && hold.is_finished && !hold.only_tries);
             if are_enough(&holds) {
                 return;
             }
@@ -141,7 +158,7 @@ impl<'a> Fleet<'a> {
     fn wait_until_all_are_served(&self) {
         self.wait_for_holds("every caller is served", |holds| {
             let callers: BTreeSet<_> = holds.iter().map(|hold| &hold.caller).collect();
-            callers.len() == HOLDERS * CALLERS as usize + 1
+            callers.len() == HOLDERS * WAITING_CALLERS + PROGRAMS.len()
         });
     }
 
@@ -163,18 +180,24 @@ impl<'a> Fleet<'a> {
     }
 }
 
-/// A shell that calls `leasehold run` of release 0.1.7 again and again.
-fn released_writer(settings: &Settings) -> Command {
-    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED_427325E") else {
+/// A shell that calls the program again and again.
+fn repeat(program: &Program, settings: &Settings) -> Command {
+    let variable =
+        if program.release == Release::Last { "LEASEHOLD_RELEASED" } else { "LEASEHOLD_RELEASED_427325E" };
+    let Some(path) = std::env::var_os(variable) else {
         eprintln!("\nunmet need: the program of a release; run `cargo xtask chaos` in a full git clone");
-        panic!("LEASEHOLD_RELEASED_427325E is not set");
+        panic!("{variable} is not set");
     };
     let role = Process::role(COMMAND);
     let ttl = format!("{}ms", settings.ttl.as_millis());
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", r#"while :; do "$@"; sleep 1; done"#, RELEASED]).arg(program);
+    shell.args(["-c", r#"while :; do "$@"; sleep 1; done"#, "released"]).arg(path);
+    shell.args(["run", &settings.names[program.name], "--ttl", &ttl]);
+    if program.is_shared {
+        shell.arg("--shared");
+    }
     // The program does not pass on the variable that names the role.
-    shell.args(["run", &settings.names[0], "--ttl", &ttl, "--", "env"]);
+    shell.args(["--", "env"]);
     for (name, value) in role.get_envs() {
         shell.arg(format!("{}={}", name.display(), value.unwrap().display()));
     }

@@ -5,17 +5,28 @@ use leasehold_testkit::history::{Event, What, i2_fences_increase};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The caller that runs release 0.1.7.
-pub(super) const RELEASED: &str = "released";
+/// For so many nanoseconds, a node relies on a read of a lease when a sharer attaches to its seat.
+const FRESH_READ: u64 = 50_000_000;
 /// Work that takes so many steps after its trust has ended was not stopped. A pause or a stall adds no steps.
 pub(super) const MAX_UNTRUSTED_STEPS: u32 = 100;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Release {
+    #[default]
+    This,
+    Last,
+    /// Release 0.1.7.
+    WithoutSharers,
+}
 
 /// One run of work. Its holder prints it again after each change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Hold {
     pub(super) caller: String,
+    pub(super) release: Release,
+    pub(super) only_tries: bool,
     pub(super) names: Vec<HeldName>,
-    /// No request was sent before this.
+    /// When its call began.
     pub(super) asked: u64,
     pub(super) began: u64,
     /// The end of its work or of its trust, whichever is first. So a killed or paused holder counts until its deadline.
@@ -43,7 +54,11 @@ pub(super) struct Traffic {
     holds: usize,
     joins: usize,
     of_two_names: usize,
-    of_the_release: usize,
+    of_writers_that_try: usize,
+    of_writers_of_the_last_release: usize,
+    of_the_release_without_sharers: usize,
+    terms_of_two_releases: usize,
+    terms_with_overlaps_in_a_process: usize,
     interrupted_sharers: usize,
 }
 
@@ -53,7 +68,11 @@ impl Traffic {
         self.holds >= 50
             && self.joins >= 10
             && self.of_two_names >= 10
-            && self.of_the_release >= 3
+            && self.of_writers_that_try >= 1
+            && self.of_writers_of_the_last_release >= 3
+            && self.of_the_release_without_sharers >= 3
+            && self.terms_of_two_releases >= 3
+            && self.terms_with_overlaps_in_a_process >= 3
             && self.interrupted_sharers >= 1
     }
 }
@@ -73,11 +92,26 @@ impl HoldHistory {
     pub(super) fn traffic(&self) -> Traffic {
         let now = leasehold_tests::History::now();
         let count = |fits: &dyn Fn(&Hold) -> bool| self.holds.iter().filter(|hold| fits(hold)).count();
+        let terms = self.terms();
+        let terms_with_pair = |fits: fn(&Hold, &Hold) -> bool| {
+            let fitting = terms
+                .values()
+                .filter(|holds| holds.iter().any(|(one, _)| holds.iter().any(|(other, _)| fits(one, other))));
+            fitting.count()
+        };
         Traffic {
             holds: self.holds.len(),
-            joins: self.terms().values().map(|holds| holds.len() - 1).sum(),
+            joins: terms.values().map(|holds| holds.len() - 1).sum(),
             of_two_names: count(&|hold| hold.names.len() == 2),
-            of_the_release: count(&|hold| hold.caller == RELEASED),
+            of_writers_that_try: count(&|hold| hold.only_tries),
+            of_writers_of_the_last_release: count(&|hold| {
+                hold.release == Release::Last && !hold.names[0].is_shared
+            }),
+            of_the_release_without_sharers: count(&|hold| hold.release == Release::WithoutSharers),
+            terms_of_two_releases: terms_with_pair(|one, other| one.release != other.release),
+            terms_with_overlaps_in_a_process: terms_with_pair(|one, other| {
+                one.caller == other.caller && one.began < other.began && other.began < one.until
+            }),
             interrupted_sharers: count(&|hold| {
                 !hold.is_finished && hold.until < now && hold.names.iter().any(|held| held.is_shared)
             }),
@@ -114,13 +148,22 @@ impl HoldHistory {
         violations
     }
 
+    /// A sharer may attach to a seat of a term that was forced after its node's last read.
+    fn earliest_request(&self, hold: &Hold, held: &HeldName) -> u64 {
+        if held.is_shared && self.forced.contains(&(held.name.clone(), held.fence)) {
+            hold.asked.saturating_sub(FRESH_READ)
+        } else {
+            hold.asked
+        }
+    }
+
     fn grants(&self) -> Vec<Event> {
         let grant = |(hold, held): (&Hold, &HeldName)| Event {
             at: hold.began,
             lease: held.name.clone(),
             replica: if held.is_shared { ReplicaId::shared().to_string() } else { hold.caller.clone() },
             fence: held.fence,
-            what: What::Granted { sent: hold.asked, inherited: None },
+            what: What::Granted { sent: self.earliest_request(hold, held), inherited: None },
         };
         // The command of the program does not know when its lease was asked for, so it reports 0.
         let mut grants: Vec<_> = self.terms().into_values().flatten().map(grant).collect();

@@ -1,26 +1,29 @@
 //! The processes that hold leases, and print each [`Hold`] as a line of JSON.
 
-use super::history::{HeldName, Hold, MAX_UNTRUSTED_STEPS, RELEASED};
-use leasehold::{Node, Term, shutdown::Signals};
+use super::history::{HeldName, Hold, MAX_UNTRUSTED_STEPS, Release};
+use leasehold::{Lease, Node, Term, shutdown::Signals};
 use leasehold_testkit::{outages::retry, process::is_role};
 use leasehold_tests::History;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 use std::{convert::Infallible, env, time::Duration};
-use tokio::time::sleep;
+use tokio::{task::JoinSet, time::sleep};
 
 pub(super) const HOLDER: &str = "chaos::holds::roles::role_of_a_holder";
 pub(super) const COMMAND: &str = "chaos::holds::roles::role_of_a_command";
 /// The variable with the [`Settings`] of both roles.
 pub(super) const SETTINGS: &str = "CHAOS_SETTINGS";
-/// The callers of one holder.
-pub(super) const CALLERS: u64 = 2;
+/// The callers of one holder that wait, and so must be served. One more only tries.
+pub(super) const WAITING_CALLERS: usize = 3;
+/// In every other such period, no writer waits for the second name. Its terms then grow old, and keep the seats of the dead.
+const PERIOD: Duration = Duration::from_secs(15);
 const STEP: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Settings {
     pub(super) store: String,
     pub(super) replica: String,
+    pub(super) release: Release,
     pub(super) names: [String; 2],
     pub(super) ttl: Duration,
     pub(super) seed: u64,
@@ -44,47 +47,106 @@ async fn role_of_a_holder() {
     let store = retry(async || leasehold::connect(&settings.store).await).await;
     let node = Node::builder(store).replica(settings.replica.as_str()).start().await.unwrap();
     let mut signals = Signals::install().unwrap();
-    for number in 0..CALLERS {
-        tokio::spawn(call(node.clone(), settings.clone(), number));
-    }
+    tokio::spawn(Caller::new(&node, 0).call_in_any_mode());
+    tokio::spawn(Caller::new(&node, 1).call_in_any_mode());
+    tokio::spawn(Caller::new(&node, 2).read_in_bursts());
+    tokio::spawn(Caller::new(&node, 3).try_to_write());
     signals.wait().await;
     let _ = node.shutdown(Duration::from_secs(10)).await;
 }
 
-/// Most waits have no limit, so a deadlock stays until a process ends.
-async fn call(node: Node, settings: Settings, number: u64) {
-    let mut dice = StdRng::seed_from_u64(settings.seed ^ number);
-    loop {
-        let mut names = settings.names.clone();
-        if dice.random_bool(0.4) {
+struct Caller {
+    node: Node,
+    settings: Settings,
+    number: u64,
+    dice: StdRng,
+    only_tries: bool,
+}
+
+impl Caller {
+    fn new(node: &Node, number: u64) -> Self {
+        let settings = settings();
+        let dice = StdRng::seed_from_u64(settings.seed ^ number);
+        Self { node: node.clone(), settings, number, dice, only_tries: false }
+    }
+
+    /// Most waits have no limit, so a deadlock stays until a process ends.
+    async fn call_in_any_mode(mut self) {
+        loop {
+            let [first, second] = self.names();
+            let ttl = self.settings.ttl.mul_f64(if self.dice.random_bool(0.2) { 1.5 } else { 1.0 });
+            let mut lease = self.node.lease(&first).ttl(ttl);
+            if self.dice.random_bool(0.7) || self.is_left_to_sharers(&first) {
+                lease = lease.shared();
+            }
+            lease = match self.dice.random_range(0..5) {
+                0 if !self.is_left_to_sharers(&second) => lease.and(&second),
+                0 | 1 => lease.and_shared(&second),
+                _ => lease,
+            };
+            if self.dice.random_bool(0.1) {
+                lease = lease.wait(STEP * self.dice.random_range(0..10));
+            }
+            self.hold(lease, 0.08).await;
+            sleep(STEP * self.dice.random_range(1..5)).await;
+        }
+    }
+
+    /// The holds of a burst overlap, and have one name and ttl, so they can share a seat.
+    async fn read_in_bursts(mut self) {
+        loop {
+            let [name, _] = self.names();
+            let mut burst = JoinSet::new();
+            for _ in 0..3 {
+                burst.spawn(self.hold(self.node.lease(&name).shared().ttl(self.settings.ttl), 0.03));
+                sleep(STEP * self.dice.random_range(0..4)).await;
+            }
+            burst.join_all().await;
+            sleep(STEP * self.dice.random_range(10..40)).await;
+        }
+    }
+
+    async fn try_to_write(mut self) {
+        self.only_tries = true;
+        loop {
+            let [name, _] = self.names();
+            self.hold(self.node.lease(name).ttl(self.settings.ttl).try_once(), 0.0).await;
+            sleep(STEP * self.dice.random_range(10..60)).await;
+        }
+    }
+
+    fn names(&mut self) -> [String; 2] {
+        let mut names = self.settings.names.clone();
+        if self.dice.random_bool(0.4) {
             names.reverse();
         }
-        let mut lease = node.lease(&names[0]).ttl(settings.ttl);
-        if dice.random_bool(0.7) {
-            lease = lease.shared();
-        }
-        lease = match dice.random_range(0..5) {
-            0 => lease.and(&names[1]),
-            1 => lease.and_shared(&names[1]),
-            _ => lease,
-        };
-        if dice.random_bool(0.1) {
-            lease = lease.wait(STEP * dice.random_range(0..10));
-        }
-        // Some work outlasts its ttl, so it depends on renewals.
-        let length = settings.ttl.mul_f64(if dice.random_bool(0.08) { 1.2 } else { 0.04 });
+        names
+    }
+
+    fn is_left_to_sharers(&self, name: &str) -> bool {
+        name == self.settings.names[1] && (History::now() / PERIOD.as_nanos() as u64).is_multiple_of(2)
+    }
+
+    /// Long work outlasts the holder's ttl, so it depends on renewals.
+    fn hold(&mut self, lease: Lease, chance_of_long_work: f64) -> impl Future<Output = ()> + use<> {
+        let length =
+            self.settings.ttl.mul_f64(if self.dice.random_bool(chance_of_long_work) { 1.2 } else { 0.04 });
         let hold = Hold {
-            caller: format!("{}/{number}", settings.replica),
+            caller: format!("{}/{}", self.settings.replica, self.number),
+            only_tries: self.only_tries,
             asked: History::now(),
             ..Hold::default()
         };
+        let names = self.settings.names.clone();
         let work = move |term| work(term, names, hold, length);
-        let error =
-            if dice.random() { lease.hold(work).await.err() } else { lease.hold_scoped(work).await.err() };
-        if let Some(error) = error {
-            eprintln!("{error}");
+        let is_scoped = self.dice.random();
+        async move {
+            let error =
+                if is_scoped { lease.hold_scoped(work).await.err() } else { lease.hold(work).await.err() };
+            if let Some(error) = error {
+                eprintln!("{error}");
+            }
         }
-        sleep(STEP * dice.random_range(1..5)).await;
     }
 }
 
@@ -131,12 +193,16 @@ fn role_of_a_command() {
     if !is_role(COMMAND) {
         return;
     }
-    let [name, _] = settings().names;
+    let Settings { replica, release, ttl, .. } = settings();
+    let name = env::var("LEASEHOLD_NAME").unwrap();
+    let is_shared = env::var_os("LEASEHOLD_SHARED").is_some();
+    // Some sharers renew their seats beside ours.
+    let step = if is_shared && rand::random_bool(0.15) { ttl / 8 } else { STEP };
     let fence = env::var("LEASEHOLD_FENCE").unwrap().parse().unwrap();
-    let names = vec![HeldName { name, fence, is_shared: false }];
-    let mut hold = Hold { caller: RELEASED.into(), names, began: History::now(), ..Hold::default() };
+    let names = vec![HeldName { name, fence, is_shared }];
+    let mut hold = Hold { caller: replica, release, names, began: History::now(), ..Hold::default() };
     for steps_left in (0..10).rev() {
-        std::thread::sleep(STEP);
+        std::thread::sleep(step);
         hold.until = History::now();
         hold.is_finished = steps_left == 0;
         print(&hold);
