@@ -98,6 +98,15 @@ pub fn configure_nodes(configure: impl Fn(NodeBuilder) -> NodeBuilder + 'static)
     }
 }
 
+/// Gives the replicas that are added next these round trips to the store. A distance is no fault, so it does not heal.
+pub fn set_round_trips(round_trips: impl IntoIterator<Item = Duration>) {
+    let Some(world) = world::current() else { return };
+    for (host, round_trip) in (world.replicas() + 1..).zip(round_trips) {
+        LOG.with_borrow_mut(|log| log.note(&format!("r{host} is {round_trip:?} from the store")));
+        world.round_trips.borrow_mut().insert(host, round_trip);
+    }
+}
+
 /// Whether the running process is being killed. A real one would report nothing any more.
 #[must_use]
 pub fn is_dying() -> bool {

@@ -13,6 +13,7 @@
 mod aim;
 mod cluster;
 mod database;
+mod distance;
 #[doc(hidden)]
 pub mod extension;
 mod faults;

@@ -3,6 +3,7 @@
 use crate::{
     aim,
     database::Database,
+    distance::DistantDriver,
     faults::{Active, CLIENT, Host, name},
     moment::Moment,
     network::{HostSockets, address},
@@ -10,8 +11,8 @@ use crate::{
     world::{TICK, World},
 };
 use leasehold::{
-    BoxError, Node, TokioClock,
-    store::{LeaseStore, WallClock},
+    BoxError, Node, SharedStore, TokioClock,
+    store::{DriverStore, LeaseStore, WallClock},
 };
 use leasehold_entity::{
     Replica, Storage,
@@ -57,7 +58,7 @@ impl Wiring {
         let world = &self.world;
         let mut capabilities = world.store.capabilities().clone();
         capabilities.wake_up += 2 * TICK;
-        let (store, plan) = FaultyStore::with_capabilities(Arc::new(world.store.peer()), capabilities);
+        let (store, plan) = FaultyStore::with_capabilities(self.store(host), capabilities);
         plan.on_grant(|| aim::reach(Moment::Grant));
         plan.on_job_end(|| aim::reach(Moment::JobEnd));
         world.set_store_plan(host, plan);
@@ -84,6 +85,14 @@ impl Wiring {
         let seed = self.world.rng.borrow_mut().random();
         let storage = self.timed().database.connect(host, seed, self.world.changes.subscribe());
         Ok(Replica::new(node, network, storage))
+    }
+
+    fn store(&self, host: Host) -> SharedStore {
+        let store = &self.world.store;
+        let Some(&round_trip) = self.world.round_trips.borrow().get(&host) else {
+            return Arc::new(store.peer());
+        };
+        Arc::new(DriverStore::on(DistantDriver { driver: store.driver().clone(), one_way: round_trip / 2 }))
     }
 
     async fn open_database(&self) -> Result<(Storage, Arc<dyn WallClock>, Sql), BoxError> {

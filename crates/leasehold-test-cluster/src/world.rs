@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     any::Any,
     cell::{Cell, OnceCell, RefCell},
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     rc::{Rc, Weak},
     sync::Arc,
     time::Duration,
@@ -77,6 +77,8 @@ pub(crate) struct World {
     pub(crate) rng: RefCell<StdRng>,
     pub(crate) store: MemoryStore,
     pub(crate) store_clock: ManualClock,
+    /// The hosts that are not next to the store.
+    pub(crate) round_trips: RefCell<BTreeMap<Host, Duration>>,
     store_faults: RefCell<Vec<(Host, Faults)>>,
     pub(crate) sql: OnceCell<Sql>,
     pub(crate) configure_node: OnceCell<Box<dyn Fn(NodeBuilder) -> NodeBuilder>>,
@@ -101,6 +103,7 @@ impl World {
             rng: RefCell::new(StdRng::seed_from_u64(!seed)),
             store: MemoryStore::new(Arc::new(store_clock.clone())),
             store_clock,
+            round_trips: RefCell::default(),
             store_faults: RefCell::default(),
             sql: OnceCell::new(),
             configure_node: OnceCell::new(),

@@ -1,0 +1,96 @@
+//! A store that is far from its replica.
+//!
+//! The faults in `store` delay a whole operation, whose read and swap then happen at one moment. Here each of them travels, so
+//! a nearer replica can write in between.
+
+use leasehold::store::{
+    Capabilities, Finding,
+    driver::{
+        Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap, Swapped,
+        Topic,
+    },
+    memory::{MemoryDriver, MemorySubscription},
+};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until};
+
+#[derive(Debug)]
+pub(crate) struct DistantDriver {
+    pub(crate) driver: MemoryDriver,
+    pub(crate) one_way: Duration,
+}
+
+async fn round_trip<T>(one_way: Duration, request: impl Future<Output = T>) -> T {
+    sleep(one_way).await;
+    let answer = request.await;
+    sleep(one_way).await;
+    answer
+}
+
+impl Driver for DistantDriver {
+    type Subscription = DistantSubscription;
+
+    fn address(&self) -> &str {
+        self.driver.address()
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        self.driver.capabilities()
+    }
+
+    fn time(&self) -> Option<u64> {
+        self.driver.time()
+    }
+
+    async fn get(&self, keys: &[Key]) -> Vec<Found> {
+        round_trip(self.one_way, self.driver.get(keys)).await
+    }
+
+    async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
+        round_trip(self.one_way, self.driver.attachment(key)).await
+    }
+
+    async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        round_trip(self.one_way, self.driver.compare_and_swap(swaps)).await
+    }
+
+    async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
+        round_trip(self.one_way, self.driver.list(collection, selection)).await
+    }
+
+    async fn subscribe(&self) -> Result<DistantSubscription, DriverError> {
+        let events = round_trip(self.one_way, self.driver.subscribe()).await?;
+        Ok(DistantSubscription { events, one_way: self.one_way, under_way: VecDeque::new() })
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
+        self.driver.diagnose().await
+    }
+}
+
+pub(crate) struct DistantSubscription {
+    events: MemorySubscription,
+    one_way: Duration,
+    /// Each with the time of its arrival.
+    under_way: VecDeque<(Instant, Event)>,
+}
+
+impl Subscription for DistantSubscription {
+    async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
+        round_trip(self.one_way, self.events.update(add, remove)).await
+    }
+
+    async fn next(&mut self) -> Result<Event, DriverError> {
+        loop {
+            let event = match self.under_way.front() {
+                None => self.events.next().await?,
+                Some(&(arrival, _)) => tokio::select! {
+                    biased;
+                    event = self.events.next() => event?,
+                    () = sleep_until(arrival) => return Ok(self.under_way.pop_front().expect("it has a front").1),
+                },
+            };
+            self.under_way.push_back((Instant::now() + self.one_way, event));
+        }
+    }
+}
