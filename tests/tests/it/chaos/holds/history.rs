@@ -5,8 +5,6 @@ use leasehold_testkit::history::{Event, What, i2_fences_increase};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For so many nanoseconds, a node relies on a read of a lease when a sharer attaches to its seat.
-const FRESH_READ: u64 = 50_000_000;
 /// Work that takes so many steps after its trust has ended was not stopped. A pause or a stall adds no steps.
 pub(super) const MAX_UNTRUSTED_STEPS: u32 = 100;
 
@@ -148,13 +146,9 @@ impl HoldHistory {
         violations
     }
 
-    /// A sharer may attach to a seat of a term that was forced after its node's last read.
+    /// A sharer may attach to a seat of a term that was forced after its node's last read. That read can be of any age, if its answer was late.
     fn earliest_request(&self, hold: &Hold, held: &HeldName) -> u64 {
-        if held.is_shared && self.forced.contains(&(held.name.clone(), held.fence)) {
-            hold.asked.saturating_sub(FRESH_READ)
-        } else {
-            hold.asked
-        }
+        if held.is_shared && self.forced.contains(&(held.name.clone(), held.fence)) { 0 } else { hold.asked }
     }
 
     fn grants(&self) -> Vec<Event> {
