@@ -78,18 +78,21 @@ fn without_faults_every_sort_of_call_ends_in_time_and_no_hold_is_lost() {
 #[test]
 #[ignore = "takes long"]
 fn a_distant_sharer_joins_renews_and_leaves_beside_busy_readers() {
-    run(seeds(4), async |cluster| {
+    run(seeds(6), async |cluster| {
         let fleet = Fleet::new(cluster);
         // A lone reader shares its seat with nobody, so each of its holds writes twice.
         let readers = if cluster.seed().is_multiple_of(2) { 4 } else { 1 };
+        let wait = any_wait(cluster);
         for _ in 0..2 {
-            let reader = Plan { work: 20 * readers..60 * readers, ..Plan::read() };
+            let reader = Plan { wait, work: 20 * readers..60 * readers, ..Plan::read() };
             fleet.add(NEAR, vec![Repeat(reader).within(SOON); readers as usize]).await;
         }
         fleet
             .add(
                 FAR,
-                vec![Repeat(Plan { pause_before: 0..2000, work: 0..6000, ..Plan::read() }).within(SOON)],
+                vec![
+                    Repeat(Plan { wait, pause_before: 0..2000, work: 0..6000, ..Plan::read() }).within(SOON),
+                ],
             )
             .await;
         fleet.check_progress(2 * TTL).await
@@ -101,7 +104,7 @@ fn a_distant_sharer_joins_renews_and_leaves_beside_busy_readers() {
 fn a_distant_writer_is_served_beside_readers_with_any_wait() {
     run(seeds(6), async |cluster| {
         let fleet = Fleet::new(cluster);
-        let wait = [Some(Duration::ZERO), Some(50 * MS), None][cluster.seed() as usize % 3];
+        let wait = any_wait(cluster);
         for _ in 0..2 {
             fleet
                 .add(NEAR, vec![Repeat(Plan { wait, pause_before: 20..100, ..Plan::read() }).within(SOON); 4])
@@ -109,6 +112,37 @@ fn a_distant_writer_is_served_beside_readers_with_any_wait() {
         }
         fleet.add(FAR, vec![Repeat(Plan::write()).within(SOON)]).await;
         fleet.check_progress(2 * TTL).await
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn distant_readers_are_served_beside_writers_that_never_pause() {
+    run(seeds(4), async |cluster| {
+        let fleet = Fleet::new(cluster);
+        let mut callers = vec![Repeat(Plan { pause_before: 1..2, ..Plan::write() }).within(SOON)];
+        if cluster.seed().is_multiple_of(2) {
+            callers.push(Repeat(Plan { work: 0..100, ..Plan::read() }).within(SOON));
+        }
+        fleet.add_replicas(&[NEAR, NEAR], callers).await;
+        fleet.add(FAR, vec![Repeat(Plan { pause_before: 0..3000, ..Plan::read() }).within(SOON); 2]).await;
+        fleet.check_progress(2 * TTL).await
+    });
+}
+
+/// A renewal that loses its swaps writes nothing, so the seat of the distant sharer becomes overdue.
+#[test]
+#[ignore = "takes long"]
+fn a_living_sharer_that_seems_dead_keeps_its_hold_and_shuts_no_reader_out() {
+    run(seeds(3), async |cluster| {
+        let fleet = Fleet::new(cluster);
+        fleet.add(FAR, vec![Once(endless_read()).within(SOON)]).await;
+        let reader = Plan { pause_before: 20..60, work: 0..20, ..Plan::read() };
+        fleet.add(NEAR, vec![Repeat(reader).within(SOON)]).await;
+        fleet
+            .add(NEAR, vec![Repeat(Plan { wait: Some(Duration::ZERO), ..Plan::write() }).without_bound()])
+            .await;
+        fleet.check_progress(3 * TTL).await
     });
 }
 
@@ -201,6 +235,10 @@ fn any_call(rng: &mut StdRng) -> Plan {
         pause_before: 0..1000,
         work: 0..200,
     }
+}
+
+fn any_wait(cluster: &Cluster) -> Option<Duration> {
+    [Some(Duration::ZERO), Some(50 * MS), None][cluster.seed() as usize % 3]
 }
 
 fn endless_read() -> Plan {
