@@ -209,7 +209,11 @@ impl EtcdDriver {
     async fn delete(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let key = &swap.key;
         let paths = [self.keys.value(key), self.keys.time(key), self.keys.attachment(key)];
-        self.outcome(swap, "".into(), self.transact(swap, paths.map(Operation::delete).into()).await).await
+        let answer = self.transact(swap, paths.map(Operation::delete).into()).await;
+        if key.collection == Collection::Candidate && answer.as_ref().is_ok_and(|answer| answer.succeeded) {
+            self.leases.on_withdrawn(key);
+        }
+        self.outcome(swap, "".into(), answer).await
     }
 
     /// Keeps the etcd lease alive first, then checks that the entry still uses it, because the etcd lease outlives a

@@ -36,6 +36,8 @@ pub(crate) struct Leases {
 #[derive(Default)]
 struct LeaseCache {
     by_entry: HashMap<Key, Lease>,
+    /// That of a withdrawn candidacy, which no key uses any more.
+    spare: Option<Lease>,
     /// Above this number, ended ones are removed.
     limit: usize,
 }
@@ -77,8 +79,8 @@ impl Leases {
         Self { link, granted: Mutex::default() }
     }
 
-    /// Returns an etcd lease for an entry that is about to be written, and whether it is new. A new one belongs to no
-    /// entry until it is [remembered](Self::remember).
+    /// Returns an etcd lease for an entry that is about to be written, and whether it is new to that entry. A new one belongs
+    /// to no entry until it is [remembered](Self::remember).
     ///
     /// If the entry had one, that is used again, with its full time. If it [may be attached](Self::may_be_attached), and
     /// the write requires an entry that is not live, read first: the waiting replicas would keep it alive forever.
@@ -86,9 +88,32 @@ impl Leases {
         if key.collection == Collection::Message {
             return Ok((self.share(key, ttl).await?, false));
         }
-        match self.extend(key, ttl).await? {
-            Some(id) => Ok((id, false)),
-            None => Ok((self.grant(ttl).await?, true)),
+        if let Some(id) = self.extend(key, ttl).await? {
+            return Ok((id, false));
+        }
+        if key.collection == Collection::Candidate
+            && let Some(id) = self.take_spare(ttl)
+            && self.keep_alive(id, ttl).await?
+        {
+            return Ok((id, true));
+        }
+        Ok((self.grant(ttl).await?, true))
+    }
+
+    fn take_spare(&self, ttl: Duration) -> Option<i64> {
+        let spare = lock(&self.granted).spare.take()?;
+        (spare.seconds == seconds(ttl) && BootClock.now() < spare.until).then_some(spare.id)
+    }
+
+    /// Keeps the etcd lease of a removed candidacy for the next one. Otherwise each wait would cost the cluster two more writes:
+    /// the grant of an etcd lease, and its expiry.
+    pub(crate) fn on_withdrawn(&self, key: &Key) {
+        let mut granted = lock(&self.granted);
+        // Only the first write is known to be over. A refresh may still arrive, and later candidacies would keep its entry alive.
+        if let Some(lease) = granted.by_entry.remove(key)
+            && lease.writes == 0
+        {
+            granted.spare = Some(lease);
         }
     }
 
