@@ -4,7 +4,8 @@
 use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, BootClock, Candidacy, Claim, Clock, Granted, LeaseRecord, LeaseStore,
-    Message, Release, ReleaseOptions, Renew, Renewal, StoreErrorKind, TraceContext, Watch, WatchEvent,
+    Message, Release, ReleaseOptions, Renew, Renewal, Roster, Scope, StoreErrorKind, TraceContext, Watch,
+    WatchEvent,
     driver::{Condition, Driver, Key, Swap, Swapped},
 };
 use std::{panic::Location, time::Duration};
@@ -108,6 +109,40 @@ pub async fn round(store: &impl LeaseStore, name: &str) {
     let claim = win(store, name).await.claim;
     assert!(matches!(renew(store, &claim).await, Renew::Renewed { .. }), "{claim} was to be renewed");
     release(store, &claim).await;
+}
+
+/// The requests for the calls of a node that waits in a long line, and then holds the lease. `requests` counts all so far.
+///
+/// It is the least of several turns, because a store also opens and checks its connections.
+///
+/// # Panics
+/// If the store refuses a step.
+#[doc(hidden)]
+pub async fn requests_of_a_turn(store: &(impl LeaseStore + Roster), requests: impl Fn() -> u64) -> u64 {
+    // Above this ttl, etcd needs further requests.
+    let ttl = Duration::from_secs(60);
+    let name = lease("turns");
+    let watch = async || store.watch(Scope::Names(vec![name.clone()])).await.expect("a watch");
+    // A node stays subscribed between its turns.
+    let _subscribed = watch().await;
+    let mut fewest = u64::MAX;
+    for _ in 0..10 {
+        let before = requests();
+        let waiter = candidacy(name.as_str(), "me");
+        store.announce(&waiter, ttl).await.expect("an entry in the roster");
+        let mut watch = watch().await;
+        // It reads the roster for its position, and again as the first in line.
+        for _ in 0..2 {
+            store.candidates(&name).await.expect("the roster");
+        }
+        let claim = won(store.acquire(&AcquireRequest { ttl, ..request(name.as_str(), "me") }).await).claim;
+        until(&mut watch, |record| record.claim() == Some(&claim)).await;
+        store.withdraw(&waiter).await.expect("a withdrawal");
+        release(store, &claim).await;
+        until(&mut watch, |record| record.claim().is_none()).await;
+        fewest = fewest.min(requests() - before);
+    }
+    fewest
 }
 
 /// Ends the ttl of a lease or of its reservation now, so that a test can give it a long one. The record stays as it is, so the

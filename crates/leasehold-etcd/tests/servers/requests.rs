@@ -2,14 +2,14 @@
 
 use crate::common::{eventually, lease, open, open_at, release, request, win, won};
 use leasehold_core::{
-    AcquireRequest, LeaseState, LeaseStore, Scope,
+    AcquireRequest, LeaseState, LeaseStore, Roster, Scope,
     driver::{Condition, Driver, Key, Swap, Swapped},
 };
 use leasehold_testkit::{
     Proxy,
     etcd::EtcdServer,
     faults::Direction,
-    steps::{TTL, until},
+    steps::{TTL, candidacy, requests_of_a_turn, until},
 };
 use std::{
     io::{Read, Write},
@@ -109,6 +109,36 @@ pub(crate) async fn a_request_on_an_outdated_state_prolongs_no_claim_and_leaves_
     let before = calls(server, "LeaseRevoke");
     assert_eq!(put(&other, released, Some(REUSED)).await, None, "I3");
     eventually("its etcd lease is revoked", async || calls(server, "LeaseRevoke") > before).await;
+}
+
+pub(crate) async fn a_turn_in_a_line_costs_ten_requests_and_no_new_etcd_lease(server: &EtcdServer) {
+    let store = open_at(server, "turns").await;
+    let methods = ["Range", "Txn", "LeaseGrant", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseRevoke"];
+    let requests = || methods.iter().map(|method| calls(server, method)).sum();
+    let before = calls(server, "LeaseGrant");
+    assert_eq!(requests_of_a_turn(&store, requests).await, 10);
+    assert_eq!(calls(server, "LeaseGrant") - before, 2, "one for all claims, and one for all candidacies");
+}
+
+pub(crate) async fn a_candidacy_inherits_only_an_unused_etcd_lease_of_its_length(server: &EtcdServer) {
+    let store = open_at(server, "spare").await;
+    let grants_for = async |waiter, ttl| {
+        let before = calls(server, "LeaseGrant");
+        store.announce(waiter, ttl).await.unwrap();
+        calls(server, "LeaseGrant") - before
+    };
+    let [first, heir, other, after_refresh, shorter] = std::array::from_fn(|_| candidacy("feed", "me"));
+    assert_eq!(grants_for(&first, REUSED).await, 1);
+    store.withdraw(&first).await.unwrap();
+    assert_eq!(grants_for(&heir, REUSED).await, 0);
+    assert_eq!(grants_for(&other, REUSED).await, 1, "each entry expires by itself");
+
+    assert_eq!(grants_for(&heir, REUSED).await, 0);
+    store.withdraw(&heir).await.unwrap();
+    assert_eq!(grants_for(&after_refresh, REUSED).await, 1, "a late refresh must not live on");
+
+    store.withdraw(&other).await.unwrap();
+    assert_eq!(grants_for(&shorter, REUSED / 2).await, 1);
 }
 
 pub(crate) async fn the_opening_checks_share_a_round_trip(server: &EtcdServer) {

@@ -7,7 +7,8 @@ use crate::common::{fresh, lease, open, release, round, until, win};
 use leasehold_core::{LeaseStore, Scope};
 use leasehold_testkit::{
     Proxy,
-    postgres::{Postgres, PostgresServer},
+    postgres::{Postgres, PostgresServer, framing},
+    steps::requests_of_a_turn,
 };
 
 #[tokio::test]
@@ -16,6 +17,7 @@ async fn every_case_holds() {
     leasehold_testkit::run_cases!(
         a_grant_does_not_wait_for_its_notification(fresh(&server).await),
         a_short_hold_needs_no_further_connection(fresh(&server).await),
+        a_turn_in_a_line_costs_nine_requests(fresh(&server).await),
         the_opening_checks_take_two_round_trips(fresh(&server).await),
     );
 }
@@ -52,6 +54,12 @@ async fn a_short_hold_needs_no_further_connection(server: &PostgresServer) {
         until(&mut watch, |record| record.counter == Some(claim.fence) && record.claim().is_none()).await;
     }
     assert_eq!(proxy.connections(), before);
+}
+
+async fn a_turn_in_a_line_costs_nine_requests(server: &PostgresServer) {
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let store = open(&server.url_at(proxy.addr())).await;
+    assert_eq!(requests_of_a_turn(&store, || proxy.commands()).await, 9, "two are notifications");
 }
 
 async fn the_opening_checks_take_two_round_trips(server: &PostgresServer) {

@@ -2,7 +2,10 @@
 
 use crate::common::{behind_a_proxy, lease, open, request, won};
 use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, ReleaseOptions, Scope};
-use leasehold_testkit::{faults::Framing, steps::until};
+use leasehold_testkit::{
+    faults::Framing,
+    steps::{requests_of_a_turn, until},
+};
 use std::time::Duration;
 
 #[tokio::test]
@@ -27,6 +30,12 @@ async fn a_watcher_reads_at_the_expiry_of_the_last_term_and_not_of_those_before(
     // The watcher also checks its connection once a second.
     let requests = proxy.commands() - before;
     assert!(requests < TERMS / 2, "{requests} requests for {TERMS} released terms");
+}
+
+#[tokio::test]
+async fn a_turn_in_a_line_costs_seven_requests() {
+    let (_server, proxy, store) = behind_a_proxy(Framing::Resp).await;
+    assert_eq!(requests_of_a_turn(&store, || proxy.commands()).await, 7);
 }
 
 /// The store and the proxy share one thread, so commands that are sent together arrive as one chunk.
