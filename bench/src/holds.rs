@@ -75,20 +75,14 @@ impl Lock {
         Ok(())
     }
 
-    /// The time in which each caller, a task of its own, holds a name so many times.
-    async fn time(
-        &self,
-        callers: usize,
-        times: usize,
-        name: fn(usize) -> String,
-        work: Duration,
-    ) -> Result<Duration> {
+    /// The time in which each caller, a task of its own, holds its names one after another.
+    async fn time(&self, callers: Vec<Vec<String>>, work: Duration) -> Result<Duration> {
         let begun = BootClock.now();
-        let tasks = (0..callers).map(|caller| {
+        let tasks = callers.into_iter().map(|names| {
             let lock = self.clone();
             tokio::spawn(async move {
-                for _ in 0..times {
-                    lock.hold(&name(caller), work).await?;
+                for name in names {
+                    lock.hold(&name, work).await?;
                 }
                 anyhow::Ok(())
             })
@@ -96,6 +90,11 @@ impl Lock {
         try_join_all(tasks).await?.into_iter().collect::<Result<()>>()?;
         Ok(BootClock.now().since(begun))
     }
+}
+
+/// The names of each caller.
+fn names(callers: usize, times: usize, name: fn(usize) -> String) -> Vec<Vec<String>> {
+    (0..callers).map(|caller| (0..times).map(|_| name(caller)).collect()).collect()
 }
 
 fn one_name(_: usize) -> String {
@@ -117,22 +116,28 @@ struct Load {
     times: usize,
     name: fn(usize) -> String,
     work: Duration,
+    /// Whether a client with its own connections and cache holds each name first.
+    is_used_before: bool,
 }
 
 impl Load {
     const fn new(what: &'static str, callers: usize, times: usize, name: fn(usize) -> String) -> Self {
-        Self { what, callers, times, name, work: Duration::ZERO }
+        Self { what, callers, times, name, work: Duration::ZERO, is_used_before: false }
     }
 }
 
 /// The two kinds of lock take turns, so that a busy moment meets both.
 async fn compare(table: &mut Table, kind: &str, peer: &str, url: &str, loads: &[Load]) -> Result<()> {
     let locks = [Lock::open(kind, url).await?, Lock::open(peer, url).await?];
-    for &Load { what, callers, times, name, work } in loads {
+    for &Load { what, callers, times, name, work, is_used_before } in loads {
         let mut took = [const { Vec::new() }; 2];
         for _ in 0..ROUNDS {
-            for (lock, took) in locks.iter().zip(&mut took) {
-                took.push(lock.time(callers, times, name, work).await?);
+            for ((lock, side), took) in locks.iter().zip([kind, peer]).zip(&mut took) {
+                let names = names(callers, times, name);
+                if is_used_before {
+                    Lock::open(side, url).await?.time(names.clone(), work).await?;
+                }
+                took.push(lock.time(names, work).await?);
             }
         }
         let [ours, other] = took.map(|mut took| (callers * times) as f64 / median(&mut took).as_secs_f64());
@@ -172,7 +177,8 @@ async fn contention(table: &mut Table, url: &str) -> Result<()> {
     table.compare(what, Figure::Time(ours), "rslock", Figure::Time(other));
 
     let lock = Lock::open("hold", url).await?;
-    let (few, many) = (lock.time(50, 1, one_name, WORK).await?, lock.time(500, 1, one_name, WORK).await?);
+    let few = lock.time(names(50, 1, one_name), WORK).await?;
+    let many = lock.time(names(500, 1, one_name), WORK).await?;
     let what = "Redis: a turn among 500 callers of one name";
     table.compare(what, Figure::Time(many / 500), "among 50", Figure::Time(few / 50));
 
@@ -230,7 +236,7 @@ async fn in_processes(kind: &str, url: &str) -> Result<Duration> {
 pub(crate) async fn callers(kind: &str, url: &str, count: usize) -> Result<()> {
     let (lock, mut lines) = (Lock::open(kind, url).await?, BufReader::new(tokio::io::stdin()).lines());
     while lines.next_line().await?.is_some() {
-        lock.time(count, 1, one_name, WORK).await?;
+        lock.time(names(count, 1, one_name), WORK).await?;
         println!();
     }
     Ok(())

@@ -16,6 +16,10 @@ pub(crate) fn run(table: &mut Table) -> Result<()> {
         let loads = [
             Load::new("**Redis 1 ms away: one caller, one name**", 1, 100, one_name),
             Load::new("Redis 1 ms away: one caller, new names", 1, 100, new_name),
+            Load {
+                is_used_before: true,
+                ..Load::new("Redis 1 ms away: one caller, names that another node has used", 1, 100, new_name)
+            },
             Load::new("Redis 1 ms away: 50 callers, new names", 50, 40, new_name),
             Load::new("**Redis 1 ms away: 50 callers of one name**", 50, 4, one_name),
             Load { work: WORK, ..Load::new("the same, with 1 ms of work", 50, 1, one_name) },
