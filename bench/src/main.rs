@@ -12,6 +12,7 @@
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
+//! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks and one statement; their takeover and their memory |
 //! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog |
@@ -28,17 +29,21 @@
 //! | `schedules` | ten thousand schedules, and their punctuality |
 //! | `shards` | the moves, takeovers and idle traffic of a group on Redis |
 //! | `sharers` | joins, renewals and the takeover by a writer; `sharers-limits` finds what one entry can take |
+//! | `sharers/readers` | hundreds of short readers on three nodes, and the wait of a writer |
 //! | `status` | `status` and `prune` of many names, beside the store's own listing |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `child` | this program, started again for a part of a measurement |
 //! | `cores` | a server on one core, its clients on the others |
 //! | `crowd` | thousands of leases, held at once by one node |
+//! | `resource` | the work under a lock, which fails if holders overlap |
+//! | `server` | Redis, PostgreSQL or etcd for a hundred nodes |
 //! | `table`, `chart` | the rows, the page that they make, and its chart |
 
 mod builds;
 mod chart;
 mod check;
 mod child;
+mod contention;
 #[cfg_attr(not(target_os = "linux"), path = "cores/unsupported.rs")]
 mod cores;
 mod crontab;
@@ -52,8 +57,10 @@ mod memory;
 mod pairs;
 mod postgres;
 mod renewals;
+mod resource;
 mod scale;
 mod schedules;
+mod server;
 mod services;
 mod shards;
 mod sharers;
@@ -69,7 +76,7 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 18] = [
+const TOPICS: [(&str, &[&str]); 20] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
@@ -80,7 +87,9 @@ const TOPICS: [(&str, &[&str]); 18] = [
     ("Bytes written and stored", &["bytes"]),
     ("Services", &["services"]),
     ("Round trips", &["round-trips"]),
+    ("Contention", &["contention"]),
     ("Shared holds", &["sharers"]),
+    ("Many readers", &["sharers-readers"]),
     ("Limits of a shared lease", &["sharers-limits"]),
     ("Shards", &["shards", "shards-idle"]),
     ("Checks and fenced writes", &["check", "fenced", "fences"]),
@@ -163,6 +172,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "shards-idle" => shards::idle(&mut table)?,
             "sharers" => sharers::run(&mut table)?,
             "sharers-limits" => sharers::limits(&mut table)?,
+            "sharers-readers" => sharers::readers::run(&mut table)?,
             "status" => status::run(&mut table, None)?,
             "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
@@ -175,6 +185,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "renewals" => renewals::run(&mut table)?,
             "waiters" => waiters::run(&mut table)?,
             "postgres" => postgres::run(&mut table)?,
+            _ if part.starts_with("contention") => contention::run(&mut table, part)?,
             _ if part.starts_with("entities") => entities::run(&mut table, part)?,
             _ if is_divisible(part) => measure_divided(&mut table, part, NonZero::<u32>::MIN)?,
             _ => bail!("there is no part {part}"),

@@ -1,10 +1,14 @@
 //! What the sharers of one lease cost, who all write its one entry.
 
 mod counting;
+pub(crate) mod readers;
 
-use crate::table::{
-    Figure::{Count, Rate, Time},
-    Table, median,
+use crate::{
+    server::{KINDS, Kind, Server, replica},
+    table::{
+        Figure::{Count, Rate, Time},
+        Table, median,
+    },
 };
 use anyhow::{Context, Result, anyhow, ensure};
 use counting::Counting;
@@ -20,13 +24,9 @@ use leasehold_postgres::PostgresDriver;
 use leasehold_redis::RedisDriver;
 use leasehold_testkit::{
     conformance::{lease, won},
-    etcd::Etcd,
-    postgres::Postgres,
-    redis::Redis,
     steps::{eventually, request, within},
 };
 use std::{
-    any::Any,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -44,46 +44,21 @@ const JOIN_LIMIT: Duration = Duration::from_secs(15);
 const RENEWALS_IN_A_TTL: f64 = 3.0;
 const TIMED_WRITES: usize = 200;
 
-#[derive(Clone, Copy)]
-enum Kind {
-    Redis,
-    Postgres,
-    Etcd,
-}
-
-const KINDS: [(&str, Kind); 3] =
-    [("Redis", Kind::Redis), ("PostgreSQL", Kind::Postgres), ("etcd", Kind::Etcd)];
-
-struct Server {
-    kind: Kind,
-    url: String,
-    /// The swaps of leases by all its stores.
+/// Opens the stores of one server.
+struct Stores {
+    server: Server,
+    /// The swaps of leases by all of them.
     swaps: Arc<AtomicUsize>,
-    _process: Box<dyn Any>,
 }
 
-impl Server {
+impl Stores {
     async fn start(kind: Kind) -> Result<Self> {
-        let at = |url, process: Box<dyn Any>| Self { kind, url, swaps: Arc::default(), _process: process };
-        Ok(match kind {
-            Kind::Redis => {
-                let server = Redis::new().start().await?;
-                at(server.url(), Box::new(server))
-            }
-            Kind::Postgres => {
-                let server = Postgres::new().fsync().config("max_connections", "600").start().await?;
-                at(format!("{}?migrate=yes", server.url()), Box::new(server))
-            }
-            Kind::Etcd => {
-                let server = Etcd::new().start().await?;
-                at(server.url(), Box::new(server))
-            }
-        })
+        Ok(Self { server: Server::start(kind).await?, swaps: Arc::default() })
     }
 
     /// A store with connections and a cache of its own, as another process has them.
     async fn open(&self) -> Result<SharedStore> {
-        match self.kind {
+        match self.server.kind {
             Kind::Redis => Box::pin(self.open_with::<RedisDriver>()).await,
             Kind::Postgres => Box::pin(self.open_with::<PostgresDriver>()).await,
             Kind::Etcd => Box::pin(self.open_with::<EtcdDriver>()).await,
@@ -91,7 +66,8 @@ impl Server {
     }
 
     async fn open_with<D: Driver + Connect>(&self) -> Result<SharedStore> {
-        let config = D::parse(&self.url).map_err(|kind| anyhow!("{kind}"))?;
+        let config =
+            D::parse(&self.server.store_url_at(self.server.address)).map_err(|kind| anyhow!("{kind}"))?;
         let driver = D::connect(&config)
             .await
             .map_err(|error| error.into_store_error(Verb::Connect, D::KIND, None))?;
@@ -99,31 +75,26 @@ impl Server {
     }
 }
 
-/// As long as the name of a pod: 20 bytes.
-fn replica(number: usize) -> String {
-    format!("web-5d8f7c9b6d-{number:05}")
-}
-
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> Result<()> {
     table.set_header(["sharers", "swaps for a join", "swaps for a renewal", "all have joined", "takeover"]);
     for (store, kind) in KINDS {
-        let server = Server::start(kind).await?;
+        let stores = Stores::start(kind).await?;
         for count in [1, 10, 100] {
-            table.push(one_term(&server, format!("{count} on {store}"), count).await?);
+            table.push(one_term(&stores, format!("{count} on {store}"), count).await?);
         }
     }
     Ok(())
 }
 
-/// All join at once, renew once, and leave at once while a writer waits.
-async fn one_term(server: &Server, name: String, count: usize) -> Result<[String; 5]> {
+/// All join at once, renew once, and leave at once while a writer waits. Each is a node, because the holds of one node share a seat.
+async fn one_term(stores: &Stores, name: String, count: usize) -> Result<[String; 5]> {
     let renewals = Arc::new(AtomicUsize::new(0));
     let mut nodes = Vec::new();
     for number in 0..count {
         let renewals = renewals.clone();
         let node =
-            Node::builder(server.open().await?).replica(replica(number).as_str()).observe(move |event| {
+            Node::builder(stores.open().await?).replica(replica(number).as_str()).observe(move |event| {
                 renewals.fetch_add(matches!(event.what, Happening::Renewed { .. }).into(), Relaxed);
             });
         nodes.push(node.start().await?);
@@ -132,7 +103,7 @@ async fn one_term(server: &Server, name: String, count: usize) -> Result<[String
     let (joined, mut joins) = mpsc::unbounded_channel();
     let (end, ended) = watch::channel(());
     let mut holds = Vec::new();
-    server.swaps.store(0, Relaxed);
+    stores.swaps.store(0, Relaxed);
     let begun = Instant::now();
     for node in &nodes {
         let joined = joined.clone();
@@ -144,7 +115,7 @@ async fn one_term(server: &Server, name: String, count: usize) -> Result<[String
     }
     for so_far in 0..count {
         if timeout_at(begun + JOIN_LIMIT, joins.recv()).await.is_err() {
-            let swaps = Count(server.swaps.load(Relaxed) as f64 / so_far.max(1) as f64).to_string();
+            let swaps = Count(stores.swaps.load(Relaxed) as f64 / so_far.max(1) as f64).to_string();
             stop(nodes).await;
             return Ok([
                 name,
@@ -156,13 +127,13 @@ async fn one_term(server: &Server, name: String, count: usize) -> Result<[String
         }
     }
     let joining = begun.elapsed();
-    let join_swaps = server.swaps.swap(0, Relaxed) as f64 / count as f64;
+    let join_swaps = stores.swaps.swap(0, Relaxed) as f64 / count as f64;
 
     renewals.store(0, Relaxed);
     eventually("the sharers renew", async || renewals.load(Relaxed) >= count).await;
-    let renewal_swaps = server.swaps.load(Relaxed) as f64 / renewals.load(Relaxed) as f64;
+    let renewal_swaps = stores.swaps.load(Relaxed) as f64 / renewals.load(Relaxed) as f64;
 
-    let store = server.open().await?;
+    let store = stores.open().await?;
     let writer = Node::builder(store.clone()).start().await?;
     let writing = tokio::spawn(writer.lease(&name).ttl(TTL).hold(move |_| async move {
         let _ = joined.send(());
@@ -199,8 +170,8 @@ async fn stop(nodes: Vec<Node>) {
 pub(crate) async fn limits(table: &mut Table) -> Result<()> {
     table.set_header(["store", "seats", "one write", "writes", "sharers whose renewals need them all"]);
     for (name, kind) in KINDS {
-        let server = Server::start(kind).await?;
-        let store = server.open().await?;
+        let stores = Stores::start(kind).await?;
+        let store = stores.open().await?;
         let mut renewals = Vec::new();
         for number in 0..100 {
             let attempt = AttemptId::random().into_shared();

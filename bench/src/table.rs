@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
 /// What one cell shows. A higher rate is better; of all others, less is better.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Figure {
@@ -98,7 +100,7 @@ impl Table {
         table
     }
 
-    /// The page with this table in place of the one below the heading, and with its parts and machine in the line
+    /// The page with this table in place of the one below the heading, and with its parts, release and machine in the line
     /// before that. The prose stays.
     pub(crate) fn replace_in(&self, page: &str, heading: &str, parts: &[&str]) -> Option<String> {
         let section = page.find(&format!("\n## {heading}\n"))?;
@@ -106,7 +108,11 @@ impl Table {
         let table = start + page[start..].find("\n|")?;
         let rest = page[table..].find("\n\n").map_or("", |end| &page[table + end + 1..]);
         let (before, parts) = (&page[..start], parts.join(" "));
-        Some(format!("{before}`--only {parts}`, on {}:\n\n{}{rest}", machine(), self.markdown()))
+        Some(format!(
+            "{before}`--only {parts}`, release {RELEASE}, on {}:\n\n{}{rest}",
+            machine(),
+            self.markdown()
+        ))
     }
 }
 

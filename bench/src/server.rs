@@ -1,0 +1,89 @@
+//! A server for a hundred nodes. PostgreSQL and etcd force each commit to the disk.
+
+use anyhow::{Context, Result};
+use leasehold_testkit::{etcd::Etcd, postgres::Postgres, redis::Redis};
+use std::{any::Any, fs, net::SocketAddr, ops::DerefMut, time::Duration};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Redis,
+    Postgres,
+    Etcd,
+}
+
+pub(crate) const KINDS: [(&str, Kind); 3] =
+    [("Redis", Kind::Redis), ("PostgreSQL", Kind::Postgres), ("etcd", Kind::Etcd)];
+
+pub(crate) struct Server {
+    pub(crate) kind: Kind,
+    pub(crate) address: SocketAddr,
+    process_id: String,
+    url: String,
+    _process: Box<dyn Any>,
+}
+
+impl Server {
+    pub(crate) async fn start(kind: Kind) -> Result<Self> {
+        Ok(match kind {
+            Kind::Redis => {
+                let server = Redis::new().start().await?;
+                Self::new(kind, server.url(), server)
+            }
+            Kind::Postgres => {
+                let server = Postgres::new().fsync().config("max_connections", "600").start().await?;
+                Self::new(kind, server.url(), server)
+            }
+            Kind::Etcd => {
+                let server = Etcd::new().start().await?;
+                Self::new(kind, server.url(), server)
+            }
+        })
+    }
+
+    fn new(
+        kind: Kind,
+        url: String,
+        mut server: impl DerefMut<Target = leasehold_testkit::server::Server> + 'static,
+    ) -> Self {
+        let process_id = server.process().id().to_string();
+        Self { kind, address: server.addr(), process_id, url, _process: Box::new(server) }
+    }
+
+    /// The URL for the server's own client. `address` is that of the server, or of a relay.
+    pub(crate) fn url_at(&self, address: SocketAddr) -> String {
+        self.url.replace(&format!(":{}", self.address.port()), &format!(":{}", address.port()))
+    }
+
+    /// The same for a store.
+    pub(crate) fn store_url_at(&self, address: SocketAddr) -> String {
+        match self.kind {
+            Kind::Postgres => self.url_at(address) + "?migrate=yes",
+            Kind::Redis | Kind::Etcd => self.url_at(address),
+        }
+    }
+
+    /// The processor time of all its running threads and processes.
+    pub(crate) fn cpu(&self) -> Result<Duration> {
+        cpu_of_tree(&self.process_id).context("the server's processor time is read from /proc")
+    }
+}
+
+/// The file `stat` counts in ticks of 10 ms, which is more than one of a hundred backends uses in a run.
+fn cpu_of_tree(process_id: &str) -> Result<Duration> {
+    let mut total = Duration::ZERO;
+    for thread in fs::read_dir(format!("/proc/{process_id}/task"))? {
+        let thread = thread?.path();
+        let statistics = fs::read_to_string(thread.join("schedstat"))?;
+        total += Duration::from_nanos(statistics.split(' ').next().unwrap_or_default().parse()?);
+        for child in fs::read_to_string(thread.join("children"))?.split_whitespace() {
+            // It may have ended since.
+            total += cpu_of_tree(child).unwrap_or_default();
+        }
+    }
+    Ok(total)
+}
+
+/// The id of a replica that is as long as the name of a pod: 20 bytes.
+pub(crate) fn replica(number: usize) -> String {
+    format!("web-5d8f7c9b6d-{number:05}")
+}
