@@ -25,7 +25,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The name of the checkpoint of [`Storage::send_to_many`].
 const TO_MANY: &str = "leasehold.send_to_many";
@@ -71,8 +71,9 @@ impl Storage {
     /// where this one has ended, and returns at once if the job is done. The log shows the progress every 10 s.
     ///
     /// The send pauses while 512 of its own messages wait for the receivers of its next 512 rows, while 512 keys of the kind have waiting
-    /// messages, while the kind is full, and while the database fails. A pause of 10 s is logged as a warning, with its reason. The send returns early
-    /// if the term is asked to stop. A message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
+    /// messages, while the kind is full, and while the database fails. A mailbox that others have filled does not hold it up. During a pause,
+    /// or a wait for `source`, a warning gives the progress and the reason every 10 s. The send returns early if the term is asked to stop.
+    /// A message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
     ///
     /// # Errors
     /// Those of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`]. [`StorageError::Invalid`] for an invalid key or
@@ -260,7 +261,10 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let mut rows = Vec::new().into_iter();
         while !self.saved.is_done {
             if rows.len() == 0 {
-                let Some(page) = unless_stopped(term, source(self.saved.after.clone())).await? else { break };
+                let read = Box::pin(source(self.saved.after.clone()));
+                let reason = "its source has not returned the next rows";
+                let read = warn_while_pending(term, To::KIND, self.saved.sent, reason, read);
+                let Some(page) = unless_stopped(term, read).await? else { break };
                 let page = page?;
                 self.check_positions(page.iter().map(|(position, ..)| position))?;
                 rows = page.into_iter();
@@ -315,8 +319,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
                 };
             if Instant::now() >= warn_at {
                 warn_at = Instant::now() + LOG_EVERY;
-                let Saved { kind, sent, .. } = &self.saved;
-                tracing::warn!(target: TARGET, lease = %self.term.name(), kind, sent, reason, "a bulk send is paused");
+                warn_of_pause(self.term, &self.saved.kind, self.saved.sent, &reason);
             }
             sleep(pauses.next_delay()).await;
         }
@@ -337,7 +340,9 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
                 break;
             }
         }
-        match self.checkpoint.save(VERSION, &self.saved).await {
+        let save = Box::pin(self.checkpoint.save(VERSION, &self.saved));
+        let reason = "its database has not committed the next messages";
+        match warn_while_pending(self.term, To::KIND, sent_before, reason, save).await {
             Err(StorageError::Invalid(why)) => return Err(stopped(sent_before, &why)),
             saved => saved?,
         }
@@ -419,6 +424,26 @@ async fn reason_to_pause(
         )));
     }
     Ok(None)
+}
+
+/// Awaits `work`, and warns after each [`LOG_EVERY`] that it takes.
+async fn warn_while_pending<T>(
+    term: &Term,
+    kind: &str,
+    sent: u64,
+    reason: &str,
+    mut work: impl Future<Output = T> + Unpin,
+) -> T {
+    loop {
+        match timeout(LOG_EVERY, &mut work).await {
+            Ok(done) => return done,
+            Err(_) => warn_of_pause(term, kind, sent, reason),
+        }
+    }
+}
+
+fn warn_of_pause(term: &Term, kind: &str, sent: u64, reason: &str) {
+    tracing::warn!(target: TARGET, lease = %term.name(), kind, sent, reason, "a bulk send is paused");
 }
 
 fn stopped(sent: u64, why: &str) -> StorageError {

@@ -424,6 +424,25 @@ async fn a_paused_send_says_why() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_send_whose_source_hangs_keeps_logging_its_progress() {
+    let (warnings, _captured) = Warnings::capture();
+    let service = Service::start::<1>(&Cluster::memory().await, "a", &World::new(3)).await;
+    let job = |storage: Storage, term: Term| async move {
+        let source = |after: Option<usize>| async move {
+            if after.is_some() {
+                sleep(25 * SECOND).await;
+            }
+            Ok(page(after, 3, 3))
+        };
+        storage.send_to_many::<Customer, _, _>(&term, source).await
+    };
+    assert!(timeout(MINUTE, service.run("import", job)).await.unwrap().unwrap().is_done);
+    assert_eq!(warnings.values("sent"), ["3", "3"]);
+    let reasons = warnings.values("reason");
+    assert!(reasons.iter().any(|reason| reason.contains("its source")), "{reasons:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_second_send_of_a_term_is_refused() {
     let world = World::new(9);
     let service = Service::start::<1>(&Cluster::memory().await, "a", &world).await;
