@@ -35,7 +35,7 @@ pub(super) fn path(notes: Option<&Notes>) -> PathBuf {
 }
 
 impl Duty {
-    /// Passes the command's load to the term, again and again. It warns once in a term.
+    /// Passes the command's load to the term, again and again. In a term, it warns once of a doubt, and once of an error.
     pub(super) async fn report_load(&self, term: &Term, notes: Option<&Notes>) -> Infallible {
         if !self.reports_load {
             return pending().await;
@@ -44,7 +44,8 @@ impl Duty {
             tracing::warn!(lease = %term.name(), "this term reports no load; set TMPDIR to a writable directory");
             return pending().await;
         }
-        let mut has_warned = false;
+        let mut has_warned_of_doubt = false;
+        let mut has_warned_of_error = false;
         loop {
             sleep(READ_EVERY).await;
             let path = path(notes);
@@ -53,14 +54,14 @@ impl Duty {
                 Ok(Ok(Some(Report { load, doubt }))) => {
                     term.set_load(load);
                     if let Some(why) = doubt
-                        && !has_warned
+                        && !has_warned_of_doubt
                     {
-                        has_warned = true;
+                        has_warned_of_doubt = true;
                         tracing::warn!(lease = %term.name(), load, why, "LEASEHOLD_LOAD_OUT may be misread");
                     }
                 }
-                Ok(Err(error)) if !has_warned && error.kind() != io::ErrorKind::NotFound => {
-                    has_warned = true;
+                Ok(Err(error)) if !has_warned_of_error && error.kind() != io::ErrorKind::NotFound => {
+                    has_warned_of_error = true;
                     tracing::warn!(lease = %term.name(), %error, "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load");
                 }
                 _ => {}

@@ -76,6 +76,18 @@ fn a_load_that_cannot_be_read_costs_only_a_warning() {
 }
 
 #[test]
+fn an_unreadable_load_is_reported_after_a_doubtful_one() {
+    let store = Store::new();
+    std::fs::write(store.path("load"), "1.2 MB/s\n").unwrap();
+    let script = r#"ln -s "$PWD/load" "$LEASEHOLD_LOAD_OUT" && echo runs; exec sleep 1000"#;
+    let mut member = Running::until(store.elect(&["--shards=1", "--balance-by-load"], script), "runs");
+    member.expect_error("has a prefix");
+    std::fs::write(store.path("load"), "busy\n").unwrap();
+    member.expect_error("must be a number");
+    member.stop();
+}
+
+#[test]
 fn shards_that_replace_a_lease_begin_after_its_command_and_end_before_the_next() {
     let store = Store::new();
     let script = |form: &str| {
