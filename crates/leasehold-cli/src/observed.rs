@@ -8,7 +8,7 @@ use crate::{
 };
 use leasehold::{NodeBuilder, Term, store::TraceContext};
 use leasehold_otel::{
-    Setup, Telemetry, context_of,
+    LEADER_CHANGE, Setup, Telemetry, context_of,
     opentelemetry::{
         Context, ContextGuard, KeyValue,
         trace::{Link, Span, SpanContext, Status, TraceContextExt, Tracer},
@@ -111,7 +111,7 @@ impl Observed {
         if let (Some(name), Some(tracer)) = (verb.span(), tracer) {
             let mut attributes = vec![KeyValue::new("process.pid", i64::from(std::process::id()))];
             if matches!(verb, Verb::Handoff(_)) {
-                attributes.push(KeyValue::new("leader_change", true));
+                attributes.push(KeyValue::new(LEADER_CHANGE, true));
             }
             let span =
                 tracer.span_builder(name).with_attributes(attributes).start_with_context(tracer, &context);

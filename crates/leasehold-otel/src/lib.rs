@@ -72,5 +72,7 @@ pub use opentelemetry_sdk;
 pub use processor::Processor;
 pub use propagator::{context_of, trace_of};
 pub use sampler::KeepLeaderChanges;
+#[doc(hidden)]
+pub use sampler::LEADER_CHANGE;
 pub use setup::{Protocol, Setup};
 pub use telemetry::Telemetry;

@@ -7,7 +7,8 @@ use opentelemetry::{
 use opentelemetry_sdk::trace::{SamplingDecision, SamplingResult, ShouldSample};
 
 /// The attribute of the spans that can begin a replica's part of a change.
-const LEADER_CHANGE: &str = "leader_change";
+#[doc(hidden)]
+pub const LEADER_CHANGE: &str = "leader_change";
 /// The entry of `tracestate` that passes the decision to all descendants, in any process.
 const STATE_KEY: &str = "leasehold";
 const STATE_VALUE: &str = "change";
