@@ -37,7 +37,7 @@ impl Results {
         Self::open(path.as_ref()).with_context(|| format!("cannot use {VARIABLE}={}", path.display()))
     }
 
-    fn open(path: &Path) -> Result<Self> {
+    pub(crate) fn open(path: &Path) -> Result<Self> {
         let (mut file, mut text) =
             (File::options().read(true).append(true).create(true).open(path)?, String::new());
         file.read_to_string(&mut text)?;
@@ -50,7 +50,12 @@ impl Results {
     }
 
     pub(crate) fn has_passed(&self, name: &str) -> bool {
-        self.earlier.get(name).is_some_and(|verdict| verdict == PASSED)
+        self.verdict_of(name) == Some(PASSED)
+    }
+
+    /// The last verdict of earlier runs about a name.
+    pub(crate) fn verdict_of(&self, name: &str) -> Option<&str> {
+        self.earlier.get(name).map(String::as_str)
     }
 
     /// The names that earlier runs have left with this verdict.
