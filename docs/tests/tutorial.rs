@@ -14,7 +14,7 @@ mod shop {
     /// The tutorial's test, with the change that the page suggests.
     #[test]
     fn without_once_an_item_counts_twice() {
-        use tokio::time::{Duration, sleep};
+        use tokio::time::sleep;
 
         let findings = leasehold_test_cluster::extension::search(0..12, async |cluster| {
             cluster.start(3, serve).await;
@@ -115,6 +115,9 @@ async fn a_cart_survives_a_kill_and_a_rolling_restart_and_leaves_its_traces() {
         client.get(format!("http://{}/products/milk", replicas[1].address)).send().await?.text().await
     };
     eventually("the milk is counted once", async || count().await.unwrap() == "1\n").await;
+    // Each process has been replaced, so the actor has moved.
+    let has_reported = |replica: &Replica| replica.process.printed().0.contains("report: 1 tea");
+    eventually("a new leader reports", async || replicas.iter().any(has_reported)).await;
 
     let pairs = |spans: &[Span], first: &str, second: &str, wanted: fn(&Span, &Span) -> bool| {
         let named = |name| spans.iter().filter(move |span| span.name == name);

@@ -1,4 +1,4 @@
-// A shop whose carts and products are durable entities.
+// A shop whose carts and products are durable entities, and whose reporter is an elected actor.
 
 use axum::{
     Router,
@@ -6,8 +6,9 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{get, post},
 };
-use leasehold_entity::prelude::*;
+use leasehold_entity::{leasehold::Tree, prelude::*};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 #[derive(Serialize, Deserialize)]
 enum CartMsg {
@@ -84,6 +85,34 @@ fn unavailable(error: CallError) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
+struct Reporter(Entities<ProductMsg>);
+struct Tick;
+
+impl Actor for Reporter {
+    type Msg = Tick;
+    type State = Term;
+    type Arguments = Term;
+
+    async fn pre_start(&self, me: ActorRef<Tick>, term: Term) -> Result<Term, BoxError> {
+        me.cast(Tick)?;
+        Ok(term)
+    }
+
+    async fn handle(&self, me: ActorRef<Tick>, _: Tick, term: &mut Term) -> Result<(), BoxError> {
+        let count = call!(self.0.key("tea"), ProductMsg::Count)?;
+        let permit = term.check()?; // an error once the lease is lost
+        println!("report: {count} tea, under fencing token {}", permit.fence());
+        me.send_after(Duration::from_secs(5), || Tick);
+        Ok(())
+    }
+}
+
+async fn elect_reporter(replica: &Replica, products: Entities<ProductMsg>) -> Result<(), BoxError> {
+    let election = replica.node.election("reporter").crash_witness(true);
+    replica.keep(election.lead_tree(move |term| Tree::new(Reporter(products.clone()), term)).await?);
+    Ok(())
+}
+
 const SHARDS: u32 = 8;
 
 async fn serve(replica: Replica) -> Result<Shop, BoxError> {
@@ -100,10 +129,12 @@ async fn serve(replica: Replica) -> Result<Shop, BoxError> {
 async fn main() -> Result<(), BoxError> {
     let address = std::env::args().nth(1).ok_or("usage: shop HOST:PORT")?;
     let replica = Replica::from_env("shop").await?;
+    let (carts, products) = serve(replica.clone()).await?;
+    elect_reporter(&replica, products.clone()).await?;
     let app = Router::new()
         .route("/carts/{customer}", post(add))
         .route("/products/{item}", get(count))
-        .with_state(serve(replica.clone()).await?);
+        .with_state((carts, products));
     let listener = tokio::net::TcpListener::bind(address).await?;
     println!("listens on {}", listener.local_addr()?);
     let stopped = replica.run(|stopping| axum::serve(listener, app).with_graceful_shutdown(stopping)).await?;
@@ -116,7 +147,7 @@ leasehold_test_cluster::exact_replay!();
 
 #[test]
 fn each_item_counts_once_under_faults() {
-    use tokio::time::{Duration, sleep};
+    use tokio::time::sleep;
 
     leasehold_test_cluster::run(0..12, async |cluster| {
         cluster.start(3, serve).await;
