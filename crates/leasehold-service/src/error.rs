@@ -9,6 +9,20 @@ use serde::{Deserialize, Serialize};
 use std::{io, path::PathBuf};
 
 /// A call has no answer.
+///
+/// A call that cannot be sent, as without a leader, waits until its timeout. A call that can never work, as with a wrong protocol or
+/// certificate, fails at once. If only the reply is too large or malformed, the outcome is unknown.
+///
+/// This happens to the calls that the leader of an elected actor has already received:
+///
+/// | what happens | the leader's calls |
+/// |---|---|
+/// | handoff, or `node.shutdown` | are answered, or go to the successor |
+/// | the actor fails | are unknown if the actor had begun them, and otherwise go to the next leader |
+/// | the process crashes | are unknown at once |
+/// | the process is paused | are unknown once the caller sees that the lease is lost. The old leader admits and answers nothing when it wakes |
+/// | the connection breaks | are unknown. A connection counts as broken when no byte has arrived for 20 s |
+/// | the store fails | are answered, until the leader's lease ends |
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {

@@ -150,6 +150,9 @@ impl<P: Protocol> Proxy<P> {
     /// Subscribes to the events of this and all later leaders. Every event that is published after this has returned is
     /// received, or covered by a [`Gap`](crate::Gap). So subscribe first, and then call for the present state.
     ///
+    /// A subscriber that keeps up misses nothing in a handoff. If the successor stops at once, the subscriber has 3 s to reach it, or half of
+    /// what is left of that stop if that is less.
+    ///
     /// # Errors
     /// If no leader is reached within the timeout, or the leader refuses this caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {

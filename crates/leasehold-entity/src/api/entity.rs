@@ -142,6 +142,9 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// It must have no side effects. To find out whether a field is dropped, it is also called with another value in that field, and
     /// may then fail. So return errors, and do not unwrap.
     ///
+    /// If it only asks whether a field has one certain value, as in `old["status"] == "active"`, the other values count as dropped. Then declare
+    /// that field as [removed](Self::REMOVED_FIELDS).
+    ///
     /// # Errors
     /// By default, always. The calls of that key then fail, and its row stays as it is.
     fn upgrade(version: u32, json: &str) -> Result<Self, BoxError> {

@@ -79,6 +79,9 @@ impl<P: Protocol> EntityRef<P> {
     ///
     /// Each entity has its own ids. Two calls to one entity need two ids, even if they come from different entities. Within a task,
     /// [`Run::id`](crate::Run::id) is such an id.
+    ///
+    /// A read with an id returns an old reply when it is repeated. A read without one writes nothing, but still asks the database whether its
+    /// replica owns the key.
     #[must_use]
     pub fn once(&self, id: impl AsRef<str>) -> Self {
         Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }

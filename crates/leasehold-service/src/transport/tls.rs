@@ -35,6 +35,13 @@ impl Transport {
     /// the last good ones apply, and a warning is logged. Open connections are not checked again.
     /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md) has a recipe for them.
     ///
+    /// A certificate needs the extensions of that recipe, and an unencrypted key of the type ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to
+    /// 4096 bits. Put intermediate certificates after it, in the same file. A replica does not start with a certificate that callers would
+    /// refuse. It checks its files every 3 s, and warns every hour if its own or an intermediate certificate is about to expire.
+    ///
+    /// To change the authority, put the old and the new one into `ca` everywhere, replace all certificates, and then remove the old authority.
+    /// There are no revocation lists.
+    ///
     /// # Errors
     /// [`NetworkError`] if a file cannot be read, if the key is not that of the certificate, or for an invalid name.
     pub fn mutual_tls(

@@ -178,6 +178,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// While the reports of nearly all members are below a quarter of their published loads, those loads stay, and so do the shards. The low
     /// loads count once a shard has reported more than zero for 15 minutes in all.
+    ///
+    /// Slow swings of the loads keep some shards moving.
     pub const fn balance_by_load(mut self, balances: bool) -> Self {
         self.untyped.balances_by_load = balances;
         self
@@ -192,6 +194,13 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// The worker of a suspect starts after two further requests to the store, for which it waits at most 2 s. A suspect is not moved
     /// for balance, and with a strike it has no standby. A death in a warm-up is no strike.
+    ///
+    /// Strikes last an hour. Deploys add none, and replicas that are lost together count once. A term that is lost in an outage of the store
+    /// makes its shard a suspect. Three replicas that die one after the other can briefly pause a healthy shard that passed from each to the
+    /// next. The pauses are random, which separates the fatal shard from its neighbours.
+    ///
+    /// `leasehold resume` takes the group or the lease of one shard, and exits with 64 if none is paused. The shard starts within a third of the
+    /// ttl, and keeps its strikes.
     pub const fn pause_after_crashes(mut self, pauses: bool) -> Self {
         self.untyped.pauses = pauses;
         self

@@ -31,6 +31,29 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// # Ok(())
 /// # }
 /// ```
+///
+/// A `thread_local` actor cannot be a root. Link it below an ordinary actor.
+///
+/// # Time limits
+/// * If the root stops by itself, descendants that drain or have begun their `post_stop` get one ttl. Only with `lead_tree` does that also
+///   limit the root's own `post_stop`. The term's own tasks end with the root, and [`Term::spawn_blocking`] then takes no further call.
+/// * With the election's `grace`, the root is asked to stop that long before the lease is lost in an outage.
+/// * A kill takes effect at the next `.await`. If an actor blocks for longer than `join_within`, 2 s by default, renewals stop. The lease is
+///   released when that actor ends, unless it has expired before.
+/// * With `max_silence`, the term ends if the root's start, or one of its messages, takes longer. Descendants are not watched.
+/// * The descendants of a hold or a scheduled job have one ttl after its work has succeeded, and those of a session lock 10 s. If one is then
+///   killed, a warning names it, and a hold's result is `interrupted`. A slot counts as done before that, so let a job wait for its actors.
+///
+/// # What can outlive the term
+/// The term looks for descendants once a second, and before it ends them. An actor that it has not seen is left to ractor, and goes on if it
+/// stops, drains or blocks. That can happen in these cases:
+///
+/// * It is less than a second old when a supervisor below the root ends without waiting for it, or when you `kill` the root yourself.
+/// * Its supervisor is not the root, and is still in its `pre_start`. ractor links that supervisor only afterwards.
+/// * It is linked just while another thread kills its parent.
+///
+/// The term awaits neither the `pre_start` of `spawn_linked_instant`, nor the `Drop` of a killed descendant's state. To let a linked actor
+/// survive, link it to a supervisor outside the tree; `unlink` alone may not be enough.
 #[must_use = "a tree is started only by `lead_tree`"]
 pub struct Tree<A: Actor> {
     root: A,
