@@ -4,6 +4,18 @@ use std::time::Duration;
 async fn charge_card(_cents: u64, _idempotency_key: &str) -> Result<bool, BoxError> { Ok(true) }
 // The example goes here.
 
+async fn a_declined_card_frees_the_seat() -> Result<(), BoxError> {
+    let mut booking = TestEntity::<Booking>::new("b-1", ());
+    let mut seat = TestEntity::<Seat>::new("12A", ());
+    booking.tell(BookingMsg::Book { seat: "12A".into(), cents: 900 }).await?;
+    seat.tell(booking.take_messages::<Seat>().remove(0).1).await?;
+    booking.tell(seat.take_messages::<Booking>().remove(0).1).await?;
+    booking.finish_task("payment", BookingMsg::Charged(false)).await?;
+    seat.tell(booking.take_messages::<Seat>().remove(0).1).await?;
+    assert_eq!(seat.state().unwrap().holder, None);
+    Ok(())
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
     a_declined_card_frees_the_seat().await?;
