@@ -9,8 +9,13 @@ use leasehold_testkit::steps::blocking_eventually;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
+/// The value of an entry, without the fields that the release only carries along.
 fn value_of(line: &str) -> Value {
-    serde_json::from_str(line.rsplit('|').next().unwrap()).unwrap()
+    let mut value: Value = serde_json::from_str(line.rsplit('|').next().unwrap()).unwrap();
+    if let Some(Value::Object(term)) = value.pointer_mut("/owner/holder/shared") {
+        term.retain(|field, _| !["own", "visits", "crowded"].contains(&field.as_str()));
+    }
+    value
 }
 
 /// Joins the recorded term with a shorter ttl and leaves it, which must change only the count of its writes.
