@@ -61,8 +61,24 @@ impl EtcdDriver {
         find_key(kvs, &self.keys.lease_key(key)).map(|timed| timed.lease)
     }
 
-    /// Builds an entry from its keys.
+    /// Builds an entry from its keys. If their etcd lease has ended, they are read again, because a sharer may have moved the
+    /// entry to another one before that.
     async fn to_entry(&self, key: &Key, kvs: &[KeyValue]) -> Found {
+        let lease_in = |kvs: &[KeyValue]| find_key(kvs, &self.keys.time(key)).map(|time| time.lease);
+        let mut lease = lease_in(kvs);
+        let mut entry = self.with_liveness(key, kvs).await?;
+        while lease.is_some() && entry.as_ref().is_some_and(|entry| !entry.liveness.is_live()) {
+            let kvs = self.range(key).await?;
+            if lease_in(&kvs) == lease {
+                break;
+            }
+            lease = lease_in(&kvs);
+            entry = self.with_liveness(key, &kvs).await?;
+        }
+        Ok(entry)
+    }
+
+    async fn with_liveness(&self, key: &Key, kvs: &[KeyValue]) -> Found {
         let Some(value) = find_key(kvs, &self.keys.value(key)) else { return Ok(None) };
         let entry = entry::read(&value.key, &value.value)?;
         if !key.collection.is_permanent() {

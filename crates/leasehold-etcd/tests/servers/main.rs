@@ -11,6 +11,7 @@ mod outages;
 mod quota;
 mod requests;
 mod restores;
+mod sharers;
 
 use leasehold_testkit::{etcd::Etcd, run_cases};
 
