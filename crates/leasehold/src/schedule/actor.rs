@@ -367,6 +367,9 @@ impl Scheduling {
 
     /// Does what is due now, and sleeps until the next slot.
     fn step(&mut self) {
+        if !self.may_queue() {
+            self.lanes.values_mut().for_each(Lane::stop_waiting);
+        }
         if self.is_ending() || self.is_backing_off || self.reading.is_some() {
             return;
         }
@@ -376,7 +379,9 @@ impl Scheduling {
         let now = self.args.settings.now();
         let outlook = self.outlook(ledger, now);
         let is_quiet = outlook.due.is_none() && outlook.under_way.is_empty();
-        let is_watched = self.is_ahead || ledger.definition != *self.args.settings.definition();
+        let is_watched = self.is_ahead
+            || self.lanes.values().any(Lane::holds_up_sharers)
+            || ledger.definition != *self.args.settings.definition();
         // A follower does not stand by, so only the ledger tells it how a run ended.
         let latest = now.plus(if is_watched || !(is_quiet || self.leads()) { SHORT_POLL } else { IDLE_POLL });
         let next =
@@ -393,13 +398,12 @@ impl Scheduling {
         if is_quiet {
             self.pauses.reset();
         }
-        let may_run = !self.is_outdated && self.leads();
         for (number, lane) in &mut self.lanes {
-            if !may_run || !(outlook.due == Some(*number) || outlook.under_way.contains(number)) {
+            if outlook.due != Some(*number) && !outlook.under_way.contains(number) {
                 lane.stop_waiting();
             }
         }
-        if !may_run {
+        if self.is_outdated || !self.leads() {
             return;
         }
         let due = outlook.due.filter(|lane| self.is_idle(*lane));
@@ -434,6 +438,12 @@ impl Scheduling {
         self.lanes.get(&lane).is_none_or(Lane::is_idle)
     }
 
+    /// Only a replica that would run the job may hold sharers up.
+    fn may_queue(&self) -> bool {
+        let is_paused = self.known.as_ref().is_some_and(|known| known.ledger.paused.is_some());
+        !is_paused && !self.is_outdated && self.leads()
+    }
+
     fn leads(&self) -> bool {
         let leads = |position: &watch::Receiver<Position>| matches!(*position.borrow(), Position::Leading(_));
         self.args.led_by.as_ref().is_none_or(leads)
@@ -442,7 +452,7 @@ impl Scheduling {
     fn attempt(&mut self, lane: u8) {
         let Some(node) = self.args.node.upgrade() else { return self.me.stop(None) };
         let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
-        let queues = matches!(self.lanes.get(&lane), Some(Lane::Shared));
+        let queues = self.may_queue() && matches!(self.lanes.get(&lane), Some(Lane::Shared));
         if queues {
             tracing::info!(schedule = %self.args.settings.name, "a slot is due, and waits until the sharers of its lease have left");
         }
@@ -493,10 +503,10 @@ impl Scheduling {
     }
 
     fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
+        let must_queue = self.may_queue() && record.claim().is_some_and(|claim| claim.replica.is_shared());
         let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane) else { return };
-        let is_shared = record.claim().is_some_and(|claim| claim.replica.is_shared());
-        if is_shared || standing_by.is_free(record) {
-            self.lanes.insert(lane, if is_shared { Lane::Shared } else { Lane::Free });
+        if must_queue || standing_by.is_free(record) {
+            self.lanes.insert(lane, if must_queue { Lane::Shared } else { Lane::Free });
             self.refresh();
         }
     }

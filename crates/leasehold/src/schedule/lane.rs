@@ -104,6 +104,11 @@ impl Lane {
         }
     }
 
+    /// Whether sharers may be waiting behind this replica, or soon will.
+    pub(super) const fn holds_up_sharers(&self) -> bool {
+        matches!(self, Self::Shared | Self::Trying { queued: Some(_), .. })
+    }
+
     /// Whether this replica is not doing anything about it.
     pub(super) const fn is_idle(&self) -> bool {
         matches!(self, Self::Free | Self::Shared)
