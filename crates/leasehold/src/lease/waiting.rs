@@ -24,6 +24,8 @@ use std::{collections::BTreeMap, time::Duration};
 const OVERDUE_EVERY: Duration = Duration::from_secs(2);
 /// The least time that the store has for its first answer about a lease, however short the wait is.
 const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// A sharer needs the roster, and then the lease.
+const ANSWERS_OF_A_JOIN: u32 = 2;
 /// How long a writer whose wait is over still waits for the names of the sharers, and for its barrier.
 const EXAMINE_WITHIN: Duration = Duration::from_secs(1);
 
@@ -36,10 +38,9 @@ pub(super) struct WonPlace {
 /// How the time in the queue has ended.
 enum QueueEnd {
     Won(WonPlace),
-    /// This term is in the way of an impatient sharer.
-    Refused(Held),
-    /// The time is over, or the store fails. The queue's obstacle may be outdated.
-    Undecided,
+    /// An impatient sharer has met this obstacle.
+    Refused(Option<Obstacle>),
+    TimedOut,
 }
 
 pub(super) struct Waiting<'a> {
@@ -82,7 +83,8 @@ impl<'a> Waiting<'a> {
             end,
             first_answer_within: is_short.then_some(within),
             refusals: BTreeMap::new(),
-            impatient_until: (options.patience == Patience::Try).then(|| options.begun.after(within)),
+            impatient_until: (options.patience == Patience::Try)
+                .then(|| options.begun.after(within * ANSWERS_OF_A_JOIN)),
             span,
             long_wait,
         }
@@ -102,8 +104,8 @@ impl<'a> Waiting<'a> {
                 *ticket = Some(queued);
                 return Ok(won);
             }
-            Ok(QueueEnd::Refused(held)) => Some(held),
-            Ok(QueueEnd::Undecided) => None,
+            Ok(QueueEnd::Refused(obstacle)) => obstacle,
+            Ok(QueueEnd::TimedOut) => None,
             Err(abandoned) => {
                 if let Some(Obstacle::Held(held)) = queued.obstacle() {
                     self.examine_sharers(&held, Reply::new(drop));
@@ -115,19 +117,25 @@ impl<'a> Waiting<'a> {
         Box::pin(self.leave_queue(queued, refusal)).await
     }
 
-    /// The queue has not served the caller. It must still get what a single try gets.
-    async fn leave_queue(&mut self, ticket: Ticket, refusal: Option<Held>) -> Result<WonPlace, Abandoned> {
-        let obstacle = refusal.clone().map(Obstacle::Held).or_else(|| ticket.obstacle());
+    /// The queue has not served the caller. An exclusive one must still get what a single try gets.
+    async fn leave_queue(
+        &mut self,
+        ticket: Ticket,
+        refusal: Option<Obstacle>,
+    ) -> Result<WonPlace, Abandoned> {
+        let mut obstacle = refusal.clone().or_else(|| ticket.obstacle());
         let blockers = match &obstacle {
             Some(Obstacle::Held(held)) if held.by.is_shared() => self.find_blockers(&ticket, held).await?,
             _ => None,
         };
         let mut unasked = Vec::new();
-        if let Some(held) = refusal {
+        if let Some(Obstacle::Held(held)) = refusal {
             self.refusals.insert(0, held);
         } else if self.impatient_until.is_some() {
-            self.refusals.clear();
-            unasked.push(0);
+            if blockers.is_none() && self.refusals.is_empty() {
+                // It could have joined that term, but the store has not answered.
+                obstacle.take_if(|last| matches!(last, Obstacle::Held(held) if held.by.is_shared()));
+            }
         } else if self.first_answer_within.is_some() {
             unasked = ticket.free_places();
             unasked.retain(|place| !self.refusals.contains_key(place));
@@ -186,7 +194,7 @@ impl<'a> Waiting<'a> {
                 return Ok(end);
             }
             if end.is_some_and(|end| self.inbox.ctx.now() >= end) && !self.become_impatient(ticket) {
-                return Ok(QueueEnd::Undecided);
+                return Ok(QueueEnd::TimedOut);
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.wanted.name, ticket);
         }
@@ -197,15 +205,12 @@ impl<'a> Waiting<'a> {
         if !self.access.is_shared() || self.impatient_until.is_some() {
             return false;
         }
-        let has_chance = match ticket.obstacle() {
-            _ if self.first_answer_within.is_some() => true,
-            Some(Obstacle::Held(held)) => held.by.is_shared(),
-            obstacle => obstacle.is_none(),
-        };
+        let has_shared_term = matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared());
+        let has_chance = has_shared_term || self.first_answer_within.is_some();
         if has_chance {
             let within = time_for_answer(self.inbox, self.options);
             self.first_answer_within = Some(within);
-            self.impatient_until = Some(self.inbox.ctx.now().after(within));
+            self.impatient_until = Some(self.inbox.ctx.now().after(within * ANSWERS_OF_A_JOIN));
             ticket.on_impatient();
         }
         has_chance
@@ -220,10 +225,7 @@ impl<'a> Waiting<'a> {
                 let win = Win::new(&self.inbox.ctx, self.options, join.sent, join.granted.clone(), trace);
                 QueueEnd::Won(WonPlace { place: 0, win: Box::new(win) })
             }
-            QueueNews::Dismissed(obstacle) => match obstacle.as_deref() {
-                Some(Obstacle::Held(held)) => QueueEnd::Refused(held.clone()),
-                _ => QueueEnd::Undecided,
-            },
+            QueueNews::Dismissed(obstacle) => QueueEnd::Refused(obstacle.map(|obstacle| *obstacle)),
         }))
     }
 
@@ -252,7 +254,7 @@ impl<'a> Waiting<'a> {
                 // A late read of the roster may still allow it to join.
                 let may_join_later = is_begin_only && held.by.is_shared();
                 if self.impatient_until.is_some() && !may_join_later {
-                    return Ok(Some(QueueEnd::Refused(held)));
+                    return Ok(Some(QueueEnd::Refused(Some(Obstacle::Held(held)))));
                 }
             }
             Ok(Answer::NotNew) => ticket.on_refused(None),
@@ -266,16 +268,14 @@ impl<'a> Waiting<'a> {
         Ok(None)
     }
 
-    /// Asks once for each of these places, outside of the queue. `last` is the obstacle so far.
+    /// Asks once for each of these places, exclusively and outside of the queue. `last` is the obstacle so far.
     async fn try_places(
         &mut self,
         places: Vec<usize>,
         mut last: Option<Obstacle>,
     ) -> Result<WonPlace, Abandoned> {
         for place in places {
-            let mode = self.mode_outside_queue().await?;
-            let request = Request { mode, ..self.request(place) };
-            match request.send(self.inbox).await? {
+            match self.request(place).send(self.inbox).await? {
                 Answer::Granted(win) => return Ok(WonPlace { place, win }),
                 Answer::Held(held) => {
                     last = Some(Obstacle::Held(held.clone()));
@@ -292,6 +292,8 @@ impl<'a> Waiting<'a> {
         }
         Err(Abandoned::Defeat(match last {
             Some(Obstacle::Held(held)) if self.end.is_none() => Defeat::Busy(held),
+            // That was the request of another caller, so this one has left nothing in the store.
+            Some(Obstacle::Store(error)) if self.end.is_none() => Defeat::Store(error.with_unknown(false)),
             last => Defeat::TimedOut { last },
         }))
     }

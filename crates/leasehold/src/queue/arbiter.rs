@@ -542,7 +542,7 @@ impl Arbiter {
     fn can_read_after_enlisting(&self, now: Moment, key: Key, ahead: Ahead) -> bool {
         let waiter = &self.waiters[&key];
         let is_enlisting = !waiter.access.is_shared() && !waiter.is_enlisted;
-        is_enlisting && ahead.waiters > self.places.len() && self.reads.is_recent(now)
+        is_enlisting && ahead.waiters > self.places.len() && Freshness::of(now, self.reads.last_at()).counts()
     }
 
     fn enlist_and_watch(&mut self) {

@@ -88,10 +88,6 @@ impl Reads {
         self.last.map_or(0, |read| read.arrivals)
     }
 
-    pub(super) fn is_recent(&self, now: Moment) -> bool {
-        self.last.is_some_and(|read| now.since(read.at) < STALE_AFTER)
-    }
-
     /// `arrival` is the number of the waiter. It matters only if other nodes want the lease too.
     pub(super) fn freshness(&self, now: Moment, arrival: u64, is_contended: bool) -> Freshness {
         match self.last {

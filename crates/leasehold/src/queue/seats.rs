@@ -166,13 +166,17 @@ impl Seats {
                 Ok(record) => seat.answer_from(record),
                 Err(error) => Release::Unknown(error.clone().with_unknown(true)),
             };
+            // A read that fails is repeated once.
+            let is_final = read.is_ok() || seat.confirmed_at.is_none();
             if answer == Release::Released {
                 seat.confirmed_at = Some(now);
             } else {
                 seat.confirmed_at = None;
                 seat.open_until = None;
             }
-            answer_all(std::mem::take(&mut seat.unanswered), &answer);
+            if is_final {
+                answer_all(std::mem::take(&mut seat.unanswered), &answer);
+            }
         }
     }
 }

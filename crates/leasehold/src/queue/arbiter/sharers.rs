@@ -4,7 +4,8 @@
 //! If there is one, it gets only a vacant lease, after that waiter's window.
 //!
 //! A sharer whose wait is over, or that only tries, is *impatient*. It keeps to the same rules, and is dismissed once new reads of the
-//! roster and the lease show a term in its way. If it asked the store instead, it could take the lease that a writer has waited for.
+//! roster and the lease show a term in its way, or the lease cannot be read. If it asked the store instead, it could take the lease
+//! that a writer has waited for, and thousands of such joins would keep each other from ever ending.
 
 use super::{Action, Arbiter, Turn};
 use crate::queue::{
@@ -200,22 +201,21 @@ impl Arbiter {
     /// The next waiter was not served, and holds up all behind it. Returns whether one of them was dismissed.
     pub(super) fn dismiss_impatient(&mut self, now: Moment, turn: Turn) -> bool {
         let Some((&latest, _)) = self.impatient.last_key_value() else { return false };
-        let informed = match &self.obstacle {
-            // The waiter before them may repeat its request for ever.
-            Some(Obstacle::Store(_)) => latest,
-            _ if turn == Turn::Delayed => return false,
-            _ => {
-                if self.reads.last_arrivals() < latest {
-                    self.read_roster(now);
-                }
-                if self.checks.last_arrivals() < latest {
-                    self.check_lease(now);
-                }
-                if self.places[0].expiry().is_none() {
-                    return false;
-                }
-                self.reads.last_arrivals().min(self.checks.last_arrivals())
-            }
+        // The waiter before them may repeat a failed request for ever.
+        let has_trouble = matches!(self.obstacle, Some(Obstacle::Store(_)));
+        let is_blocked = turn == Turn::Blocked;
+        if is_blocked && self.reads.last_arrivals() < latest {
+            self.read_roster(now);
+        }
+        if (is_blocked || has_trouble) && self.checks.last_arrivals() < latest {
+            self.check_lease(now);
+        }
+        let informed = if has_trouble && self.checks.has_last_failed {
+            self.checks.last_arrivals()
+        } else if is_blocked && self.places[0].expiry().is_some() {
+            self.reads.last_arrivals().min(self.checks.last_arrivals())
+        } else {
+            return false;
         };
         let keys = self.impatient.range(..=informed).map(|(_, key)| *key);
         let dismissed: Vec<Key> = keys.filter(|key| !self.waiters[key].has_offer).collect();

@@ -3,7 +3,7 @@
 use super::{share, start, term_of};
 use crate::actors::stage::{MS, SECOND, Stage, TTL};
 use leasehold::{Fence, Lease, Node};
-use leasehold_core::{Stale, Writer};
+use leasehold_core::Stale;
 use leasehold_testkit::Fault;
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep};

@@ -3,8 +3,8 @@
 use super::{share, start, term_of};
 use crate::actors::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at, name_of};
 use futures_util::future::join_all;
-use leasehold::{Fence, Node, Stopped};
-use leasehold_core::{LeaseStore, LostCause, Roster, Stale, Verb, Writer};
+use leasehold::{Defeat, Fence, HoldError, Node, Stopped};
+use leasehold_core::{LeaseStore, LostCause, Release, Roster, Stale, StoreErrorKind, Verb};
 use leasehold_testkit::Fault;
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -121,7 +121,37 @@ async fn sharers_that_come_together_need_one_roster_entry_and_one_join_also_far_
     assert_eq!(stage.faults.count(Verb::Release), 1);
 }
 
-async fn count_reads(node: Node, end: Instant) -> usize {
+#[tokio::test(start_paused = true)]
+async fn hasty_sharers_do_not_flood_a_store_that_stalls_or_fails() {
+    for fault in [Fault::Hang, Fault::Error(StoreErrorKind::Unreachable)] {
+        for wait in [Duration::ZERO, 100 * MS] {
+            let stage = Stage::new();
+            let node = stage.node("a").await;
+            stage.faults.everything(&fault);
+            let _patient = start(share(&node), MS).await;
+            let hasty = join_all((0..100).map(|_| term_of(share(&node).wait(wait))));
+            for held in timeout(5 * SECOND, hasty).await.unwrap() {
+                assert!(matches!(
+                    held,
+                    Err(HoldError::NotAcquired { defeat: Defeat::Store(_) | Defeat::TimedOut { .. }, .. })
+                ));
+            }
+            assert!(stage.faults.count(Verb::Acquire) < 10, "{fault:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_lost_read_does_not_leave_a_release_in_doubt() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let first = tokio::spawn(share(&node).hold(|_| sleep(2 * SECOND)));
+    let _second = start(share(&node), TTL).await;
+    stage.faults.next(Verb::Inspect, [Fault::LoseRequest]);
+    assert_eq!(first.await.unwrap().unwrap().release, Some(Release::Released));
+}
+
+async fn count_reads(node: Node, end: Instant) -> u64 {
     let mut reads = 0;
     while Instant::now() < end {
         let read = share(&node).hold_scoped(async |term| {
@@ -129,7 +159,7 @@ async fn count_reads(node: Node, end: Instant) -> usize {
             term.check().map(drop)
         });
         read.await.unwrap().output.unwrap();
-        reads += usize::from(Instant::now() <= end);
+        reads += u64::from(Instant::now() <= end);
     }
     reads
 }
@@ -147,8 +177,8 @@ async fn six_hundred_readers_hardly_wait_in_simulated_time_and_let_a_writer_thro
     }
     sleep(SECOND).await;
     let writer = stage.node("w").await.lease("l").hold(|_| sleep(20 * MS));
-    timeout(Duration::from_millis(200), writer).await.expect("I19").unwrap();
-    let reads: usize = join_all(readers).await.into_iter().map(Result::unwrap).sum();
+    assert_eq!(timeout(200 * MS, writer).await.expect("I19").unwrap().lost, None);
+    let reads: u64 = join_all(readers).await.into_iter().map(Result::unwrap).sum();
     let requests = stage.faults.total();
     assert!(reads >= 40_000 && requests < reads / 20, "{reads} reads, {requests} requests");
 }
