@@ -4,10 +4,15 @@
 
 use super::{
     choice::{Access, Demand},
-    reads::Freshness,
+    reads::STALE_AFTER,
 };
 use leasehold_core::{AttemptId, Moment};
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
+
+/// An entry can cost five requests. A node that made entries more often than once in that time would fill its connections with them.
+const REQUESTS_OF_AN_ENTRY: u32 = 5;
+/// However slow the store is, a sharer overtakes no writer that has come this long before it.
+const LONGEST_USE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct SharedEntries {
@@ -25,8 +30,14 @@ struct LatestEntry {
 }
 
 impl SharedEntries {
-    /// The id for a caller: `fresh`, or that of the sharer before it. It then overtakes no more than by a fresh read of the roster.
-    pub(super) fn assign(&mut self, now: Moment, fresh: AttemptId, demand: &Demand) -> AttemptId {
+    /// The id for a caller: `fresh`, or that of the sharer before it. `latency` is that of a read of the roster.
+    pub(super) fn assign(
+        &mut self,
+        now: Moment,
+        fresh: AttemptId,
+        demand: &Demand,
+        latency: Duration,
+    ) -> AttemptId {
         if demand.access != Access::Shared {
             self.latest = None;
             return fresh;
@@ -34,10 +45,9 @@ impl SharedEntries {
         if demand.is_try() {
             return fresh;
         }
+        let usable_for = (latency * REQUESTS_OF_AN_ENTRY).clamp(STALE_AFTER, LONGEST_USE);
         let entry = match self.latest {
-            Some(latest)
-                if latest.priority == demand.priority && Freshness::of(now, Some(latest.since)).counts() =>
-            {
+            Some(latest) if latest.priority == demand.priority && now.since(latest.since) < usable_for => {
                 latest
             }
             _ => LatestEntry { id: fresh, priority: demand.priority, since: now },

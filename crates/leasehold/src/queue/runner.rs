@@ -152,7 +152,7 @@ impl Queue {
             self.was_last_new = None;
             self.has_had_sharers = true;
         }
-        let id = self.arbiter.shared_entries.assign(now, id, &caller.demand);
+        let id = self.arbiter.assign_entry(now, id, &caller.demand);
         let key = self.arbiter.join(now, id, caller.demand);
         if !caller.demand.is_try() {
             self.waiting.unlisted.insert(key);

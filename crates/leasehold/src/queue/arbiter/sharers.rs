@@ -9,13 +9,15 @@
 
 use super::{Action, Arbiter, Turn};
 use crate::queue::{
-    choice::Access,
+    choice::{Access, Demand},
     key::Key,
     place::Source,
     reads::Freshness,
     seats::{Join, SeatId},
 };
-use leasehold_core::{LeaseRecord, Moment, ReplicaId, StoreError, campaign::Obstacle, store::ShareMode};
+use leasehold_core::{
+    AttemptId, LeaseRecord, Moment, ReplicaId, StoreError, campaign::Obstacle, store::ShareMode,
+};
 use std::time::Duration;
 
 /// How often a sharer beside a shared term checks whether it may join by now.
@@ -36,6 +38,16 @@ pub(crate) enum Blocker {
 
 /// The events and questions.
 impl Arbiter {
+    /// The id of the roster entry for a caller that is about to join.
+    pub(in crate::queue) fn assign_entry(
+        &mut self,
+        now: Moment,
+        fresh: AttemptId,
+        demand: &Demand,
+    ) -> AttemptId {
+        self.shared_entries.assign(now, fresh, demand, self.reads.latency)
+    }
+
     /// The wait of a sharer is over.
     pub(in crate::queue) fn on_impatient(&mut self, key: Key) {
         let Some(waiter) = self.waiters.get_mut(&key) else { return };
@@ -122,8 +134,7 @@ impl Arbiter {
                 return self.attach(now, key, seat, freshness);
             }
             if self.places[0].is_offered() {
-                // It can probably attach to the seat that is being asked for.
-                return self.delay(now, key);
+                return self.await_join(now, key);
             }
         }
         let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);
@@ -164,6 +175,15 @@ impl Arbiter {
         self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode != ShareMode::BeginOnly);
         self.actions.push(Action::OfferShared(key, mode));
         Turn::Served
+    }
+
+    /// The waiters can probably attach to the seat that is being asked for. After the grant, it may be too late to read the roster for them.
+    fn await_join(&mut self, now: Moment, key: Key) -> Turn {
+        let last = self.waiters.values().next_back();
+        if last.is_some_and(|last| !Freshness::of(last.since, self.reads.last_at()).counts()) {
+            self.read_roster(now);
+        }
+        self.delay(now, key)
     }
 
     /// The roster only has to show who was there when the sharer came. So all who have waited for a slow join get its seat.

@@ -151,6 +151,20 @@ async fn one_lost_read_does_not_leave_a_release_in_doubt() {
     assert_eq!(first.await.unwrap().unwrap().release, Some(Release::Released));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_distant_node_makes_roster_entries_no_faster_than_it_can_write_them() {
+    let stage = Stage::new();
+    let _writer = start(stage.sound("w").await.lease("l"), TTL).await;
+    let node = stage.node("a").await;
+    stage.faults.everything(&Fault::Late(200 * MS));
+    let _first = start(share(&node), MS).await;
+    for _ in 0..100 {
+        tokio::spawn(share(&node).hold(async |_| ()));
+        sleep(50 * MS).await;
+    }
+    assert_eq!(stage.memory.candidates(&name_of("l")).await.unwrap().len(), 6);
+}
+
 async fn count_reads(node: Node, end: Instant) -> u64 {
     let mut reads = 0;
     while Instant::now() < end {
