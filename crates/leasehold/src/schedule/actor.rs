@@ -367,7 +367,9 @@ impl Scheduling {
 
     /// Does what is due now, and sleeps until the next slot.
     fn step(&mut self) {
-        if !self.may_queue() {
+        if self.may_queue() {
+            self.lanes.values_mut().for_each(Lane::notice_sharers);
+        } else {
             self.lanes.values_mut().for_each(Lane::stop_waiting);
         }
         if self.is_ending() || self.is_backing_off || self.reading.is_some() {
@@ -503,10 +505,11 @@ impl Scheduling {
     }
 
     fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
-        let must_queue = self.may_queue() && record.claim().is_some_and(|claim| claim.replica.is_shared());
         let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane) else { return };
-        if must_queue || standing_by.is_free(record) {
-            self.lanes.insert(lane, if must_queue { Lane::Shared } else { Lane::Free });
+        if standing_by.is_free(record) {
+            self.lanes.insert(lane, Lane::Free);
+            self.refresh();
+        } else if standing_by.is_shared && self.may_queue() {
             self.refresh();
         }
     }

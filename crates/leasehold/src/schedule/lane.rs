@@ -97,6 +97,13 @@ impl Lane {
         Self::Trying { task: task.abort_handle(), hold: None, queued: queues.then_some(queued) }
     }
 
+    /// To stand by does not end a shared term.
+    pub(super) fn notice_sharers(&mut self) {
+        if matches!(self, Self::StandingBy(standing_by) if standing_by.is_shared) {
+            *self = Self::Shared;
+        }
+    }
+
     /// Leaves the queue of the lease. A job that has begun goes on.
     pub(super) fn stop_waiting(&mut self) {
         if let Self::Trying { queued, .. } = self {
@@ -138,6 +145,8 @@ pub(super) struct StandingBy {
     lane: u8,
     me: ActorRef<ScheduleMsg>,
     timer: Option<AbortOnDrop>,
+    /// Whether sharers had the lease when it was last seen.
+    pub(super) is_shared: bool,
 }
 
 impl StandingBy {
@@ -150,8 +159,15 @@ impl StandingBy {
         let by = me.clone();
         let subscriber = move |record| drop(by.cast(ScheduleMsg::LeaseSeen { lane, record }));
         let _following = Following::begin(&settings.ctx.watcher, &lease, subscriber);
-        let mut standing_by =
-            Self { settings: settings.clone(), lease, _following, lane, me: me.clone(), timer: None };
+        let mut standing_by = Self {
+            settings: settings.clone(),
+            lease,
+            _following,
+            lane,
+            me: me.clone(),
+            timer: None,
+            is_shared: false,
+        };
         standing_by.read_after(Duration::ZERO);
         standing_by
     }
@@ -159,6 +175,7 @@ impl StandingBy {
     /// Whether the lease is free now. If not, it is read again when the claim would expire, because the watch reports neither expiry
     /// nor renewals.
     pub(super) fn is_free(&mut self, record: &LeaseRecord) -> bool {
+        self.is_shared = record.claim().is_some_and(|claim| claim.replica.is_shared());
         match record.state {
             LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. }
                 if !remaining.is_zero() =>

@@ -53,3 +53,19 @@ async fn a_schedule_that_will_not_run_its_slot_holds_no_sharer_up() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_resumed_schedule_queues_again_whatever_the_ttl_of_the_sharers() {
+    let stage = Stage::new();
+    let runs = Runs::default();
+    let schedule = minutely(&stage.node("a").await, AtMostOnce).run(runs.job(SECOND)).await.unwrap();
+    schedule.pause("a backup").await.unwrap();
+    let reader = stage.node("r").await;
+    for second in 0..140 {
+        let _sharer = start(reader.lease("minutely").shared().ttl(60 * MINUTE), 5 * SECOND).await;
+        if second == 70 {
+            schedule.resume().await.unwrap();
+        }
+    }
+    assert_eq!(runs.slots(), [2]);
+}
