@@ -201,6 +201,8 @@ impl Lease {
     ///
     /// However short the wait is, it gets a lease that `try_once` would get: the store has 2 s for its first answer, and a server
     /// up to half the ttl. A lease that is overdue at the end is watched for at most its ttl.
+    ///
+    /// A [sharer](Self::shared) first awaits the joins that its node has under way, unless the store is silent for twice that time.
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Wait::For(at_most);
         self

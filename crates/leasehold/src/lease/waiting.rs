@@ -193,7 +193,7 @@ impl<'a> Waiting<'a> {
             {
                 return Ok(end);
             }
-            if end.is_some_and(|end| self.inbox.ctx.now() >= end) && !self.become_impatient(ticket) {
+            if end.is_some_and(|end| self.inbox.ctx.now() >= end) && !self.stay_impatient(ticket) {
                 return Ok(QueueEnd::TimedOut);
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.wanted.name, ticket);
@@ -201,14 +201,20 @@ impl<'a> Waiting<'a> {
     }
 
     /// Returns whether a sharer stays after its wait. It may have waited only for this node, or for a writer that has left unseen.
-    fn become_impatient(&mut self, ticket: &Ticket) -> bool {
-        if !self.access.is_shared() || self.impatient_until.is_some() {
+    fn stay_impatient(&mut self, ticket: &Ticket) -> bool {
+        if !self.access.is_shared() {
             return false;
+        }
+        let within = time_for_answer(self.inbox, self.options);
+        if self.impatient_until.is_some() {
+            // Only silence ends its stay, and not the joins of those before it.
+            let later = ticket.last_progress().map(|at| at.after(within * ANSWERS_OF_A_JOIN));
+            self.impatient_until = self.impatient_until.max(later);
+            return later > Some(self.inbox.ctx.now());
         }
         let has_shared_term = matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared());
         let has_chance = has_shared_term || self.first_answer_within.is_some();
         if has_chance {
-            let within = time_for_answer(self.inbox, self.options);
             self.first_answer_within = Some(within);
             self.impatient_until = Some(self.inbox.ctx.now().after(within * ANSWERS_OF_A_JOIN));
             ticket.on_impatient();

@@ -136,6 +136,8 @@ pub(super) struct Arbiter {
     /// The sharers whose wait is over, by their `impatient_from`.
     impatient: BTreeMap<u64, Key>,
     checks: Reads,
+    /// When a request for the lease was last answered, or a check while there was no such request.
+    pub(super) last_progress: Option<Moment>,
     /// The highest token that the node knows. Only sharers need it.
     pub(super) floor: Option<Fence>,
     own_window: OwnWindow,
@@ -161,6 +163,7 @@ impl Arbiter {
             shared_entries: SharedEntries::default(),
             impatient: BTreeMap::new(),
             checks: Reads::default(),
+            last_progress: None,
             floor: None,
             own_window: OwnWindow::new(config.window()),
             novelty,
@@ -249,6 +252,7 @@ impl Arbiter {
             place.on_answer(now, held.as_ref());
         }
         if let Some(held) = held {
+            self.last_progress = Some(now);
             self.obstacle = Some(Obstacle::Held(held));
         }
     }

@@ -133,6 +133,11 @@ impl Ticket {
         self.runner.step(|queue, _| queue.arbiter.obstacle.clone())
     }
 
+    /// When the store has last given an answer about the lease that this queue was waiting for.
+    pub(crate) fn last_progress(&self) -> Option<Moment> {
+        self.runner.step(|queue, _| queue.arbiter.last_progress)
+    }
+
     /// What keeps this caller out of a shared term, if it is a sharer.
     pub(crate) fn blocker(&self) -> Option<Blocker> {
         if self.id.is_shared() { self.runner.step(|queue, _| queue.arbiter.blocker(self.key)) } else { None }

@@ -74,6 +74,9 @@ impl Arbiter {
     pub(in crate::queue) fn on_checked(&mut self, now: Moment, read: Result<LeaseRecord, StoreError>) {
         self.checks.on_answer(now, read.is_ok());
         self.seats.on_checked(now, read.as_ref());
+        if read.is_ok() && !self.places[0].is_offered() {
+            self.last_progress = Some(now);
+        }
         match read {
             // Nothing would keep this knowledge current.
             _ if self.waiters.is_empty() => {}

@@ -165,6 +165,21 @@ async fn a_distant_node_makes_roster_entries_no_faster_than_it_can_write_them() 
     assert_eq!(stage.memory.candidates(&name_of("l")).await.unwrap().len(), 6);
 }
 
+#[tokio::test(start_paused = true)]
+async fn no_try_fails_because_it_has_waited_for_the_joins_of_its_node() {
+    for (latency, apart, ttls) in [(1_400, 700, 1), (1_600, 700, 1), (700, 300, 2), (200, 0, 30)] {
+        let stage = Stage::new();
+        let node = stage.node("a").await;
+        stage.faults.everything(&Fault::Late(latency * MS));
+        let tries = join_all((0..30).map(async |number: u32| {
+            sleep(number * apart * MS).await;
+            share(&node).ttl(TTL + number % ttls * SECOND).try_once().hold(|_| sleep(2 * SECOND)).await
+        }));
+        let errors: Vec<_> = tries.await.into_iter().filter_map(Result::err).collect();
+        assert!(errors.is_empty(), "I19: {latency} ms: {errors:?}");
+    }
+}
+
 async fn count_reads(node: Node, end: Instant) -> u64 {
     let mut reads = 0;
     while Instant::now() < end {
