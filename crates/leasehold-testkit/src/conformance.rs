@@ -98,7 +98,7 @@ impl Case {
     /// Whether it renews or outlives a ttl. In [`RealTime`], it then takes seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        const TIMED: [&str; 14] = [
+        const TIMED: [&str; 15] = [
             "rule_02_the_counter_outlives",
             "rule_03_renewing_keeps",
             "rule_03_a_late_",
@@ -111,6 +111,7 @@ impl Case {
             "rule_11_",
             "sharers_give_the_term",
             "sharers_lose_their_seats",
+            "sharers_take_their_ttl",
             "a_fraction_of_a_millisecond",
             "a_candidacy_ends_by_withdrawal",
         ];

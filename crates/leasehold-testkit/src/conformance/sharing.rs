@@ -211,7 +211,9 @@ pub(super) async fn sharers_that_overtake_get_only_a_vacant_lease(s: Subject) {
 
 pub(super) async fn sharers_take_their_ttl_with_them_and_a_watcher_sees_the_earlier_expiry(s: Subject) {
     let guest = join(&s.store, "guest", s.ttl).await;
-    let crashed = join(&s.store, "crashed", s.short_ttl).await;
+    // A watcher's timer runs in real time, even if the store's clock is moved.
+    let ttl = Duration::from_secs(1).max(s.store.capabilities().min_ttl);
+    let crashed = join(&s.store, "crashed", ttl).await;
     let mut watch = s.other.watch(Scope::Names([lease(NAME)].into())).await.expect("a watch");
     until(&mut watch, |record| record.claim().is_some()).await;
     s.release(&guest).await;
