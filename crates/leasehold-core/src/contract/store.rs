@@ -21,7 +21,7 @@
 //! 8. **Values that leasehold did not write, or cannot read, are an error** that names the key. They are never overwritten.
 //! 9. **capabilities states the guarantees.** A ttl out of range is `Refused`, by acquire and by renew, never clamped.
 //! 10. **Fences are within 1 ..= 2^53 − 1.** After the last one, a store refuses requests; the counter never wraps.
-//! 11. **Only the store's clock decides expiry.** No time of a client is stored or compared.
+//! 11. **Only the store's clock decides expiry.** A time of a client only ever decides who waits.
 //! 12. **Names are data**: passed as parameters, encoded without collisions, compared byte by byte.
 //!
 //! Every future may be dropped at any await: the request was then either sent or not, and the connection stays usable. Callers limit every

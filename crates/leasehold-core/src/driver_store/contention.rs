@@ -4,14 +4,16 @@
 //! them for a *lull*, by an entry in the roster.
 
 use super::{Shared, candidates};
-use crate::{Candidacy, LeaseName, driver::link::backoff, roster::LULL_TTL};
+use crate::{Candidacy, LeaseName, driver::link::backoff, roster::LULL_TTL, sync::spawn};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// So many swaps are lost before a pause or a lull. The first often has only a remembered state.
 const CONFLICTS_IN_A_ROUND: u32 = 3;
 /// A lull costs two writes and holds up all others, so a caller that has spent less time asks for none.
 const LULL_AFTER: Duration = Duration::from_millis(250);
+/// How long an answer waits for the withdrawal of its lull, because the process may end next.
+const WITHDRAWAL_WAIT: Duration = Duration::from_millis(50);
 
 /// The conflicts of one change. If it is dropped, its lull expires, and serves the repetition until then.
 pub(super) struct Contention<'a> {
@@ -55,12 +57,15 @@ impl<'a> Contention<'a> {
         let _ = timeout_at(self.since + LULL_TTL, self.store.swap(announce)).await;
     }
 
-    /// Ends the lull, if there is one.
+    /// Ends the lull, if there is one. The change is decided by now, and its caller's time must not run out over this.
     pub(super) async fn finish(self) {
-        if let Some(lull) = self.lull {
-            let withdraw = async { self.store.swap(candidates::withdraw_swap(&lull)).await };
-            // It is boxed, because every change would have room for it.
-            let _ = Box::pin(timeout_at(self.since + LULL_TTL, withdraw)).await;
-        }
+        let Some(lull) = self.lull else { return };
+        let driver = self.store.driver.clone();
+        let expiry = self.since + LULL_TTL;
+        let withdrawal = spawn(async move {
+            let _ = timeout_at(expiry, driver.compare_and_swap(&[candidates::withdraw_swap(&lull)])).await;
+        });
+        // It is boxed, because every change would have room for it.
+        let _ = Box::pin(timeout(WITHDRAWAL_WAIT, withdrawal)).await;
     }
 }
