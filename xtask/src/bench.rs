@@ -2,7 +2,7 @@
 //!
 //! The benchmarks are never part of a check, because a busy machine is not a bug.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -13,7 +13,7 @@ use crate::step;
 const COMPARED_PARTS: [&str; 5] =
     ["entities-throughput", "messages-transfers", "messages-delivery", "snapshot", "services"];
 /// The arguments of cargo that build the benchmarks.
-const BUILD: [&str; 6] = ["build", "--profile", "measured", "--locked", "-p", "leasehold-bench"];
+const BUILD: [&str; 5] = ["build", "--profile", "measured", "-p", "leasehold-bench"];
 /// The program that they build, below the folder of cargo's products.
 const PROGRAM: &str = "measured/leasehold-bench";
 
@@ -32,21 +32,20 @@ struct Row {
 /// When the benchmarks do not build, or one of them cannot be carried out.
 pub(crate) fn run(parts: &[String]) -> Result<bool> {
     crate::servers::ready()?;
-    step::run(step::cargo().args(BUILD))?;
+    let program = build()?;
     let page = crate::root().join("docs/performance.md");
-    step::run(step::at_root(crate::target().join(PROGRAM)).arg("--keep").arg(page).args(parts))?;
+    step::run(step::at_root(program).arg("--keep").arg(page).args(parts))?;
     Ok(true)
 }
 
-/// Runs each part with the benchmarks of the last release and then with these, and prints their results side by side.
+/// Runs each part with the last release and then with this one, and prints their results side by side.
 ///
 /// # Errors
-/// As for [`run`], and when the git history lacks the release.
+/// As for [`run`], and when the git history lacks the release, or the benchmarks use an item that it lacks.
 pub(crate) fn compare(parts: &[String]) -> Result<bool> {
     crate::servers::ready()?;
     let released = crate::compat::released_benchmarks(&BUILD)?.join(PROGRAM);
-    step::run(step::cargo().args(BUILD))?;
-    let current = crate::target().join(PROGRAM);
+    let current = build()?;
     let mut parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     if parts.is_empty() {
         parts = COMPARED_PARTS.to_vec();
@@ -59,6 +58,11 @@ pub(crate) fn compare(parts: &[String]) -> Result<bool> {
     }
     print!("{table}");
     Ok(true)
+}
+
+fn build() -> Result<PathBuf> {
+    step::run(step::cargo().args(BUILD).arg("--locked"))?;
+    Ok(crate::target().join(PROGRAM))
 }
 
 fn measure(program: &Path, part: &str) -> Result<Vec<Row>> {

@@ -47,12 +47,12 @@ pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Builds the benchmarks of the last release with these arguments of cargo, and returns the folder of the products.
+/// Builds today's benchmarks for the last release with these arguments of cargo, and returns the folder of the products.
 pub(crate) fn released_benchmarks(build: &[&str]) -> Result<PathBuf> {
     ensure!(LAST.is_in_history(), "the git history is missing; use a full clone, or `git fetch --unshallow`");
-    let source = LAST.source()?;
+    let source = LAST.source_with_benchmarks()?;
     let products = source.join("target");
-    // Both releases must have the same profile.
+    // Both releases must have the same profile. The lock file is the release's, and gains what the benchmarks need.
     let config = crate::root().join(".cargo/config.toml");
     crate::step::run(release::cargo(&source, &products).args(build).arg("--config").arg(config))?;
     Ok(products)

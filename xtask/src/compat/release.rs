@@ -82,7 +82,20 @@ impl Release {
 
     /// The folder with its source.
     pub(super) fn source(&self) -> Result<PathBuf> {
-        let source = crate::target().join("compat").join(format!("{:.7}", self.commit));
+        self.source_in(&format!("{:.7}", self.commit))
+    }
+
+    /// Another copy of its source, with today's benchmarks in place of its own.
+    pub(super) fn source_with_benchmarks(&self) -> Result<PathBuf> {
+        let source = self.source_in(&format!("{:.7}-bench", self.commit))?;
+        step::run(step::at_root("rm").arg("-rf").arg(source.join("bench")))?;
+        // The files keep their times, or they would be compiled again.
+        step::run(step::at_root("cp").args(["-Rp", "bench"]).arg(&source))?;
+        Ok(source)
+    }
+
+    fn source_in(&self, folder: &str) -> Result<PathBuf> {
+        let source = crate::target().join("compat").join(folder);
         if !source.exists() {
             let (archive, partial) = (source.with_extension("tar"), source.with_extension("partial"));
             fs::create_dir_all(&partial)?;
