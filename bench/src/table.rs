@@ -100,19 +100,24 @@ impl Table {
         table
     }
 
-    /// The page with this table in place of the one below the heading, and with its parts, release and machine in the line
-    /// before that. The prose stays.
+    /// The page with this table in place of the one below the heading, and with its parts and release in the line before
+    /// that. The prose stays.
     pub(crate) fn replace_in(&self, page: &str, heading: &str, parts: &[&str]) -> Option<String> {
         let section = page.find(&format!("\n## {heading}\n"))?;
         let start = section + page[section..].find("\n`--only ")? + 1;
         let table = start + page[start..].find("\n|")?;
         let rest = page[table..].find("\n\n").map_or("", |end| &page[table + end + 1..]);
         let (before, parts) = (&page[..start], parts.join(" "));
-        Some(format!(
-            "{before}`--only {parts}`, release {RELEASE}, on {}:\n\n{}{rest}",
-            machine(),
-            self.markdown()
-        ))
+        Some(format!("{before}`--only {parts}`, {}:\n\n{}{rest}", origin(page, &machine()), self.markdown()))
+    }
+}
+
+/// The release of a new table. Its machine is added, unless the page names it for the whole release.
+fn origin(page: &str, machine: &str) -> String {
+    if page.contains(&format!("\n- Release {RELEASE}: {machine}.\n")) {
+        format!("release {RELEASE}")
+    } else {
+        format!("release {RELEASE}, on {machine}")
     }
 }
 
@@ -137,4 +142,11 @@ pub(crate) fn median(samples: &mut [Duration]) -> Duration {
 /// The value below which 99 of 100 samples lie; of sorted samples.
 pub(crate) fn p99(sorted: &[Duration]) -> Duration {
     sorted.get((sorted.len() * 99 / 100).min(sorted.len().saturating_sub(1))).copied().unwrap_or_default()
+}
+
+#[test]
+fn a_table_names_its_machine_only_if_that_is_not_the_one_of_its_release() {
+    let page = format!("\n- Release {RELEASE}: new, 2 cores.\n- Release 0.1.8: old, 2 cores.\n");
+    assert_eq!(origin(&page, "new, 2 cores"), format!("release {RELEASE}"));
+    assert_eq!(origin(&page, "old, 2 cores"), format!("release {RELEASE}, on old, 2 cores"));
 }
