@@ -33,6 +33,13 @@ fn callers_that_leave_keep_the_order_and_cost_no_window() {
     run(seeds(6), async |cluster| on_one_clock(cluster, Scene::Leaving).await);
 }
 
+/// In this seed, the newcomer comes while the node of the first waiter still counts two callers that were cancelled.
+#[test]
+#[ignore = "takes long"]
+fn a_newcomer_of_a_higher_priority_may_take_a_place_that_was_left_to_another() {
+    run(49..50, async |cluster| on_one_clock(cluster, Scene::Leaving).await);
+}
+
 #[test]
 #[ignore = "takes long"]
 fn the_shortest_waits_end_in_time_and_get_a_free_place() {

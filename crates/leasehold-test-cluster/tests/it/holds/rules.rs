@@ -141,6 +141,7 @@ fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<
             // Bad luck must not add up to starvation.
             times_passed[index] += 1;
             let is_bad_luck = may_have_asked_in_vain(history, settings, passed, term)
+                || (!is_local && has_lost_place_to_higher_priority(history, settings, passed, term))
                 || (!is_local && may_leave_place_to_crashed_node(history, settings, passed, term));
             if times_passed[index] > settings.places() || !is_bad_luck {
                 return Err(format!("{served:?} overtakes {passed:?}"));
@@ -162,6 +163,28 @@ fn may_have_asked_in_vain(history: &History, settings: Settings, call: &Call, te
         let was_held_at_arrival = other.began < term.began && other.ended >= Some(call.arrived);
         is_foreign(other) && around.contains(&call.arrived) && was_held_at_arrival
     })
+}
+
+/// Whether another place was left to the caller as this term began, and a newcomer that outranks it took that place first.
+///
+/// The caller's node may need until its next read of the roster to find that those before it have left.
+fn has_lost_place_to_higher_priority(
+    history: &History,
+    settings: Settings,
+    call: &Call,
+    term: &TermRecord,
+) -> bool {
+    let soon = term.began..=term.began + recheck(settings);
+    history.terms.iter().filter(|other| other.place != term.place && soon.contains(&other.began)).any(
+        |other| {
+            let was_free =
+                |vacancy: &Range<Instant>| vacancy.start <= term.began && vacancy.end == other.began;
+            let newcomer = &history.calls[other.call];
+            newcomer.plan.priority > call.plan.priority
+                && newcomer.arrived + requests(settings) >= term.began
+                && vacancies(history, other.place).iter().any(was_free)
+        },
+    )
 }
 
 /// Nodes ignore a crashed waiter at different times. So one may leave a free place to a caller that leaves it to the crashed waiter.
