@@ -45,7 +45,8 @@
 //! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), it stays vacant for a growing time |
 //! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
 //!
-//! Moves need a store that answers within well under 2 s. They do not count as flapping. A worker that cannot begin can call
+//! A move is a handoff, so on a slow store it needs a longer [`move_within`](ShardsBuilder::move_within).
+//! Moves do not count as flapping. A worker that cannot begin can call
 //! [`Term::pass_on`](crate::Term::pass_on), so that its note is not lost.
 //!
 //! # Large groups

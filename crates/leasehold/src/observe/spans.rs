@@ -1,4 +1,4 @@
-//! The spans of leases. `docs/telemetry.md` lists their names.
+//! The spans of leases. `docs/contributing/telemetry.md` lists their names.
 //!
 //! No span lives as long as a term, because a killed holder could not end it. Each span covers one request, or one step of a change of leader.
 //! A span that can begin a replica's part of such a change has `leader_change` from its start, for samplers.
