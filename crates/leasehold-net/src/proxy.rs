@@ -47,6 +47,7 @@ pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Conn
     let get = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase())).unwrap_or_default();
     // Under CGI, the header `Proxy` of any request sets this variable.
     let http = if variable("REQUEST_METHOD").is_some() { String::new() } else { get("HTTP_PROXY") };
+    #[allow(deprecated, reason = "older versions of hyper-util lack `build_lossy`, which does the same")]
     let proxies = Matcher::builder().http(http).https(get("HTTPS_PROXY")).no(get("NO_PROXY")).build();
     let tcp = Proxied { tcp, proxies: proxies.into() };
     let tls = tls.cloned().unwrap_or_default();
