@@ -1,10 +1,10 @@
 use leasehold::{BoxError, Fence, Term};
-async fn send_invoices(_: Fence) {}
+async fn send_invoices(_: Fence) -> Result<u32, BoxError> { Ok(3) }
 async fn back_up(_: Term) {}
 async fn transfer(_: Term) {}
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
 // The example goes here.
-assert!(sent.lost.is_none() && backup.lost.is_none() && paid.lost.is_none());
+assert!(sent == 3 && backup.lost.is_none() && paid.lost.is_none());
 Ok(())
 }
