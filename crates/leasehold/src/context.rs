@@ -9,6 +9,7 @@ use crate::{
     stop_plan::StopPlan,
     stopped::WorstEnd,
     support::alarm::Alarm,
+    term::WalkBudget,
 };
 use leasehold_core::{Claim, Clock, Moment, ReplicaId, Stale, WallClock, fenced::MAX_JUMP};
 use ractor::{ActorCell, ActorId, ActorRef};
@@ -40,6 +41,7 @@ pub(crate) struct Shared {
     /// The runtime of leasehold's own actors: the same one, or that of `renew_on`.
     pub(crate) own: Handle,
     pub(crate) floors: Floors,
+    pub(crate) walk_budget: WalkBudget,
     pub(crate) shutdown_hooks: ShutdownHooks,
     /// What has made the node shut down, if that is known.
     pub(crate) shutdown_trigger: OnceLock<String>,

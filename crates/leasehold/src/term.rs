@@ -4,6 +4,7 @@
 //! belongs to the user's code: its `children`, its `liveness`, the request to `quiesce`, and in an election, its `leadership`.
 //! `elected` ties the holds of a worker to it, and `forest` has the linked descendants of its actors.
 
+mod child_end;
 mod children;
 mod claim;
 mod elected;
@@ -19,7 +20,7 @@ mod work;
 
 pub(crate) use claim::{ClaimState, SemaphorePlace};
 pub(crate) use elected::{ElectedWorker, WorkerPhase};
-pub(crate) use forest::Role;
+pub(crate) use forest::{Role, Root, WalkBudget};
 pub(crate) use interception::Interceptor;
 pub use interception::{Gate, Intercepted};
 pub(crate) use leadership::{Leadership, WarmUpOutput};

@@ -172,6 +172,7 @@ impl Renewer {
 impl RenewerState {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`RenewerMsg::Guard`].
     pub(crate) fn new(me: Callback<RenewerMsg>, alarm: Alarm, args: RenewerArgs) -> Self {
+        args.term.work.children.set_walk_budget(args.ctx.walk_budget.clone());
         let renewer = me.clone();
         let ctx = args.ctx.clone();
         let claim = args.term.claim.grant.claim().clone();

@@ -119,7 +119,10 @@ pub(super) async fn next_unless_stopped(
     wake_at: Option<Moment>,
 ) -> Result<Msg, Abandoned> {
     match inbox.next(wake_at).await {
-        Some(Msg::Stop { .. }) | None => Err(Abandoned::Stopped),
+        Some(Msg::Stop { .. }) | None => {
+            inbox.shutdown.on_abandoned();
+            Err(Abandoned::Stopped)
+        }
         Some(msg) => Ok(msg),
     }
 }

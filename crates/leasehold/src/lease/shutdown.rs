@@ -53,7 +53,19 @@ impl ShutdownWatch {
         let mut shutdown = ctx.stop_holds.subscribe();
         let plan = *shutdown.borrow_and_update();
         let is_open = plan.is_none_or(|plan| owner.may_hold() && Instant::now() < plan.hold_until);
-        is_open.then_some(Self { shutdown, is_pending: plan.is_some(), owner })
+        let watch = Self { shutdown, is_pending: plan.is_some(), owner };
+        if !is_open {
+            watch.on_abandoned();
+        }
+        is_open.then_some(watch)
+    }
+
+    /// The hold ends before its work has begun. If the time for holds is over, that may cut a call of its worker off.
+    pub(super) fn on_abandoned(&self) {
+        let is_too_late = self.shutdown.borrow().is_some_and(|plan| Instant::now() >= plan.hold_until);
+        if is_too_late && let Some(worker) = &self.owner.worker {
+            worker.on_hold_refused();
+        }
     }
 
     /// Resolves when a shutdown reaches the hold, with the time that its work has to finish. Cancel safe.

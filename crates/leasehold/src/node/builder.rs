@@ -19,6 +19,7 @@ use crate::{
     },
     queue::Queues,
     stopped::WorstEnd,
+    term::WalkBudget,
 };
 use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
@@ -201,6 +202,7 @@ impl NodeBuilder {
             app,
             own,
             floors,
+            walk_budget: WalkBudget::default(),
             shutdown_hooks: Default::default(),
             shutdown_trigger: OnceLock::new(),
             origins: Origins::default(),

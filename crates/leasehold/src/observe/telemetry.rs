@@ -85,10 +85,23 @@ pub(crate) fn notice_panicked(claim: &Claim) {
     warn!(lease = %claim.name, fence = claim.fence.get(), "`Tree::stop_with` or `Worker::notice` panicked; the worker missed a notice");
 }
 
-pub(crate) fn descendant_interrupted(claim: &Claim, actor: &ractor::ActorCell) {
-    let actor = actor.get_name().unwrap_or_else(|| actor.get_id().to_string());
+/// The name of a user's actor, or else its id.
+pub(crate) fn actor_label(actor: &ractor::ActorCell) -> String {
+    actor.get_name().map_or_else(|| actor.get_id().to_string(), |name| format!("{name:.200}"))
+}
+
+pub(crate) fn leaves_killed(claim: &Claim, leaves: &[ractor::ActorCell]) {
+    const MAX_NAMED: usize = 8;
+    let named: Vec<_> = leaves.iter().take(MAX_NAMED).map(actor_label).collect();
     warn!(
-        lease = %claim.name, fence = claim.fence.get(), actor = %format_args!("{actor:.200}"),
+        lease = %claim.name, fence = claim.fence.get(), count = leaves.len(), leaves = ?named,
+        "a stop was cut off while these linked actors still ran; `stop` interrupts no handler, so kill an actor that waits in one"
+    );
+}
+
+pub(crate) fn descendant_interrupted(claim: &Claim, actor: &ractor::ActorCell) {
+    warn!(
+        lease = %claim.name, fence = claim.fence.get(), actor = %actor_label(actor),
         "a linked actor was still stopping or draining when its term ended, and was killed"
     );
 }

@@ -267,9 +267,7 @@ impl View {
         let expired = match &record.predecessor {
             Predecessor::Expired(ended) => Some(ended),
             // A holder that wakes within the margin of its lease kills the worker, and is still in time to release.
-            Predecessor::Released(ended) if matches!(ended.work, WorkEnd::Killed | WorkEnd::Unknown) => {
-                Some(ended)
-            }
+            Predecessor::Released(ended) if ended.work == WorkEnd::Killed => Some(ended),
             _ => None,
         };
         // Terms before the first plan are long past, or those of an earlier process.

@@ -4,7 +4,7 @@ mod supervisor;
 
 use super::{
     elected::ElectedWorker,
-    forest::{Forest, Kill, Role, Root},
+    forest::{Forest, Kill, Role, Root, WalkBudget},
     panic::panic_text,
     supervised::Supervised,
 };
@@ -24,6 +24,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
+    time::Duration,
 };
 use supervisor::Supervisor;
 use tokio::{
@@ -55,17 +56,23 @@ struct Registry {
 #[derive(Default)]
 struct Running {
     tasks: JoinSet<()>,
+    /// It is made at the first call, because most terms have none.
+    blocking_calls: Option<JoinSet<()>>,
     /// Each is removed when it ends.
     actors: HashMap<ActorId, ActorCell>,
     /// Who is told of the end of each child.
     on_end: HashMap<ActorId, Reply<WorkerOutcome>>,
     supervisor: Option<ActorCell>,
     forest: Option<Arc<Forest>>,
+    /// That of the node. A session lock has no node.
+    walk_budget: Option<WalkBudget>,
     /// Each work that depends on this term has a receiver.
     dependents: Option<watch::Sender<()>>,
     /// Set if this work depends on another term.
     parent: Option<watch::Receiver<()>>,
     is_closed: bool,
+    /// Set later than `is_closed` if descendants stop or drain, because their flush may need blocking calls.
+    refuses_blocking_calls: bool,
 }
 
 /// The result of a blocking call, or its panic.
@@ -97,6 +104,10 @@ impl Children {
 
     pub(crate) fn supervised_by(&self, renewer: ActorCell) {
         let _ = self.renewer.set(renewer);
+    }
+
+    pub(crate) fn set_walk_budget(&self, budget: WalkBudget) {
+        lock(&self.registry.running).walk_budget = Some(budget);
     }
 
     pub(crate) fn on_failure(&self, callback: impl Fn(Arc<str>) + Send + Sync + 'static) {
@@ -140,7 +151,13 @@ impl Children {
                 registry.report_failure(panic_text("a blocking call of the term", &*panic));
             }
         };
-        self.open()?.tasks.spawn_blocking_on(Box::new(call) as Box<dyn FnOnce() + Send>, &self.app);
+        let mut running = lock(&self.registry.running);
+        if running.refuses_blocking_calls {
+            return None;
+        }
+        let calls = running.blocking_calls.get_or_insert_default();
+        while calls.try_join_next().is_some() {}
+        calls.spawn_blocking_on(Box::new(call) as Box<dyn FnOnce() + Send>, &self.app);
         Some(called)
     }
 
@@ -201,7 +218,10 @@ impl Children {
     }
 
     fn root_in(&self, running: &mut Running, role: Role) -> Root {
-        let new = || Forest::new(self.app.clone(), self.renewer.get().cloned(), running.is_closed);
+        let new = || {
+            let budget = running.walk_budget.clone().unwrap_or_default();
+            Forest::new(self.app.clone(), self.renewer.get().cloned(), budget, running.is_closed)
+        };
         Root::new(running.forest.get_or_insert_with(new).clone(), role)
     }
 
@@ -214,6 +234,19 @@ impl Children {
         if let Some(forest) = self.forest() {
             forest.set_stopping(is_stopping);
         }
+    }
+
+    /// The worker is asked to stop within this time.
+    pub(crate) fn begin_stop(&self, within: Duration) {
+        if let Some(forest) = self.forest() {
+            forest.limit_stop(within);
+            forest.set_stopping(true);
+        }
+    }
+
+    /// The linked actors without children that still ran when a stop was cut off.
+    pub(crate) fn take_living_leaves(&self) -> Vec<ActorCell> {
+        self.forest().map(|forest| forest.take_living_leaves()).unwrap_or_default()
     }
 
     /// How the worker has ended, if it was not linked to the renewer.
@@ -257,7 +290,7 @@ impl Children {
     pub(crate) fn wind_down(&self) -> bool {
         let mut running = lock(&self.registry.running);
         running.close(Kill::Running);
-        running.forest.as_ref().is_some_and(|forest| forest.has_stopping())
+        running.has_stopping_descendants()
     }
 
     /// [Winds down](Self::wind_down), and waits for everything. Blocking calls cannot be ended, so this waits until they return.
@@ -265,7 +298,13 @@ impl Children {
         let mut running = {
             let mut running = lock(&self.registry.running);
             running.close(Kill::Running);
-            let closed = Running { is_closed: true, forest: running.forest.clone(), ..Running::default() };
+            let closed = Running {
+                is_closed: true,
+                refuses_blocking_calls: running.refuses_blocking_calls,
+                blocking_calls: running.blocking_calls.take(),
+                forest: running.forest.clone(),
+                ..Running::default()
+            };
             std::mem::replace(&mut *running, closed)
         };
         while running.tasks.join_next().await.is_some() {}
@@ -276,10 +315,19 @@ impl Children {
             // It is boxed, because each hold would have room for it.
             Box::pin(forest.join()).await;
         }
+        if let Some(mut calls) = self.take_blocking_calls() {
+            while calls.join_next().await.is_some() {}
+        }
         if let Some(dependents) = &running.dependents {
             dependents.closed().await;
         }
         drop(running.parent);
+    }
+
+    fn take_blocking_calls(&self) -> Option<JoinSet<()>> {
+        let mut running = lock(&self.registry.running);
+        running.refuse_blocking_calls();
+        running.blocking_calls.take()
     }
 
     /// Makes the join wait until the result is dropped. Fails if the term is over.
@@ -305,6 +353,21 @@ impl Running {
         // It comes last, because its end detaches all trees below it.
         if let Some(supervisor) = &self.supervisor {
             supervisor.kill();
+        }
+        if which == Kill::All || !self.has_stopping_descendants() {
+            self.refuse_blocking_calls();
+        }
+    }
+
+    fn has_stopping_descendants(&self) -> bool {
+        self.forest.as_ref().is_some_and(|forest| forest.has_stopping())
+    }
+
+    /// Also cancels the calls that still wait for a thread.
+    fn refuse_blocking_calls(&mut self) {
+        self.refuses_blocking_calls = true;
+        if let Some(calls) = &mut self.blocking_calls {
+            calls.abort_all();
         }
     }
 }

@@ -26,6 +26,8 @@ struct State {
     phase: WorkerPhase,
     /// Whether a service admits calls for it, or still drains them.
     is_serving: bool,
+    /// Whether a shutdown has refused a hold while it was serving.
+    has_cut_call: bool,
 }
 
 impl State {
@@ -48,7 +50,7 @@ pub(crate) enum WorkerPhase {
 
 impl ElectedWorker {
     pub(crate) fn new(node: ActorId) -> Self {
-        let state = State { phase: WorkerPhase::Working, is_serving: false };
+        let state = State { phase: WorkerPhase::Working, is_serving: false, has_cut_call: false };
         Self(Arc::new(Shared { node, state: watch::Sender::new(state) }))
     }
 
@@ -79,6 +81,14 @@ impl ElectedWorker {
 
     pub(crate) fn set_serving(&self, is_serving: bool) {
         self.0.state.send_modify(|state| state.is_serving = is_serving);
+    }
+
+    pub(crate) fn on_hold_refused(&self) {
+        self.0.state.send_modify(|state| state.has_cut_call |= state.is_serving);
+    }
+
+    pub(crate) fn has_cut_call(&self) -> bool {
+        self.0.state.borrow().has_cut_call
     }
 
     /// `None` unless the worker is asked to stop.

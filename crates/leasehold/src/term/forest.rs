@@ -3,31 +3,32 @@
 //! When an actor ends, ractor detaches all its descendants, spares those that stop or drain, and waits for none. So they are
 //! recorded before that: when their root or their term ends, and at intervals, because an actor in between may end at any time.
 
+mod budget;
 mod descendants;
 mod root;
 
+pub(crate) use budget::WalkBudget;
 pub(super) use descendants::Kill;
 pub(crate) use root::{Role, Root};
 
 use crate::observe::event::WorkerOutcome;
+use budget::Share;
 use descendants::Descendants;
 use leasehold_core::sync::{AbortOnDrop, lock, spawn_on};
 use ractor::{ActorCell, ActorId};
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::Instant};
 
 const WALK_INTERVAL: Duration = Duration::from_secs(1);
 /// While a tree stops, its actors end one after the other.
 const WALK_INTERVAL_IN_A_STOP: Duration = Duration::from_millis(10);
-/// Large trees are walked less often, so that the walks take about a hundredth of a core.
-const WALK_INTERVAL_PER_ACTOR: Duration = Duration::from_micros(50);
 
 /// A term has one from its first actor on.
 pub(super) struct Forest {
@@ -46,14 +47,37 @@ struct State {
     /// Set if the worker is not linked to the renewer, which then does not learn how it has ended.
     worker_outcome: Option<WorkerOutcome>,
     walker: Option<AbortOnDrop>,
+    budget: Share,
     is_stopping: bool,
+    /// Set while the worker has a limited time to stop.
+    stop: Option<Stop>,
+    /// The leaves that still ran when a stop was cut off.
+    living_leaves: Vec<ActorCell>,
     /// Set once the term is over.
     killed: Option<Kill>,
 }
 
+/// Each descendant has as long to stop as the worker. So those that began before the worker have earlier deadlines.
+struct Stop {
+    early: Vec<EarlyDeadline>,
+    _timer: Option<AbortOnDrop>,
+}
+
+struct EarlyDeadline {
+    at: Instant,
+    root: ActorId,
+    actor: ActorCell,
+}
+
 impl Forest {
-    pub(super) fn new(app: Handle, renewer: Option<ActorCell>, is_over: bool) -> Arc<Self> {
-        let state = State { killed: is_over.then_some(Kill::All), ..State::default() };
+    pub(super) fn new(
+        app: Handle,
+        renewer: Option<ActorCell>,
+        budget: WalkBudget,
+        is_over: bool,
+    ) -> Arc<Self> {
+        let state =
+            State { killed: is_over.then_some(Kill::All), budget: Share::of(budget), ..State::default() };
         Arc::new(Self { app, renewer, is_over: AtomicBool::new(is_over), state: Mutex::new(state) })
     }
 
@@ -61,9 +85,33 @@ impl Forest {
     pub(super) fn set_stopping(self: &Arc<Self>, is_stopping: bool) {
         let mut state = lock(&self.state);
         state.is_stopping = is_stopping;
+        if !is_stopping {
+            state.stop = None;
+        }
         state.record();
         state.walker = None;
         self.keep_walking(&mut state);
+    }
+
+    /// Gives each descendant `within` to stop, from when it was first seen stopping. The holder enforces the worker's own deadline.
+    pub(super) fn limit_stop(self: &Arc<Self>, within: Duration) {
+        let mut state = lock(&self.state);
+        if state.stop.is_some() || within.is_zero() {
+            return;
+        }
+        let mut early = Vec::new();
+        for (&root, tree) in &state.trees {
+            early.extend(tree.stopping_since().map(|(actor, since)| EarlyDeadline {
+                at: since + within,
+                root,
+                actor,
+            }));
+        }
+        early.sort_by_key(|deadline| deadline.actor.get_id());
+        let times: BTreeSet<_> = early.iter().map(|deadline| deadline.at).collect();
+        let timer = (!times.is_empty())
+            .then(|| spawn_on(&self.app, kill_overdue_at(Arc::downgrade(self), times)).into());
+        state.stop = Some(Stop { early, _timer: timer });
     }
 
     fn keep_walking(self: &Arc<Self>, state: &mut State) {
@@ -78,6 +126,7 @@ impl Forest {
         state.killed = state.killed.max(Some(which));
         self.is_over.store(true, Ordering::SeqCst);
         state.walker = None;
+        state.budget.set(0);
         roots.extend(state.worker.clone());
         for root in &roots {
             // It may have got its first child without running since.
@@ -85,10 +134,14 @@ impl Forest {
                 state.tree_of(root);
             }
         }
+        if which == Kill::All && state.stop.take().is_some() {
+            state.living_leaves = state.trees.values_mut().flat_map(Descendants::living_leaves).collect();
+        }
         for tree in state.trees.values_mut() {
             tree.kill_with_root(which);
         }
         roots.iter().for_each(ActorCell::kill);
+        state.kill_overdue();
     }
 
     /// Waits for all descendants. Their roots must have ended.
@@ -111,6 +164,10 @@ impl Forest {
         lock(&self.state).trees.values().find_map(Descendants::interrupted)
     }
 
+    pub(super) fn take_living_leaves(&self) -> Vec<ActorCell> {
+        std::mem::take(&mut lock(&self.state).living_leaves)
+    }
+
     pub(super) fn worker_outcome(&self) -> Option<WorkerOutcome> {
         lock(&self.state).worker_outcome.clone()
     }
@@ -128,10 +185,34 @@ impl State {
         }
     }
 
-    fn walk_interval(&self) -> Duration {
+    /// Spares the tree of a root that still handles messages, because that root may be told to resume.
+    fn kill_overdue(&mut self) {
+        let Some(stop) = &mut self.stop else { return };
+        let now = Instant::now();
+        stop.early.retain(|deadline| match self.trees.get_mut(&deadline.root) {
+            Some(tree) if deadline.at <= now && tree.is_root_ending() => {
+                tree.kill_subtree(&deadline.actor);
+                false
+            }
+            tree => tree.is_some(),
+        });
+    }
+
+    fn walk_interval(&mut self) -> Duration {
+        if self.killed.is_none() {
+            self.budget.set(self.trees.values().map(|tree| 1 + tree.len()).sum());
+        }
         let shortest = if self.is_stopping { WALK_INTERVAL_IN_A_STOP } else { WALK_INTERVAL };
-        let actors: usize = self.trees.values().map(Descendants::len).sum();
-        shortest.max(WALK_INTERVAL_PER_ACTOR * u32::try_from(actors).unwrap_or(u32::MAX))
+        shortest.max(self.budget.interval())
+    }
+}
+
+async fn kill_overdue_at(forest: Weak<Forest>, times: BTreeSet<Instant>) {
+    for time in times {
+        tokio::time::sleep_until(time).await;
+        if let Some(forest) = forest.upgrade() {
+            lock(&forest.state).kill_overdue();
+        }
     }
 }
 

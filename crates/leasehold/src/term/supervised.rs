@@ -1,16 +1,18 @@
 //! Runs the hooks of a user's actor. It shows the term the actor's tree, and keeps the end of a linked child from passing for success.
 //!
 //! By default, ractor answers any end of a child by stopping the parent in order, which its own supervisor cannot tell from
-//! finished work. So an actor that stops because of a child ends here as that child has.
+//! finished work. So an actor that stops because of a child ends here as `child_end` decides.
 
 use super::{
+    child_end::{ChildEnd, ParentEnd},
     elected::ElectedWorker,
     forest::Root,
     panic::{panic_message, panic_text},
+    work::WorkState,
 };
 use crate::{
     observe::{event::WorkerOutcome, spans::Origin},
-    support::{reply::Callback, supervision::is_kill},
+    support::reply::Callback,
 };
 use futures_util::FutureExt;
 use leasehold_core::sync::lock;
@@ -19,10 +21,7 @@ use std::{
     future::poll_fn,
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex},
 };
 
 type Outcome<T = ()> = Result<T, ActorProcessingErr>;
@@ -37,18 +36,10 @@ pub(crate) struct Supervised<A> {
     origin: Origin,
     elected_worker: Option<ElectedWorker>,
     /// The end of a child that the actor has just handled, until it is known to go on.
-    cause: Mutex<Option<Cause>>,
-    /// Whether the term had stopped the actor before it heard of that end.
-    was_stopped_before: AtomicBool,
+    cause: Mutex<Option<ChildEnd>>,
     on_failure: Option<Callback<Arc<str>>>,
-    on_doubt: Option<Callback<()>>,
-}
-
-enum Cause {
-    Failed(String),
-    Killed,
-    /// The child has stopped without a reason. It would have done so too if a child of its own had failed.
-    Unexplained,
+    /// Set if the actor is the worker.
+    work: Option<Arc<WorkState>>,
 }
 
 impl<A> Supervised<A> {
@@ -60,9 +51,8 @@ impl<A> Supervised<A> {
             origin: origin.clone(),
             elected_worker,
             cause: Mutex::new(None),
-            was_stopped_before: AtomicBool::new(false),
             on_failure: None,
-            on_doubt: None,
+            work: None,
         }
     }
 
@@ -71,9 +61,17 @@ impl<A> Supervised<A> {
         Self { on_failure: Some(Callback::new(report)), ..self }
     }
 
-    /// `report` is called if the actor stops because of a child that has stopped without a reason.
-    pub(crate) fn on_doubt(self, report: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { on_doubt: Some(Callback::new(move |()| report())), ..self }
+    /// Makes the end of the actor that of `work`.
+    pub(crate) fn for_work(self, work: Arc<WorkState>) -> Self {
+        Self { work: Some(work), ..self }
+    }
+
+    fn end_after(&self, cause: Option<ChildEnd>, is_asked: bool) -> ParentEnd {
+        let Some(cause) = cause else { return ParentEnd::Finished };
+        if cause.is_unexplained() && self.work.as_ref().is_some_and(|work| work.has_end()) {
+            return ParentEnd::Finished;
+        }
+        cause.parent_end(self.root.role(), is_asked)
     }
 
     fn watch_links<F: Future>(&self, mut hook: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
@@ -133,25 +131,19 @@ impl<A: Actor> Actor for Supervised<A> {
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
-        let mut cause = lock(&self.cause).take();
-        if cause.is_some()
-            && self.root.is_stopped_by_term()
-            && !self.was_stopped_before.load(Ordering::Relaxed)
-        {
-            // The term's stop has overtaken the probe, so the actor may well have recovered.
-            cause = Some(Cause::Unexplained);
-        }
+        let cause = lock(&self.cause).take();
+        let is_asked = self.root.is_asked_to_stop();
         self.root.on_post_stop();
         self.run_hook(move || async move {
             self.actor.post_stop(me.clone(), state).await?;
-            match cause {
-                Some(Cause::Failed(error)) => return Err(format!("a linked child failed: {error}").into()),
-                Some(Cause::Killed) => {
+            match self.end_after(cause, is_asked) {
+                ParentEnd::Failed(error) => return Err(error.into()),
+                ParentEnd::Killed => {
                     me.kill();
                     std::future::pending::<()>().await;
                 }
-                Some(Cause::Unexplained) => self.on_doubt.iter().for_each(|report| report.call(())),
-                None => {}
+                ParentEnd::Unknown => self.work.iter().for_each(|work| work.doubt_end()),
+                ParentEnd::Finished => {}
             }
             Ok(())
         })
@@ -190,21 +182,13 @@ impl<A: Actor> Actor for Supervised<A> {
         if let SupervisionEvent::ActorStarted(child) = &event {
             self.root.on_child_started(child);
         }
-        let cause = match &event {
-            SupervisionEvent::ActorFailed(_, error) => Some(Cause::Failed(error.to_string())),
-            SupervisionEvent::ActorTerminated(_, _, None) => Some(Cause::Unexplained),
-            SupervisionEvent::ActorTerminated(_, _, Some(reason)) => is_kill(reason).then_some(Cause::Killed),
-            _ => None,
-        };
-        if cause.is_some() {
-            self.was_stopped_before.store(self.root.is_stopped_by_term(), Ordering::Relaxed);
-        }
+        let cause = ChildEnd::of(&event, self.root.is_asked_to_stop());
         let cell = me.get_cell();
         self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await?;
         if let Some(cause) = cause {
             // An actor that drains may see further children end. The worst end counts.
             let mut known = lock(&self.cause);
-            if known.is_none() || !matches!(cause, Cause::Unexplained) {
+            if known.is_none() || !cause.is_unexplained() {
                 *known = Some(cause);
             }
             drop(known);

@@ -77,8 +77,13 @@ impl WorkState {
     }
 
     /// The work may not have finished, unless it has said how it ended.
-    pub(crate) fn doubt_end(&self) {
+    pub(super) fn doubt_end(&self) {
         lock(&self.end).get_or_insert(WorkEnd::Unknown);
+    }
+
+    /// Whether the work has said how it ended.
+    pub(super) fn has_end(&self) -> bool {
+        lock(&self.end).is_some()
     }
 
     /// How work has ended that has returned without an error.

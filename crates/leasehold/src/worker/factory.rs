@@ -66,7 +66,7 @@ impl<W: Worker> ActorFactory<W> {
 impl<W: Worker> WorkerFactory for ActorFactory<W> {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let startup = Startup::new(&term, self.local.clone());
-        let worker = supervised_worker(&term, startup.clone(), Role::Worker);
+        let worker = supervised_worker(&term, startup.clone(), term.work.children.root(Role::Worker));
         let make = self.make.clone();
         let given = term.clone();
         let on_notice = Box::new(|actor: ActorCell, notice| {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     support::reply::Callback,
-    term::{ElectedWorker, Notice, Role, Term, panic_text},
+    term::{ElectedWorker, Notice, Role, Root, Term, panic_text},
 };
 use futures_util::FutureExt;
 use leasehold_core::{BoxFuture, sync::lock};
@@ -36,7 +36,9 @@ use tokio::{runtime::Handle, task::JoinHandle};
 ///
 /// # Time limits
 /// * If the root stops by itself, descendants that drain or have begun their `post_stop` get one ttl. Only with `lead_tree` does that also
-///   limit the root's own `post_stop`. The term's own tasks end with the root, and [`Term::spawn_blocking`] then takes no further call.
+///   limit the root's own `post_stop`.
+/// * A descendant's time to stop counts from when the term first sees it stop or drain. It is killed for that only once the root stops.
+/// * The term's own tasks end with the root. [`Term::spawn_blocking`] takes calls until the last descendant has ended.
 /// * With the election's `grace`, the root is asked to stop that long before the lease is lost in an outage.
 /// * A kill takes effect at the next `.await`. If an actor blocks for longer than `join_within`, 2 s by default, renewals stop. The lease is
 ///   released when that actor ends, unless it has expired before.
@@ -45,7 +47,8 @@ use tokio::{runtime::Handle, task::JoinHandle};
 ///   killed, a warning names it, and a hold's result is `interrupted`. A slot counts as done before that, so let a job wait for its actors.
 ///
 /// # What can outlive the term
-/// The term looks for descendants once a second, and before it ends them. An actor that it has not seen is left to ractor, and goes on if it
+/// The term looks for descendants before it ends them, and once a second; less often if its node has over 20,000 of them.
+/// An actor that it has not seen is left to ractor, and goes on if it
 /// stops, drains or blocks. That can happen in these cases:
 ///
 /// * It is less than a second old when a supervisor below the root ends without waiting for it, or when you `kill` the root yourself.
@@ -110,8 +113,10 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
     /// The root is spawned by a task, because its name comes from the user's closure, which must not run in the renewer.
     fn spawn_worker(&self, term: Term, _: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let startup = Startup::new(&term, self.local.clone());
+        // It is made now, so that it learns of a request to stop that comes before the start.
+        let root = term.work.children.root(Role::Tree);
         let start: BoxFuture<'static, _> =
-            Box::pin(start(self.make.clone(), self.before.clone(), term.clone(), startup.clone()));
+            Box::pin(start(self.make.clone(), self.before.clone(), term.clone(), startup.clone(), root));
         let notify = Callback::new(move |notice| startup.notify(&term, notice));
         Ok(SpawnedWorker { cell: None, join: app.spawn(start), notify })
     }
@@ -130,10 +135,11 @@ async fn start<A: Actor>(
     before: BeforeWork,
     term: Term,
     startup: Arc<Startup>,
+    root: Root,
 ) -> Result<JoinHandle<()>, SpawnErr> {
     before.run(&term).await;
     term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
-    let Tree { root, args, name, stop } = make_tree(&*make, &term).await?;
+    let Tree { root: actor, args, name, stop } = make_tree(&*make, &term).await?;
     let stop = Mutex::new(Some(stop));
     let work = term.work.clone();
     let on_notice = Box::new(move |root: ActorCell, notice| {
@@ -147,8 +153,8 @@ async fn start<A: Actor>(
             }
         }
     });
-    let start = Start { before: BeforeWork::default(), make: Box::new(|| (root, args)), on_notice };
-    let worker = supervised_worker(&term, startup, Role::Tree);
+    let start = Start { before: BeforeWork::default(), make: Box::new(|| (actor, args)), on_notice };
+    let worker = supervised_worker(&term, startup, root);
     Ok(Actor::spawn(name, worker, start).await?.1)
 }
 

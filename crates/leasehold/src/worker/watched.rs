@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     observe::telemetry,
-    term::{Role, Supervised, Term, panic_text},
+    term::{Role, Root, Supervised, Term, panic_text},
 };
 use futures_util::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -38,13 +38,11 @@ pub(super) struct Start<W: Actor> {
 pub(super) fn supervised_worker<W>(
     term: &Term,
     startup: Arc<Startup>,
-    role: Role,
+    root: Root,
 ) -> Supervised<WatchedWorker<W>> {
-    let worker = WatchedWorker { worker: OnceLock::new(), term: term.clone(), startup, role };
-    let work = term.work.clone();
+    let worker = WatchedWorker { worker: OnceLock::new(), term: term.clone(), startup, role: root.role() };
     let children = &term.work.children;
-    Supervised::new(worker, children.root(role), children.origin(), children.elected_worker())
-        .on_doubt(move || work.doubt_end())
+    Supervised::new(worker, root, children.origin(), children.elected_worker()).for_work(term.work.clone())
 }
 
 impl<W> WatchedWorker<W> {

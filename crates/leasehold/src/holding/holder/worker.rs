@@ -50,7 +50,7 @@ impl HeldWorker {
     /// `span` gives the span in which the worker handles the notice.
     pub(super) fn quiesce(&mut self, term: &Term, within: Duration, span: impl FnOnce() -> Option<Span>) {
         let now = Instant::now();
-        term.work.children.set_stopping(true);
+        term.work.children.begin_stop(within.min(YEAR));
         if let State::Spawned(notify) = &self.state
             && !within.is_zero()
         {
@@ -93,13 +93,18 @@ impl HeldWorker {
         has_any
     }
 
-    /// A tree that was cut off counts as killed, even if its root had finished. A start that was cut off interrupts the stop.
+    /// A tree that was cut off counts as killed, even if its root had finished. A start or a call that was cut off interrupts the stop.
     pub(super) fn on_joined(&mut self, term: &Term, was_killed: bool, not_started: Option<Arc<str>>) {
         if self.is_winding_down() {
             self.state = State::WoundDown;
         }
         let children = &term.work.children;
-        if let Some(actor) = children.interrupted_descendant() {
+        let interrupted = children.interrupted_descendant();
+        let leaves = children.take_living_leaves();
+        if leaves.iter().any(|leaf| Some(leaf) != interrupted.as_ref()) {
+            telemetry::leaves_killed(term.claim.grant.claim(), &leaves);
+        }
+        if let Some(actor) = interrupted {
             telemetry::descendant_interrupted(term.claim.grant.claim(), &actor);
             if not_started.is_none() && matches!(self.outcome, None | Some(WorkerOutcome::Finished)) {
                 self.outcome = Some(WorkerOutcome::Killed);
@@ -107,7 +112,10 @@ impl HeldWorker {
         }
         let is_start_cut_off =
             was_killed && self.outcome.is_none() && not_started.is_some() && term.work.has_begun();
-        if is_start_cut_off && let Some(leadership) = term.work.leadership() {
+        let has_cut_call = children.elected_worker().is_some_and(|worker| worker.has_cut_call());
+        if (is_start_cut_off || has_cut_call)
+            && let Some(leadership) = term.work.leadership()
+        {
             leadership.mark_interrupted();
         }
         if was_killed && children.unlinked_worker_outcome().is_some() {

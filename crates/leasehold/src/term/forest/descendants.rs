@@ -1,7 +1,8 @@
 //! The linked descendants of one actor, also those that ractor has detached.
 
 use ractor::{ActorCell, ActorId, ActorStatus};
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque, btree_map::Entry};
+use tokio::time::Instant;
 
 /// Which descendants are killed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +26,20 @@ struct Descendant {
     actor: ActorCell,
     parent: ActorCell,
     is_killed: bool,
+    /// When a walk first saw it stop or drain.
+    stopping_since: Option<Instant>,
+}
+
+impl Descendant {
+    const fn new(actor: ActorCell, parent: ActorCell) -> Self {
+        Self { actor, parent, is_killed: false, stopping_since: None }
+    }
+
+    fn record_status(&mut self) {
+        if is_stopping(&self.actor) {
+            self.stopping_since.get_or_insert_with(Instant::now);
+        }
+    }
 }
 
 impl Descendants {
@@ -49,6 +64,27 @@ impl Descendants {
         self.known.values().any(|descendant| !descendant.is_killed && is_stopping(&descendant.actor))
     }
 
+    /// Those that were seen to stop or drain, and since when.
+    pub(super) fn stopping_since(&self) -> impl Iterator<Item = (ActorCell, Instant)> {
+        self.known
+            .values()
+            .filter_map(|descendant| Some((descendant.actor.clone(), descendant.stopping_since?)))
+    }
+
+    /// Those that were not killed, and have no such child. The first ones are those for which a parent may be waiting.
+    pub(super) fn living_leaves(&mut self) -> Vec<ActorCell> {
+        self.record();
+        let mut living: Vec<_> = self.known.values().filter(|descendant| !descendant.is_killed).collect();
+        let parents: HashSet<_> = living.iter().map(|descendant| descendant.parent.get_id()).collect();
+        living.retain(|descendant| !parents.contains(&descendant.actor.get_id()));
+        living.sort_by_cached_key(|leaf| (!is_stopping(&leaf.actor), !is_stopping(&leaf.parent)));
+        living.into_iter().map(|leaf| leaf.actor.clone()).collect()
+    }
+
+    pub(super) fn is_root_ending(&self) -> bool {
+        self.killed.is_some() || self.root.get_status() >= ActorStatus::Stopping
+    }
+
     /// Whether the root and all that were known at the last walk have ended.
     pub(super) fn have_ended(&self) -> bool {
         self.known.is_empty() && self.root.get_status() == ActorStatus::Stopped
@@ -56,7 +92,10 @@ impl Descendants {
 
     /// Walks the tree, and forgets the actors that have ended or left it.
     pub(super) fn record(&mut self) {
-        self.known.retain(|_, descendant| descendant.actor.get_status() != ActorStatus::Stopped);
+        self.known.retain(|_, descendant| {
+            descendant.record_status();
+            descendant.actor.get_status() != ActorStatus::Stopped
+        });
         if self.killed.is_some() {
             return;
         }
@@ -74,7 +113,7 @@ impl Descendants {
     pub(super) fn record_child(&mut self, child: &ActorCell) {
         // The root also hears of actors that it only monitors.
         if self.killed.is_none() && child.try_get_supervisor().as_ref() == Some(&self.root) {
-            self.insert(Descendant { actor: child.clone(), parent: self.root.clone(), is_killed: false });
+            self.insert(Descendant::new(child.clone(), self.root.clone()));
             self.record_below(child);
         }
     }
@@ -86,7 +125,10 @@ impl Descendants {
     }
 
     fn insert(&mut self, descendant: Descendant) {
-        self.known.insert(descendant.actor.get_id(), descendant);
+        match self.known.entry(descendant.actor.get_id()) {
+            Entry::Occupied(known) => known.into_mut().parent = descendant.parent,
+            Entry::Vacant(vacant) => vacant.insert(descendant).record_status(),
+        }
     }
 
     /// Whether the user has taken it out of the tree. ractor does that only when an ancestor ends.
@@ -118,10 +160,20 @@ impl Descendants {
         self.unlink_below(&self.root.clone());
     }
 
-    /// Parents come first, so that none goes on because a child that it waits for has ended.
+    /// Kills one descendant, and those that are still linked below it.
+    pub(super) fn kill_subtree(&mut self, top: &ActorCell) {
+        if self.known.contains_key(&top.get_id()) {
+            self.kill_each([top.clone()].into(), Kill::All);
+        }
+    }
+
     fn kill_unlinked(&mut self) {
-        let spares_stopping = self.killed == Some(Kill::Running);
-        let mut pending = VecDeque::from(self.actors());
+        self.kill_each(self.actors().into(), self.killed.unwrap_or(Kill::All));
+    }
+
+    /// Parents come first, so that none goes on because a child that it waits for has ended.
+    fn kill_each(&mut self, mut pending: VecDeque<ActorCell>, which: Kill) {
+        let spares_stopping = which == Kill::Running;
         while let Some(actor) = pending.pop_front() {
             // It may link further children meanwhile.
             while let found @ [_, ..] = &self.unlink_below(&actor)[..] {
@@ -135,7 +187,7 @@ impl Descendants {
             descendant.is_killed = true;
             for child in kill_and_refuse_children(&actor) {
                 pending.push_back(child.clone());
-                self.insert(Descendant { actor: child, parent: actor.clone(), is_killed: false });
+                self.insert(Descendant::new(child, actor.clone()));
             }
             pending.extend(self.unlink_below(&actor));
             if was_stopping {
@@ -185,7 +237,7 @@ fn walk(top: &ActorCell) -> Vec<Descendant> {
     for next in 0.. {
         for actor in parent.get_children() {
             if actor != *top && seen.insert(actor.get_id()) {
-                found.push(Descendant { actor, parent: parent.clone(), is_killed: false });
+                found.push(Descendant::new(actor, parent.clone()));
             }
         }
         let Some(descendant) = found.get(next) else { break };

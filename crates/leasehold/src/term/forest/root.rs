@@ -98,9 +98,13 @@ impl Root {
         }
     }
 
-    /// Whether the term has stopped it, which it does only with the root of `lead_tree`.
-    pub(crate) fn is_stopped_by_term(&self) -> bool {
-        self.role == Role::Tree && lock(&self.forest.state).is_stopping
+    pub(crate) const fn role(&self) -> Role {
+        self.role
+    }
+
+    /// Whether the worker of its term is asked to stop. This is valid until that worker's `post_stop` begins.
+    pub(crate) fn is_asked_to_stop(&self) -> bool {
+        lock(&self.forest.state).is_stopping
     }
 
     pub(crate) fn on_post_stop(&self) {
@@ -110,6 +114,7 @@ impl Root {
             self.on_polled();
             self.forest.set_stopping(true);
         }
+        lock(&self.forest.state).kill_overdue();
     }
 
     /// The actor ends, and runs no further hook.

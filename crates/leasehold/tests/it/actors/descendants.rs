@@ -3,7 +3,9 @@
 mod blocking;
 mod entry;
 mod factory;
+mod outcomes;
 mod plain;
+mod stops;
 
 use super::stage::{Lines, Log, MS, SECOND, Stage, TTL, leads, rests};
 use leasehold::{
@@ -224,7 +226,7 @@ async fn a_descendant_is_still_found_after_the_user_has_killed_an_ancestor() {
         let ancestor = if kills_root { &scene.root } else { &scene.middle };
         ancestor.kill();
         scene.assert_silent_since(Instant::now(), Entry::Tree).await;
-        assert_eq!(scene.worker_end().1, WorkerOutcome::Killed);
+        assert_eq!(scene.worker_end().1.end(), if kills_root { WorkEnd::Killed } else { WorkEnd::Failed });
     }
 }
 

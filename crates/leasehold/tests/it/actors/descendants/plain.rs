@@ -1,7 +1,7 @@
 //! A supervision tree that knows nothing of leases, and does what the test tells it.
 
 use crate::actors::{stage::MS, threads::Gate};
-use leasehold::{BoxError, Notice, Worker};
+use leasehold::{BoxError, Notice, Term, Worker};
 use leasehold_testkit::steps::within;
 use ractor::{Actor, ActorRef, RpcReplyPort, SupervisionEvent};
 use std::time::Duration;
@@ -34,6 +34,8 @@ pub(super) struct Journal {
 
 pub(super) enum Order {
     Write(Duration),
+    WriteBlocking(Term),
+    Hang,
     /// How long its `post_stop` writes.
     SetFlush(Duration),
     Spawn(RpcReplyPort<ActorRef<Self>>),
@@ -114,6 +116,11 @@ impl Actor for Plain {
     async fn handle(&self, me: ActorRef<Order>, order: Order, flush: &mut Duration) -> Result<(), BoxError> {
         match order {
             Order::Write(length) => self.write(length).await,
+            Order::WriteBlocking(term) => {
+                term.spawn_blocking(drop).await?;
+                self.write(STEP).await;
+            }
+            Order::Hang => std::future::pending().await,
             Order::SetFlush(length) => *flush = length,
             Order::Spawn(reply) => drop(reply.send(spawn_below(self.clone(), me, 0).await?)),
             Order::Block(gate) => block_at(&gate).await,

@@ -177,3 +177,26 @@ async fn a_shutdown_refuses_a_hold_that_names_a_term_which_is_over() {
     assert!(matches!(locked, Err(HoldError::Stopped { .. })), "{locked:?}");
     assert_eq!(stage.node("b").await.store().inspect(&name_of("index")).await.unwrap().counter, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_that_refuses_the_hold_of_a_drained_call_is_interrupted() {
+    for is_taken in [false, true] {
+        let stage = Stage::new();
+        if is_taken {
+            tokio::spawn(stage.node("b").await.lease("index").hold(obeys));
+            sleep(SECOND).await;
+        }
+        let node = stage.node("a").await;
+        let for_worker = node.clone();
+        let election = node.election("l").lead(move |term: Term| {
+            let node = for_worker.clone();
+            leasehold::extension::set_serving(&term, true);
+            async move { while node.lease("index").hold(|_| sleep(700 * MS)).await.is_ok() {} }
+        });
+        let _election = election.await.unwrap();
+        sleep(SECOND).await;
+        let begun = Instant::now();
+        assert_eq!(node.shutdown(12 * SECOND).await, Stopped::Interrupted);
+        assert_eq!(begun.elapsed().as_secs(), 9, "the worker has ended in time");
+    }
+}

@@ -121,7 +121,7 @@ impl Actor for Defaults {
     }
 }
 
-const ENDS: [(Plan, &str); 19] = [
+const ENDS: [(Plan, &str); 16] = [
     (Fails, "failed"),
     (Panics, "failed"),
     (FailsInStop, "failed"),
@@ -134,22 +134,28 @@ const ENDS: [(Plan, &str); 19] = [
     (Links(&FailsInStop), "failed"),
     (LinksAndDrains(&Fails), "failed"),
     (LinksTwoAndDrains(&Fails), "failed"),
-    (Links(&IsKilled), "killed"),
     (Links(&StopsWithReason), "finished"),
     (Outlives(&Fails), "finished"),
     (Outlives(&Stops), "finished"),
     (FinishesWith(&Stops), "finished"),
+];
+
+/// A worker fails by these. An actor that it has started ends as they say.
+const ENDS_WITHOUT_ERROR: [(Plan, &str); 3] = [
+    (Links(&IsKilled), "killed"),
     // ractor reports these two alike.
-    (Links(&Stops), "unknown"),
-    (Links(&Links(&Fails)), "unknown"),
+    (Links(&Stops), "finished"),
+    (Links(&Links(&Fails)), "finished"),
 ];
 
 #[track_caller]
 fn assert_outcome(outcome: &WorkerOutcome, plan: Plan, end: &str) {
     let is_right = match outcome {
-        WorkerOutcome::Failed(why) => end == "failed" && why.ends_with("planned"),
+        WorkerOutcome::Failed(why) => {
+            end == "failed" && (why.ends_with("planned") || why.contains("was not asked"))
+        }
         WorkerOutcome::Killed => end == "killed",
-        WorkerOutcome::Finished => matches!(end, "finished" | "unknown"),
+        WorkerOutcome::Finished => end == "finished",
         _ => false,
     };
     assert!(is_right, "{plan:?} has ended as {outcome:?}, and not as {end}");
@@ -157,7 +163,7 @@ fn assert_outcome(outcome: &WorkerOutcome, plan: Plan, end: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn a_successor_is_never_told_that_work_has_finished_which_a_failure_has_ended() {
-    for (plan, end) in ENDS {
+    for (plan, end) in ENDS.into_iter().chain(ENDS_WITHOUT_ERROR.map(|(plan, _)| (plan, "failed"))) {
         let (node, (tell, mut told)) = (Stage::new().node("a").await, mpsc::unbounded_channel());
         let make = move |term: Term| {
             let _ = tell.send(term.predecessor().work());
@@ -174,7 +180,7 @@ async fn a_successor_is_never_told_that_work_has_finished_which_a_failure_has_en
 #[tokio::test(start_paused = true)]
 async fn the_end_of_a_child_of_the_term_is_that_of_the_linked_child_which_has_stopped_it() {
     let node = Stage::new().node("a").await;
-    for (plan, end) in ENDS {
+    for (plan, end) in ENDS.into_iter().chain(ENDS_WITHOUT_ERROR) {
         let work = async move |term: Term| {
             let (tell, told) = tokio::sync::oneshot::channel();
             term.spawn_child(Planned(plan, term.clone()), (), move |outcome| drop(tell.send(outcome)))?;
@@ -187,7 +193,7 @@ async fn the_end_of_a_child_of_the_term_is_that_of_the_linked_child_which_has_st
 #[tokio::test(start_paused = true)]
 async fn an_actor_of_the_term_ends_the_term_exactly_if_a_failure_has_ended_it() {
     let node = Stage::new().node("a").await;
-    for (plan, end) in ENDS {
+    for (plan, end) in ENDS.into_iter().chain(ENDS_WITHOUT_ERROR) {
         let work = async move |term: Term| {
             term.spawn_actor(Planned(plan, term.clone()), ())?;
             Ok::<_, BoxError>(timeout(5 * SECOND, pending::<()>()).await.is_err())
