@@ -1,15 +1,19 @@
 //! `cargo xtask bench`: what leasehold costs, measured beside its baselines in one run, and kept in the book.
 //!
-//! The benchmarks are never part of a check, because a busy machine is not a bug.
+//! Only the scenarios in simulated time are part of a gate, because a busy machine is not a bug.
+
+mod scenarios;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::compat::{self, Release};
+use crate::gate::Verdict;
 use crate::step;
 
-/// The parts that are compared with the last release, unless others are named.
+/// The parts in real time that are compared, unless others are named.
 const COMPARED_PARTS: [&str; 5] =
     ["entities-throughput", "messages-transfers", "messages-delivery", "snapshot", "services"];
 /// The arguments of cargo that build the benchmarks.
@@ -38,26 +42,79 @@ pub(crate) fn run(parts: &[String]) -> Result<bool> {
     Ok(true)
 }
 
-/// Runs each part with the last release and then with this one, and prints their results side by side.
+/// What `--compare` is asked for.
+#[derive(Debug, Default)]
+struct Comparison<'a> {
+    releases: Vec<Release>,
+    /// The parts that run in real time.
+    timed_parts: Vec<&'a str>,
+    scenario_patterns: Vec<&'a str>,
+}
+
+impl<'a> Comparison<'a> {
+    fn parse(arguments: &'a [String]) -> Result<Self> {
+        let mut comparison = Self::default();
+        let mut arguments = arguments.iter();
+        while let Some(argument) = arguments.next() {
+            if argument == "--with" {
+                let version = arguments.next().context("--with needs a version, such as 0.1.8")?;
+                comparison.releases.push(Release::of_version(version)?);
+            } else if argument == "scenarios" {
+                comparison.scenario_patterns.push("*");
+            } else if let Some(pattern) = argument.strip_prefix("scenarios:") {
+                comparison.scenario_patterns.push(pattern);
+            } else {
+                ensure!(!argument.starts_with('-'), "there is no option {argument}; see `cargo xtask help`");
+                comparison.timed_parts.push(argument);
+            }
+        }
+        if comparison.releases.is_empty() {
+            comparison.releases.push(compat::LAST);
+        }
+        if comparison.timed_parts.is_empty() && comparison.scenario_patterns.is_empty() {
+            comparison.timed_parts = COMPARED_PARTS.to_vec();
+            comparison.scenario_patterns.push("*");
+        }
+        Ok(comparison)
+    }
+}
+
+/// Runs each part with earlier releases and with this one, and prints their results side by side.
 ///
 /// # Errors
-/// As for [`run`], and when the git history lacks the release, or the benchmarks use an item that it lacks.
-pub(crate) fn compare(parts: &[String]) -> Result<bool> {
-    crate::servers::ready()?;
-    let released = crate::compat::released_benchmarks(&BUILD)?.join(PROGRAM);
-    let current = build()?;
-    let mut parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-    if parts.is_empty() {
-        parts = COMPARED_PARTS.to_vec();
+/// As for [`run`], and when the git history lacks a release, the benchmarks use an item that it lacks, or a
+/// scenario has become worse.
+pub(crate) fn compare(arguments: &[String]) -> Result<bool> {
+    let Comparison { releases, timed_parts, scenario_patterns } = Comparison::parse(arguments)?;
+    if !timed_parts.is_empty() {
+        for release in &releases {
+            compare_timed_parts(release, &timed_parts)?;
+        }
     }
-    let mut table = "| what | baseline | this release | the last release |\n|---|---|---|---|\n".to_owned();
+    if !scenario_patterns.is_empty() {
+        scenarios::compare(&releases, &scenario_patterns)?;
+    }
+    Ok(true)
+}
+
+/// The step `scenarios` of `release`.
+pub(crate) fn check_scenarios() -> Result<Verdict> {
+    compat::with_history(|| scenarios::compare(&[compat::LAST], &[]))
+}
+
+fn compare_timed_parts(release: &Release, parts: &[&str]) -> Result<()> {
+    crate::servers::ready()?;
+    let released = compat::released_benchmarks(release, &BUILD)?.join(PROGRAM);
+    let current = build()?;
+    let mut table =
+        format!("| what | baseline | this release | {:.8} |\n|---|---|---|---|\n", release.commit);
     for part in parts {
         let released_rows = measure(&released, part)?;
         let current_rows = measure(&current, part)?;
         table += &side_by_side(current_rows, released_rows);
     }
-    print!("{table}");
-    Ok(true)
+    println!("{table}");
+    Ok(())
 }
 
 fn build() -> Result<PathBuf> {
@@ -98,6 +155,25 @@ fn side_by_side(current: Vec<Row>, mut released: Vec<Row>) -> String {
         lines.push(format!("| {what} | {baseline} | {result} | {released_result} |\n"));
     }
     lines.concat()
+}
+
+#[test]
+fn a_comparison_takes_releases_parts_and_patterns() {
+    let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let arguments = words("--with 0.1.8 scenarios:deploy");
+    let named = Comparison::parse(&arguments).unwrap();
+    assert_eq!(named.releases[0].commit, "cdfd7985");
+    assert_eq!(named.scenario_patterns, ["deploy"]);
+    assert!(named.timed_parts.is_empty());
+
+    let default = Comparison::parse(&[]).unwrap();
+    assert_eq!(default.releases[0].commit, compat::LAST.commit);
+    assert_eq!(default.scenario_patterns, ["*"]);
+    assert_eq!(default.timed_parts, COMPARED_PARTS);
+
+    for line in ["--with", "--with 0.1", "--width 0.1.8", concat!("--with ", env!("CARGO_PKG_VERSION"))] {
+        assert!(Comparison::parse(&words(line)).is_err(), "{line}");
+    }
 }
 
 #[test]

@@ -60,7 +60,8 @@ fn rustdoc() -> Result<Verdict> {
             .args(words("doc --locked --workspace --no-deps --keep-going"))
             .args(words("--lib --example lease"))
             // Not `--bins`: the page of a program would replace that of a library with its name.
-            .args(words("--bin carts --bin counter --bin leasehold-bench --bin replica --bin xtask")),
+            .args(words("--bin carts --bin counter --bin replica --bin xtask"))
+            .args(words("--bin leasehold-bench --bin leasehold-scenarios")),
     )?;
     Ok(OK)
 }

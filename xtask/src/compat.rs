@@ -10,9 +10,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use release::{
-    LAST, OLDEST_IN_A_FLEET, Release, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS,
-};
+pub(crate) use release::{LAST, Release};
+use release::{OLDEST_IN_A_FLEET, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS};
 
 const LAST_VARIABLE: &str = "LEASEHOLD_RELEASED";
 const WITHOUT_SHARERS_VARIABLE: &str = "LEASEHOLD_RELEASED_427325E";
@@ -47,10 +46,13 @@ pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Builds today's benchmarks for the last release with these arguments of cargo, and returns the folder of the products.
-pub(crate) fn released_benchmarks(build: &[&str]) -> Result<PathBuf> {
-    ensure!(LAST.is_in_history(), "the git history is missing; use a full clone, or `git fetch --unshallow`");
-    let source = LAST.source_with_benchmarks()?;
+/// Builds today's benchmarks for a release with these arguments of cargo, and returns the folder of the products.
+pub(crate) fn released_benchmarks(release: &Release, build: &[&str]) -> Result<PathBuf> {
+    ensure!(
+        release.is_in_history(),
+        "the git history is missing; use a full clone, or `git fetch --unshallow`"
+    );
+    let source = release.source_with_benchmarks()?;
     let products = source.join("target");
     // Both releases must have the same profile. The lock file is the release's, and gains what the benchmarks need.
     let config = crate::root().join(".cargo/config.toml");
@@ -71,7 +73,8 @@ fn provide(tests: &mut Command, variable: &str, release: &Release) -> Result<()>
     Ok(())
 }
 
-fn with_history(step: fn() -> Result<()>) -> Result<&'static str> {
+/// Runs a step that needs the last release, or says that it is skipped.
+pub(crate) fn with_history(step: fn() -> Result<()>) -> Result<&'static str> {
     if !LAST.is_in_history() {
         return Ok("skipped: the git history is missing; use a full clone, or `git fetch --unshallow`");
     }

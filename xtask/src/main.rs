@@ -3,7 +3,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `check` | the gate of every change: unfinished merges, format, imports, shared features, lints, docs, released names, dependencies, book, links, snapshots |
-//! | `release` | the gate of a release: features, macOS, compatibility, packages, the extended tests, seeded faults |
+//! | `release` | the gate of a release: features, macOS, compatibility, packages, scenarios, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `circles` | a step of `check`: circles of imports between modules |
 //! | `notices` | the licences of the dependencies, for the archive and the image |
@@ -62,15 +62,16 @@ Usage: cargo xtask <VERB>
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
                   merges fmt circles unified clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
-                  features macos semver package extended postgres faults
+                  features macos semver package scenarios extended postgres faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
   servers         install all servers of the tests into target/tools
   bench [PART…]   measure, print the tables, and keep them in docs/performance.md; takes about 40 minutes for all parts
-  bench --compare [PART…]
-                  measure the last release and this one in turn, and print them side by side; by default calls and messages
+  bench --compare [--with VERSION]… [PART…]
+                  measure this release and the last, or those named, and print them side by side; by default calls,
+                  messages and `scenarios`. `scenarios:PATTERN` runs only the scenarios with that in their names
   notices         print the licences of the crates in the program, for its archive and its image
   help            this text
 

@@ -9,16 +9,17 @@ use crate::gate::{self, OK, Step, Verdict, cargo};
 use crate::results::{self, Results};
 use crate::step::{self, Stopwatch};
 use crate::test::{self, Tier};
-use crate::{compat, macos, package, servers};
+use crate::{bench, compat, macos, package, servers};
 
 /// The line of the results with this name has the seed in place of a verdict.
 const FIRST_SEED: &str = "first seed of faults";
 
-const STEPS: [Step; 7] = [
+const STEPS: [Step; 8] = [
     ("features", features),
     ("macos", macos::check),
     ("semver", compat::semver),
     ("package", package::run),
+    ("scenarios", bench::check_scenarios),
     ("extended", extended),
     ("postgres", postgres),
     ("faults", faults),

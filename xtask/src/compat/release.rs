@@ -10,8 +10,8 @@ use crate::step;
 
 /// A release, by its commit.
 #[derive(Debug)]
-pub(super) struct Release {
-    pub(super) commit: &'static str,
+pub(crate) struct Release {
+    pub(crate) commit: &'static str,
     /// The programs that the tests of mixed fleets start, and an example. With one, dependencies have the features of our
     /// tests, and are compiled once for both.
     targets: &'static str,
@@ -34,7 +34,7 @@ const CHANGES: (&str, &str) = (
     "crates/leasehold-entity/examples/changes.rs",
 );
 
-pub(super) const LAST: Release = Release {
+pub(crate) const LAST: Release = Release {
     commit: "cdfd79851e7488d351532fbaa75e90548fbbe763",
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
@@ -71,6 +71,18 @@ pub(super) const OLDEST_IN_A_FLEET: Release = Release {
 };
 
 impl Release {
+    /// Looks a version up in the table of releases. The result has a source, but no programs.
+    pub(crate) fn of_version(version: &str) -> Result<Self> {
+        let page = fs::read_to_string(crate::root().join("docs/upgrading.md"))?;
+        let row = format!("| {version} | ");
+        let commit = page
+            .lines()
+            .filter_map(|line| line.strip_prefix(&row)?.strip_suffix(" |"))
+            .find(|cell| cell.chars().all(|digit| digit.is_ascii_hexdigit()))
+            .with_context(|| format!("the table in docs/upgrading.md has no earlier release {version}"))?;
+        Ok(Self { commit: commit.to_owned().leak(), targets: "", added: &[] })
+    }
+
     /// Leaves out its other programs, apart from the small example that `targets` needs.
     pub(super) const fn only_leasehold(self) -> Self {
         Self { targets: "--bin=leasehold --example=lease", added: &[], ..self }
@@ -91,6 +103,12 @@ impl Release {
         step::run(step::at_root("rm").arg("-rf").arg(source.join("bench")))?;
         // The files keep their times, or they would be compiled again.
         step::run(step::at_root("cp").args(["-Rp", "bench"]).arg(&source))?;
+        // Releases up to 0.1.9 lack this member.
+        let path = source.join("Cargo.toml");
+        let manifest = fs::read_to_string(&path)?;
+        if !manifest.contains(r#""bench/scenarios""#) {
+            fs::write(path, manifest.replacen(r#""bench","#, r#""bench", "bench/scenarios","#, 1))?;
+        }
         Ok(source)
     }
 
