@@ -47,7 +47,7 @@ struct Inner {
 }
 
 /// A reference that does not keep the node alive.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(crate) struct WeakNode(Weak<Inner>);
 
 impl WeakNode {
@@ -175,6 +175,11 @@ impl Node {
         }
     }
 
+    /// A shutdown stops everything of the node in its own time, which the drop of a handle must not shorten.
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.inner.children.is_closed()
+    }
+
     /// Resolves when the node has ended or one of its elections has failed. Returns the cause, unless that is a shutdown.
     pub(crate) async fn failure(&self) -> Option<String> {
         let mut failures = self.inner.ctx.failures.subscribe();
@@ -245,13 +250,14 @@ impl Inner {
         stop::Parts { ctx: self.ctx.clone(), root: self.root.clone(), children: self.children.clone(), first }
     }
 
+    /// A shutdown that is under way keeps its time.
     fn shut_down_in_background(&self, trigger: &str) {
         if self.root.get_status() < ractor::ActorStatus::Stopping {
             let parts = self.parts();
             if parts.first {
                 self.ctx.set_shutdown_trigger(trigger);
+                drop(self.ctx.own.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
             }
-            drop(self.ctx.own.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
         }
     }
 }

@@ -213,8 +213,9 @@ impl Election {
     /// Ends the election. A leader hands over first: the search for a successor may take half of `within`, while the worker goes on.
     /// The worker has the rest to finish, and is then dropped. `within` counts for at most a day.
     ///
-    /// A candidate that has told a leader that it is ready still takes over, if that happens in the first half, and hands the lease
-    /// on. Any other request to acquire the lease is given up; if it succeeds later, the lease is released in the background.
+    /// A candidate that has warmed up for a handoff still takes over, if that happens in the first half and another candidate
+    /// could follow it. It then hands the lease on. Any other request to acquire the lease is given up; if it succeeds later,
+    /// the lease is released in the background.
     ///
     /// This takes at most `within` plus the times to wait for the worker and to release the lease. The result is
     /// [`Stopped::Unconfirmed`] if the store did not confirm the release, and [`Stopped::Killed`] if the worker has
@@ -256,7 +257,7 @@ impl Drop for Election {
             .context()
             .failures
             .send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
-        if !self.is_stopping {
+        if !self.is_stopping && !self.node.is_shutting_down() {
             let _ = self
                 .actor
                 .cast(ElectionMsg::Leave(self.departure(DEFAULT_STOP_TIMEOUT, "its handle was dropped")));

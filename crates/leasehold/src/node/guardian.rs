@@ -38,10 +38,7 @@ impl Actor for Guardian {
 
     async fn post_stop(&self, me: ActorRef<()>, (): &mut ()) -> Result<(), ActorProcessingErr> {
         let Some(node) = self.node.get() else { return Ok(()) };
-        // A shutdown that is under way keeps its time.
-        if let Some(node) = node.upgrade()
-            && !node.inner.children.is_closed()
-        {
+        if let Some(node) = node.upgrade() {
             node.inner.shut_down_in_background("its supervisor has stopped it");
         }
         for root in me.get_children() {

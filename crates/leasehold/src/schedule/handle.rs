@@ -185,6 +185,8 @@ impl Schedule {
 impl Drop for Schedule {
     fn drop(&mut self) {
         // If the schedule was stopped before, the first request counts.
-        self.request_stop(DROP_TIMEOUT);
+        if !self.node.is_shutting_down() {
+            self.request_stop(DROP_TIMEOUT);
+        }
     }
 }

@@ -350,7 +350,15 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
                     drop(actor.cast(GroupMsg::Leave(Box::new(plan))));
                 })
                 .await?;
-            Ok(Shards { names, key: self.key, actor, report, failures, stop_within: None })
+            Ok(Shards {
+                names,
+                key: self.key,
+                actor,
+                report,
+                failures,
+                node: node.downgrade(),
+                stop_within: None,
+            })
         })
     }
 }

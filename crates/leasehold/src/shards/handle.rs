@@ -2,6 +2,7 @@
 
 use super::{group::Report, layout::Names, message::GroupMsg};
 use crate::{
+    node::WeakNode,
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
     stopped::Stopped,
 };
@@ -22,6 +23,7 @@ pub struct Shards<K = u32> {
     pub(super) report: watch::Receiver<Report>,
     /// Those of the node.
     pub(super) failures: watch::Sender<Vec<(ActorId, String)>>,
+    pub(super) node: WeakNode,
     pub(super) stop_within: Option<Duration>,
 }
 
@@ -82,6 +84,9 @@ impl<K> Shards<K> {
 impl<K> Drop for Shards<K> {
     fn drop(&mut self) {
         self.failures.send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
+        if self.stop_within.is_none() && self.node.upgrade().is_some_and(|node| node.is_shutting_down()) {
+            return;
+        }
         let plan = StopPlan::new(Instant::now(), self.stop_within.unwrap_or(DEFAULT_STOP_TIMEOUT));
         let _ = self.actor.cast(GroupMsg::Leave(Box::new(plan)));
     }
