@@ -1,12 +1,12 @@
 //! The request that a leader leave: by when, why, and to whom.
 
+mod hedging;
+
+pub(crate) use hedging::Hedging;
+
 use crate::{stop_plan::StopPlan, support::reply::Callback};
-use leasehold_core::{ReplicaId, TraceContext, sync::lock};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use leasehold_core::{ReplicaId, TraceContext};
+use std::{sync::Arc, time::Duration};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Departure {
@@ -40,22 +40,5 @@ pub(crate) struct Inviter {
     pub(crate) invite: Callback<ReplicaId>,
     /// How long the replica may take to follow.
     pub(crate) timeout: Duration,
-    pub(crate) first_choices: FirstChoices,
-}
-
-/// The replicas that warm up as the only candidate for some lease. The elections that leave together share it.
-///
-/// Such a replica is not asked beside another. Its warm-ups compete with each other, so one more could make all of them late.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct FirstChoices(Arc<Mutex<BTreeMap<ReplicaId, Arc<()>>>>);
-
-impl FirstChoices {
-    /// The replica is one of them until the result is dropped.
-    pub(crate) fn add(&self, replica: &ReplicaId) -> Arc<()> {
-        lock(&self.0).entry(replica.clone()).or_default().clone()
-    }
-
-    pub(crate) fn contains(&self, replica: &ReplicaId) -> bool {
-        lock(&self.0).get(replica).is_some_and(|marks| Arc::strong_count(marks) > 1)
-    }
+    pub(crate) hedging: Hedging,
 }

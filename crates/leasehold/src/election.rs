@@ -27,7 +27,7 @@ use crate::{
     acquisition::{AcquireOptions, Win},
     client::{messenger::MessengerMsg, watcher::Following},
     context::Context,
-    departure::Departure,
+    departure::{Departure, Successors},
     handoff::Asker,
     health::Health,
     holding::holder::{HolderArgs, HolderMsg, LeaseHolder, Settings, TermNews, TermReport},
@@ -49,6 +49,7 @@ use leasehold_core::{
     backoff::Backoff,
     driver::link::backoff,
     handoff::{Ask, Ending, Preference, successor::Readiness},
+    sync::{AbortOnDrop, spawn_on},
 };
 use lifecycle::{Lifecycle, Next};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -137,6 +138,8 @@ pub(crate) struct Electing {
     preference_check: Option<PreferenceCheck>,
     // Set while this replica leads.
     health_check: Option<JoinSet<()>>,
+    // Set while this replica leaves, but is ready to take over.
+    roster_check: Option<AbortOnDrop>,
     // Set for a service, unless its group has the ring.
     _ring: Option<JoinSet<()>>,
     changes: Changes,
@@ -161,6 +164,8 @@ enum Phase {
     Resting,
 }
 
+/// Why a candidate that leaves declines.
+const SHUTTING_DOWN: &str = "this replica is shutting down";
 /// The first pause after a worker that ended quickly.
 const SHORTEST_REST: Duration = Duration::from_secs(1);
 /// The longest pause after workers that ended quickly.
@@ -191,6 +196,7 @@ impl Actor for ElectionActor {
             succession,
             preference_check: None,
             health_check: None,
+            roster_check: None,
             changes: Changes::default(),
             following: None,
             early_followers: Vec::new(),
@@ -271,6 +277,7 @@ impl Actor for ElectionActor {
             ElectionMsg::Leave(departure) => {
                 election.lifecycle.leave(departure);
                 election.pass_on_departure();
+                election.avoid_needless_takeover(&me);
             }
             ElectionMsg::Withdraw { unless, why } => {
                 election.lifecycle.withdraw(election.involvement(), unless);
@@ -278,7 +285,7 @@ impl Actor for ElectionActor {
             }
             ElectionMsg::Wake => election.lifecycle_alarm.clear(),
         }
-        election.follow_lifecycle(&me, "this replica is shutting down");
+        election.follow_lifecycle(&me, SHUTTING_DOWN);
         Ok(())
     }
 
@@ -303,6 +310,7 @@ impl Actor for ElectionActor {
     ) -> Result<(), ActorProcessingErr> {
         // Drops the candidate now, because ractor may keep the state alive for longer.
         election.phase = Phase::Resting;
+        election.roster_check = None;
         election.publish_stopped();
         let lease = &election.args.options.name;
         let ctx = &election.args.ctx;
@@ -332,6 +340,28 @@ impl Electing {
                 self.phase = Phase::Resting;
                 me.stop(None);
             }
+        }
+    }
+
+    /// A takeover by a replica that leaves costs a second start and stop of the worker. It is worth that only if it
+    /// gives another replica the time to warm up.
+    fn avoid_needless_takeover(&mut self, me: &ActorRef<ElectionMsg>) {
+        if self.involvement() != Involvement::Ready {
+            return;
+        }
+        if self.args.warm_up.is_none() {
+            return self.lifecycle.withdraw(Involvement::Ready, Involvement::Leading);
+        }
+        // A group tells its elections who is left.
+        let successors = self.lifecycle.departure().map(|departure| &departure.successors);
+        if matches!(successors, Some(Successors::Candidates)) && !self.succession.is_requested() {
+            let is_last = self.succession.until_last_candidate();
+            let me = me.clone();
+            let check = spawn_on(&self.args.ctx.own, async move {
+                is_last.await;
+                let _ = me.cast(ElectionMsg::Withdraw { unless: Involvement::Leading, why: SHUTTING_DOWN });
+            });
+            self.roster_check = Some(check.into());
         }
     }
 
@@ -469,6 +499,7 @@ impl Electing {
         };
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
+        self.roster_check = None;
         self.start_preference_checks(me);
         self.start_health_checks(me, term.claim);
         self.replay_follow_requests();

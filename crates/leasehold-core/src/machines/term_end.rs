@@ -157,6 +157,30 @@ impl TermEnd {
         proposals.iter().map(|proposal| (&proposal.to, proposal.id))
     }
 
+    /// The candidates of the open proposals that are not silent, in the order in which they were asked.
+    #[doc(hidden)]
+    pub fn live_candidates(&self) -> impl Iterator<Item = &ReplicaId> {
+        let search = if let State::Searching(search) = &self.state { Some(search) } else { None };
+        search.into_iter().flat_map(|search| search.live_proposals()).map(|(_, proposal)| &proposal.to)
+    }
+
+    /// Sets whether the first of the live candidates gets the lease if none is ready in time, and not the last.
+    #[doc(hidden)]
+    pub fn set_prefers_first(&mut self, prefers_first: bool) {
+        if let State::Searching(search) = &mut self.state {
+            search.prefers_first = prefers_first;
+        }
+    }
+
+    /// Ends the time for the search now. The worker keeps its deadline.
+    #[doc(hidden)]
+    pub fn expire_search(&mut self, now: Moment) -> Vec<Action> {
+        if let Some(handoff) = self.state.handoff_mut() {
+            handoff.search_until = handoff.search_until.min(now);
+        }
+        self.step(now, Event::Wake)
+    }
+
     /// Whether this message belongs to the handoff in progress.
     #[doc(hidden)]
     #[must_use]

@@ -92,6 +92,19 @@ async fn deployment(cluster: &Cluster, replicas: u32, strategy: Strategy) -> Res
     Ok(())
 }
 
+/// Nothing is broken, but every warm-up needs most of a search, or more.
+async fn slow_deployment(cluster: &Cluster) -> Result<(), BoxError> {
+    let mut feed = Feed::new(12);
+    feed.warm_up = choose(cluster, &[10, 6, 25]) * SECOND;
+    let fleet = Fleet::start(cluster, 3, feed).await?;
+    replace(&fleet, 3, Strategy::Surge, Pace { boot: 10 * SECOND, ready: 2 * SECOND }).await;
+    fleet.until_even(3 * SECOND).await;
+    let figures = fleet.figures();
+    assert_eq!(figures.largest_share, 4, "shards pile up on the old replicas: {figures}");
+    assert_eq!(figures.moves(), 12, "{figures}");
+    Ok(())
+}
+
 /// Each pod keeps its id, and so starts only after the end of its former process.
 async fn stateful_set(cluster: &Cluster) -> Result<(), BoxError> {
     let fleet = Fleet::start(cluster, 3, Feed::new(SHARDS)).await?;
@@ -237,4 +250,10 @@ fn extended_a_restart_of_ten_without_surge_is_warm() {
 #[ignore = "takes long"]
 fn extended_a_restart_of_ten_with_surge_moves_each_shard_about_once() {
     run(seeds(12), async |cluster| deployment(cluster, 10, Strategy::Surge).await);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_deployment_with_slow_warm_ups_moves_each_shard_once() {
+    run(seeds(2), slow_deployment);
 }

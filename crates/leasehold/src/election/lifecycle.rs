@@ -91,7 +91,7 @@ impl Lifecycle {
 mod tests {
     use super::*;
     use crate::{
-        departure::{FirstChoices, Inviter},
+        departure::{Hedging, Inviter},
         stop_plan::StopPlan,
         support::reply::Callback,
     };
@@ -115,7 +115,7 @@ mod tests {
     fn nobody() -> Successors {
         Successors::Named(
             Vec::new(),
-            Inviter { invite: Callback::new(drop), timeout: SECOND, first_choices: FirstChoices::default() },
+            Inviter { invite: Callback::new(drop), timeout: SECOND, hedging: Hedging::default() },
         )
     }
 

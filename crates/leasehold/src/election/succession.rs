@@ -11,7 +11,7 @@ use crate::{
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    Fence, LeaseName, LeaseRecord, Moment, ReplicaId, TraceContext,
+    Candidacy, Fence, LeaseName, LeaseRecord, Moment, ReplicaId, TraceContext,
     handoff::{
         HandoffId, HandoffMessage, MessageKind, Step, Successor,
         successor::{Action, Event, Readiness},
@@ -21,7 +21,11 @@ use leasehold_core::{
 };
 use ractor::ActorRef;
 use std::{fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
+use tokio::time::sleep;
 use tracing::Instrument;
+
+/// How often a successor that leaves checks that another candidate could follow it.
+const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The preparation of a replica before it reports that it is ready to lead.
 #[derive(Clone)]
@@ -167,6 +171,23 @@ impl Succession {
     /// `None` unless this replica takes part in a handoff.
     pub(super) fn readiness(&self) -> Option<Readiness> {
         self.machine.readiness()
+    }
+
+    /// Whether an operator has asked for the handoff, so that its leader could take the lease back.
+    pub(super) fn is_requested(&self) -> bool {
+        self.machine.is_requested()
+    }
+
+    /// Resolves when the roster shows no other candidate.
+    pub(super) fn until_last_candidate(&self) -> impl Future<Output = ()> + Send + use<> {
+        let ctx = self.ctx.clone();
+        let name = self.name.clone();
+        async move {
+            let is_other = |entry: &Candidacy| !entry.is_hint() && entry.replica != ctx.replica;
+            while !ctx.store.candidates(&name).await.is_ok_and(|roster| !roster.iter().any(is_other)) {
+                sleep(ROSTER_POLL_INTERVAL.max(ctx.stride())).await;
+            }
+        }
     }
 
     /// Another election has won the term under this fence.

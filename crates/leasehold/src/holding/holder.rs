@@ -49,6 +49,8 @@ pub(crate) enum HolderMsg {
     LeaseChanged(Option<Box<LeaseRecord>>),
     /// End the term in time, with a successor if there is one.
     Leave(Box<Departure>),
+    /// The lease of a leader that leaves may be lost before its worker has had its time.
+    RenewalOverdue,
     /// Hand the lease over, or else go on leading.
     HandOff { ask: Box<Ask>, asker: Asker },
     /// A message of a handoff arrived.

@@ -110,6 +110,13 @@ impl Successor {
         Some(if is_ready { Readiness::Ready } else { Readiness::WarmingUp })
     }
 
+    /// Whether an operator has asked for the handoff in progress. Its leader then remains a candidate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_requested(&self) -> bool {
+        self.engaged.as_ref().is_some_and(|engaged| !engaged.stay.is_zero())
+    }
+
     /// Another candidate has won the term under `fence`. A record does not show that if both have the same replica id.
     #[doc(hidden)]
     pub fn superseded(&mut self, fence: Fence) -> Vec<Action> {

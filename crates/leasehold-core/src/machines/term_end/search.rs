@@ -136,6 +136,7 @@ impl Transition<'_> {
             line: VecDeque::new(),
             proposals: Vec::new(),
             failed_reads: 0,
+            prefers_first: false,
         })
     }
 
@@ -349,11 +350,7 @@ impl Transition<'_> {
             self.end_handoff(&handoff, Ending::Aborted(why));
             return State::Leading;
         }
-        // A free lease would go to the first candidate, which is the likeliest to hang, because it has had the most time.
-        let better = search.proposals.iter().enumerate().filter(|(_, proposal)| {
-            proposal.contact != Contact::Silent && Some(&proposal.to) != search.handoff.asked.first()
-        });
-        if let Some((at, _)) = better.max_by_key(|(at, proposal)| (proposal.is_alive(), *at)) {
+        if let Some(at) = search.fallback() {
             search.choose(at);
         } else if search.handoff.is_departure {
             // Whoever wins the free lease may be warm by then. The others stand down when they see its term.
@@ -394,6 +391,24 @@ impl Search {
 
     fn times_asked(&self, replica: &ReplicaId) -> usize {
         self.handoff.asked.iter().filter(|asked| *asked == replica).count()
+    }
+
+    /// The open proposals of the candidates that may be warming up, with their positions.
+    pub(super) fn live_proposals(&self) -> impl Iterator<Item = (usize, &Proposal)> {
+        self.proposals.iter().enumerate().filter(|(_, proposal)| proposal.contact != Contact::Silent)
+    }
+
+    /// The position of the proposal that wins if no candidate is ready in time.
+    fn fallback(&self) -> Option<usize> {
+        let mut live = self.live_proposals();
+        let (at, _) = if self.prefers_first {
+            live.next()?
+        } else {
+            // A free lease would go to the first candidate. It has had the most time, so it is the likeliest to hang.
+            let others = live.filter(|(_, proposal)| Some(&proposal.to) != self.handoff.asked.first());
+            others.max_by_key(|(at, proposal)| (proposal.is_alive(), *at))?
+        };
+        Some(at)
     }
 
     /// Makes the candidate of this proposal the successor.

@@ -101,6 +101,8 @@ pub(super) struct Search {
     /// The open proposals, the oldest first.
     pub(super) proposals: Vec<Proposal>,
     pub(super) failed_reads: usize,
+    /// Whether the oldest proposal wins if no candidate is ready in time.
+    pub(super) prefers_first: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -20,6 +20,7 @@ pub(super) struct ColdStart {
     candidates: usize,
     was_worker_asked: bool,
     is_intended: bool,
+    is_renewal_overdue: bool,
 }
 
 impl ColdStart {
@@ -30,6 +31,10 @@ impl ColdStart {
 
     pub(super) const fn on_slow_store(&mut self) {
         self.obstacle = Some("the store is too slow to find a successor in the time of the stop");
+    }
+
+    pub(super) const fn on_renewal_overdue(&mut self) {
+        self.is_renewal_overdue = true;
     }
 
     pub(super) const fn on_read_begun(&mut self) {
@@ -77,6 +82,9 @@ impl ColdStart {
             },
             (_, None) if !self.was_worker_asked => (!self.asked.is_empty())
                 .then(|| "the worker has ended before a successor was ready".to_owned()),
+            (_, None) if self.is_renewal_overdue => Some(
+                "a renewal was overdue, so the worker had to stop before a successor was ready".to_owned(),
+            ),
             (_, None) if self.asked.is_empty() => self.obstacle.map(str::to_owned),
             (_, None) => {
                 let answers = self.asked.iter().take(MAX_NAMED).map(|(candidate, refusal)| match refusal {

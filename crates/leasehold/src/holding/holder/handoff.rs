@@ -21,10 +21,11 @@ use leasehold_core::{
     handoff::{
         Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, Vacated, wire,
     },
+    sync::spawn_on,
     term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 impl HeldTerm {
     pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
@@ -84,8 +85,47 @@ impl HeldTerm {
         if let Some(proposals) = &mut self.proposals {
             proposals.successors = successors;
         }
+        self.start_trust_check(plan.work_until);
         let actions = self.end.depart(self.ctx.now(), id, ask, limits);
         self.perform_all(actions);
+    }
+
+    /// A search in an outage would go on until the lease is lost, and the worker would never be asked to finish.
+    fn start_trust_check(&mut self, work_until: Instant) {
+        let Some(proposals) = &mut self.proposals else { return };
+        let claim = self.term.claim.clone();
+        let reserve = self.settings.trust_for_worker();
+        let me = self.me.clone();
+        let check = spawn_on(&self.ctx.own, async move {
+            loop {
+                let trust = claim.grant.remaining();
+                if Instant::now() + trust >= work_until {
+                    return;
+                }
+                if trust <= reserve {
+                    return me.call(HolderMsg::RenewalOverdue);
+                }
+                sleep(trust - reserve).await;
+            }
+        });
+        proposals.trust_check = Some(check.into());
+    }
+
+    pub(super) fn on_renewal_overdue(&mut self) {
+        if let Some(handoff) = &mut self.observers.handoff
+            && self.end.phase() == Phase::Working
+        {
+            handoff.cold_start.on_renewal_overdue();
+        }
+        let actions = self.end.expire_search(self.ctx.now());
+        self.perform_all(actions);
+    }
+
+    /// The other shards bring evidence at any time, and any event can end the search.
+    pub(super) fn update_fallback(&mut self) {
+        let Some(proposals) = &self.proposals else { return };
+        let prefers_first = self.end.live_candidates().next().is_some_and(|first| proposals.prefers(first));
+        self.end.set_prefers_first(prefers_first);
     }
 
     /// Returns whether the request begins a handoff. Otherwise it joins one, or comes too late.
@@ -125,6 +165,11 @@ impl HeldTerm {
             && self.end.expects(&from, &message)
         {
             handoff.is_starting = matches!(message.kind, MessageKind::Starting { .. });
+            if let (MessageKind::Ready | MessageKind::ReadyToStart, Some(proposals)) =
+                (&message.kind, &self.proposals)
+            {
+                proposals.on_ready(&from);
+            }
         }
         self.step(Event::Message { from, message });
     }
@@ -132,7 +177,8 @@ impl HeldTerm {
     /// Returns the answer if it is known immediately.
     pub(super) fn find_candidates(&mut self) -> Option<Event> {
         let handoff = self.observers.handoff.as_mut()?;
-        let named = self.proposals.as_ref()?.find_candidates(&handoff.to);
+        let proposals = self.proposals.as_mut()?;
+        let named = proposals.find_candidates(&handoff.to, self.end.live_candidates().last());
         if named.is_none() {
             handoff.cold_start.on_read_begun();
         }

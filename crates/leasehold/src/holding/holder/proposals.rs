@@ -14,7 +14,10 @@ use leasehold_core::{
     sync::{AbortOnDrop, spawn_on},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, sleep, sleep_until},
+};
 
 /// Most candidates answer within this time, and cost no further reading of the roster.
 const FIRST_CHECK: Duration = Duration::from_millis(250);
@@ -36,12 +39,17 @@ pub(super) struct Proposals {
     /// It counts from the first proposal, so that many candidates that have left together cost this time once.
     first_check_at: Option<Instant>,
     open: BTreeMap<ReplicaId, OpenProposal>,
+    /// Set while this is the one shard that may hedge without evidence.
+    guess: Option<OwnedSemaphorePermit>,
     /// Sends `Yours`, unless a later term is seen first.
     reminder: Option<AbortOnDrop>,
+    /// Set in a departure. It tells the holder when a renewal is overdue.
+    pub(super) trust_check: Option<AbortOnDrop>,
 }
 
 struct OpenProposal {
     id: HandoffId,
+    since: Instant,
     /// Set until the candidate is known to campaign, and to be reachable.
     unsent: Option<HandoffMessage>,
     _task: AbortOnDrop,
@@ -66,22 +74,51 @@ impl Proposals {
             check_pause: FIRST_CHECK.max(noticed_within),
             first_check_at: None,
             open: BTreeMap::new(),
+            guess: None,
             reminder: None,
+            trust_check: None,
         }
     }
 
     /// Returns the candidates if they are known already. Otherwise the holder gets them later.
-    pub(super) fn find_candidates(&self, to: &To) -> Option<Vec<ReplicaId>> {
-        match &self.successors {
-            Successors::Candidates => self.read_roster(to),
-            Successors::Undecided => {}
-            Successors::Named(replicas, inviter) => {
-                let is_free =
-                    |replica: &&ReplicaId| self.open.is_empty() || !inviter.first_choices.contains(replica);
-                return Some(replicas.iter().filter(is_free).cloned().collect());
+    ///
+    /// `latest` is the candidate that was asked last, among those that may be warming up.
+    pub(super) fn find_candidates(&mut self, to: &To, latest: Option<&ReplicaId>) -> Option<Vec<ReplicaId>> {
+        let (members, hedging) = match &self.successors {
+            Successors::Candidates => {
+                self.read_roster(to);
+                return None;
             }
+            Successors::Undecided => return None,
+            Successors::Named(members, inviter) => (members, &inviter.hedging),
+        };
+        if latest.is_none_or(|latest| hedging.is_late(self.waited_for(latest))) {
+            self.guess = None;
+        } else if self.guess.is_none() {
+            let Some(permit) = hedging.try_guess() else { return Some(Vec::new()) };
+            self.guess = Some(permit);
         }
-        None
+        let is_free = |member: &&ReplicaId| self.open.is_empty() || !hedging.is_busy(member);
+        Some(members.iter().filter(is_free).cloned().collect())
+    }
+
+    fn waited_for(&self, candidate: &ReplicaId) -> Duration {
+        self.open.get(candidate).map_or(Duration::ZERO, |open| open.since.elapsed())
+    }
+
+    /// Whether the `first` candidate should get the lease if none is ready. In a group, that is the plan's choice, and
+    /// passing it over without evidence would pile the shards up on the other members.
+    pub(super) fn prefers(&self, first: &ReplicaId) -> bool {
+        let Successors::Named(_, inviter) = &self.successors else { return false };
+        !inviter.hedging.may_hang(first, self.waited_for(first))
+    }
+
+    pub(super) fn on_ready(&self, candidate: &ReplicaId) {
+        if let Successors::Named(_, inviter) = &self.successors
+            && let Some(open) = self.open.get(candidate)
+        {
+            inviter.hedging.on_ready(candidate, open.since.elapsed());
+        }
     }
 
     fn read_roster(&self, to: &To) {
@@ -128,14 +165,18 @@ impl Proposals {
             pause: self.check_pause,
             first_at: *self.first_check_at.get_or_insert_with(|| Instant::now() + self.check_pause),
         };
-        let first_choice =
-            if self.open.is_empty() { inviter.map(|inviter| inviter.first_choices.add(to)) } else { None };
+        let first_choice = if self.open.is_empty() {
+            inviter.map(|inviter| inviter.hedging.add_first_choice(to))
+        } else {
+            None
+        };
         let is_reached = inviter.is_none() && self.probes.is_none();
         let task = spawn_on(&self.ctx.own, check.run(inviter.cloned(), self.probes.clone()));
         self.open.insert(
             to.clone(),
             OpenProposal {
                 id: proposal.handoff,
+                since: Instant::now(),
                 unsent: Some(proposal),
                 _task: task.into(),
                 _first_choice: first_choice,
@@ -168,6 +209,9 @@ impl Proposals {
     /// Ends the checks for all other proposals.
     pub(super) fn retain(&mut self, is_open: impl Fn(&ReplicaId, HandoffId) -> bool) {
         self.open.retain(|candidate, open| is_open(candidate, open.id));
+        if self.open.is_empty() {
+            self.guess = None;
+        }
     }
 }
 

@@ -66,6 +66,12 @@ impl Settings {
         SearchLimits { within, answer: self.plan(latency).answer, enlist }
     }
 
+    /// The trust that a search leaves to the worker. A renewal first gets a third of the trust that is left when it is
+    /// due, so that one failed request costs no warm-up.
+    pub(super) fn trust_for_worker(&self) -> Duration {
+        self.timing.trust().saturating_sub(self.timing.renew_every()) * 2 / 3
+    }
+
     /// The time limits for the steps that end a term.
     fn plan(&self, latency: Duration) -> Plan {
         let Plan { answer, window, .. } = Plan::default();

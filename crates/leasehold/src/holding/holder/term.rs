@@ -189,6 +189,7 @@ impl HeldTerm {
     }
 
     pub(crate) fn on(&mut self, msg: HolderMsg) {
+        self.update_fallback();
         match msg {
             HolderMsg::Renewer(news) => match news {
                 RenewerNews::WorkerSpawned { notify } => self.on_worker_spawned(notify),
@@ -202,6 +203,7 @@ impl HeldTerm {
             HolderMsg::Resumed => self.on_resumed(),
             HolderMsg::LeaseChanged(record) => self.on_lease_changed(record.as_deref()),
             HolderMsg::Leave(departure) => self.leave(*departure),
+            HolderMsg::RenewalOverdue => self.on_renewal_overdue(),
             HolderMsg::HandOff { ask, asker } => self.hand_off(*ask, asker),
             HolderMsg::Message { from, message } => self.on_message(from, *message),
             HolderMsg::Checked { candidate, proposal, result } => {

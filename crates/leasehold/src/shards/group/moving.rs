@@ -3,7 +3,7 @@
 
 use super::{DEBOUNCE, Group, TICK};
 use crate::{
-    departure::{Departure, FirstChoices, Inviter, Successors},
+    departure::{Departure, Hedging, Inviter, Successors},
     log_or_count,
     presence::Share,
     shards::{
@@ -24,7 +24,7 @@ const TARGET: &str = "leasehold::shards::group";
 /// This replica leaves its group.
 pub(super) struct Leaving {
     departure: Departure,
-    first_choices: FirstChoices,
+    hedging: Hedging,
     /// Whether the others can read that.
     pub(super) is_announced: bool,
     /// A member in quarantine for its warm-ups takes shards again once it has read that. Standbys need time to follow, or the old
@@ -158,7 +158,7 @@ impl Group {
         }
         let leaving = self.leaving.get_or_insert(Leaving {
             departure,
-            first_choices: FirstChoices::default(),
+            hedging: Hedging::default(),
             is_announced: false,
             expects_taker: self.settings.warms_up
                 && self.view.has_other(|share| matches!(share, Share::Quarantined(_))),
@@ -212,11 +212,7 @@ impl Group {
         let invite = Callback::new(move |member| drop(group.cast(GroupMsg::Invite(name.clone(), member))));
         let successors = Successors::Named(
             members,
-            Inviter {
-                invite,
-                timeout: self.invitations.valid_for,
-                first_choices: leaving.first_choices.clone(),
-            },
+            Inviter { invite, timeout: self.invitations.valid_for, hedging: leaving.hedging.clone() },
         );
         shard.leave(Departure { successors, ..leaving.departure.clone() });
     }

@@ -3,9 +3,12 @@
 mod asks;
 mod cold_starts;
 mod course;
+mod deploys;
 mod health;
 mod holds;
 mod messages;
+mod outages;
+mod overlaps;
 mod player;
 mod preferences;
 mod searches;

@@ -29,6 +29,7 @@ async fn a_ready_successor_that_is_stopped_waits_for_the_lease_for_half_of_its_t
         let first = join(&stage.node("a").await, Some(MS), finishing).await;
         let (node, log) = stage.told("b").await;
         let second = join(&node, Some(MS), MS).await;
+        let _third = join(&stage.node("c").await, Some(MS), MS).await;
         first.step_down(60 * SECOND, "testing");
         sleep(SECOND).await;
         let begun = Instant::now();
@@ -230,6 +231,7 @@ async fn a_shorter_second_stop_ends_the_wait_of_a_ready_successor_earlier() {
     let first = join(&stage.node("a").await, Some(MS), 50 * SECOND).await;
     let node = stage.node("b").await;
     let second = join(&node, Some(MS), MS).await;
+    let _third = join(&stage.node("c").await, Some(MS), MS).await;
     first.step_down(60 * SECOND, "testing");
     sleep(SECOND).await;
     let stop = tokio::spawn(second.stop(60 * SECOND));

@@ -1,0 +1,79 @@
+//! Limits the *hedges* of a member that leaves: the proposals that it makes beside one that is still open.
+//!
+//! Warm-ups often read from one source, so hedges for all shards would slow down the warm-ups that they wait for.
+//! Only one shard may hedge on a guess. The others need evidence that another member is quicker.
+
+use leasehold_core::{ReplicaId, sync::lock};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Members that are equally quick still report at slightly different times.
+const TOLERANCE: Duration = Duration::from_millis(100);
+
+/// The elections of a group share this while their replica leaves.
+#[derive(Debug, Clone)]
+pub(crate) struct Hedging {
+    members: Arc<Mutex<BTreeMap<ReplicaId, Member>>>,
+    guess: Arc<Semaphore>,
+}
+
+#[derive(Debug, Default)]
+struct Member {
+    /// Each open proposal that is not a hedge has a clone.
+    first_choices: Arc<()>,
+    /// The longest time from a proposal until this member was ready.
+    slowest_warm_up: Option<Duration>,
+}
+
+impl Member {
+    fn is_busy(&self) -> bool {
+        Arc::strong_count(&self.first_choices) > 1
+    }
+}
+
+impl Default for Hedging {
+    fn default() -> Self {
+        Self { members: Arc::default(), guess: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+impl Hedging {
+    /// The member is [busy](Self::is_busy) until the result is dropped.
+    pub(crate) fn add_first_choice(&self, member: &ReplicaId) -> Arc<()> {
+        lock(&self.members).entry(member.clone()).or_default().first_choices.clone()
+    }
+
+    /// Whether the member warms up for its own share. It gets no hedge, which could make that whole share late.
+    pub(crate) fn is_busy(&self, member: &ReplicaId) -> bool {
+        lock(&self.members).get(member).is_some_and(Member::is_busy)
+    }
+
+    pub(crate) fn on_ready(&self, member: &ReplicaId, took: Duration) {
+        let mut members = lock(&self.members);
+        let member = members.entry(member.clone()).or_default();
+        member.slowest_warm_up = member.slowest_warm_up.max(Some(took));
+    }
+
+    /// Whether some member has warmed up for its whole share in less time than a proposal has `waited`.
+    pub(crate) fn is_late(&self, waited: Duration) -> bool {
+        let is_quicker =
+            |member: &Member| member.slowest_warm_up.is_some_and(|took| took + TOLERANCE < waited);
+        lock(&self.members).values().any(|member| !member.is_busy() && is_quicker(member))
+    }
+
+    /// Whether the member is late, and has not warmed up for any shard.
+    pub(crate) fn may_hang(&self, member: &ReplicaId, waited: Duration) -> bool {
+        let was_ready =
+            lock(&self.members).get(member).is_some_and(|member| member.slowest_warm_up.is_some());
+        !was_ready && self.is_late(waited)
+    }
+
+    /// The right to hedge without evidence, unless another shard has it.
+    pub(crate) fn try_guess(&self) -> Option<OwnedSemaphorePermit> {
+        self.guess.clone().try_acquire_owned().ok()
+    }
+}
