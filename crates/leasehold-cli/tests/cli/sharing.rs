@@ -316,3 +316,13 @@ mod real_deadline {
         assert_eq!(running.code(), 76);
     }
 }
+
+#[test]
+fn status_marks_a_seat_that_has_not_written_within_its_ttl() {
+    let store = Store::new();
+    let _living = started(store.run(&["--shared", "--replica=a", "--ttl=1h"], UNTIL_END_OF_INPUT), "1");
+    let paused = started(store.run(&["--shared", "--replica=b", "--ttl=4s"], UNTIL_END_OF_INPUT), "1");
+    store.pause(&paused);
+    eventually("the seat is overdue", || store.status()["shared"]["overdue"] == json!(["b"]));
+    assert!(store.ok("status").contains("  a, b (overdue)  "));
+}

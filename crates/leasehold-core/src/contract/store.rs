@@ -28,9 +28,9 @@
 //! call by their own deadline.
 
 use crate::{
-    Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Force, Inbox, LeaseName,
-    LeaseRecord, Message, NameSet, Note, Release, Renew, ReplicaId, ResourceName, Scope, StoreError,
-    StoreErrorKind, TraceContext, Verb, Watch, WorkEnd,
+    Acquire, AcquireRequest, Admit, AttemptId, Candidacy, Capabilities, Claim, Fence, Force, Inbox,
+    LeaseName, LeaseRecord, Message, NameSet, Note, Release, Renew, ReplicaId, ResourceName, Scope,
+    StoreError, StoreErrorKind, TraceContext, Verb, Watch, WorkEnd,
     listing::{Paged, PruneOptions, Pruned, Rosters},
     roster::Barrier,
     schedule::Ledgers,
@@ -96,12 +96,34 @@ pub struct Sharers {
     pub fence: Fence,
     /// The replica of each seat, in order.
     pub seats: Vec<ReplicaId>,
+    /// The attempt of each seat.
+    pub attempts: Vec<AttemptId>,
+    /// The replica of each seat that has not written within its ttl, in order. It may still be alive.
+    pub overdue_seats: Vec<ReplicaId>,
     /// Whether others have joined for whom no seat was left.
     pub has_more: bool,
     /// The time that each write gives to the term.
     pub ttl: Duration,
     /// Set if no seat has written within its ttl: the barrier that lets the term expire.
     pub overdue: Option<Barrier>,
+}
+
+/// The state of a lease, with the sharers of its live term.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct SharedRecord {
+    pub record: LeaseRecord,
+    pub sharers: Option<Sharers>,
+}
+
+impl SharedRecord {
+    /// Whether the store would renew this claim of a sharer.
+    #[must_use]
+    pub fn is_shared_by(&self, claim: &Claim) -> bool {
+        self.sharers.as_ref().is_some_and(|sharers| {
+            sharers.fence == claim.fence && (sharers.has_more || sharers.attempts.contains(&claim.attempt))
+        })
+    }
 }
 
 /// A store that keeps leases.
@@ -141,7 +163,7 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         Box::pin(std::future::ready(None))
     }
 
-    /// Like [`acquire`](Self::acquire), for one of several holders. Its attempt must be [shared](crate::AttemptId::is_shared), by which
+    /// Like [`acquire`](Self::acquire), for one of several holders. Its attempt must be [shared](AttemptId::is_shared), by which
     /// `renew` and `release` know its claim. It gets no note and no crash witness. The default refuses.
     #[doc(hidden)]
     fn share<'a>(&'a self, request: &'a AcquireRequest, _mode: ShareMode) -> BoxFuture<'a, Acquire> {
@@ -154,6 +176,14 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     #[doc(hidden)]
     fn sharers<'a>(&'a self, _name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
         Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Both [`inspect`](Self::inspect) and [`sharers`](Self::sharers), in one request if the store supports it.
+    #[doc(hidden)]
+    fn inspect_shared<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<SharedRecord, StoreError>> {
+        Box::pin(async move {
+            Ok(SharedRecord { record: self.inspect(name).await?, sharers: self.sharers(name).await? })
+        })
     }
 
     /// Renews claims: one answer for each, in the same order. Rule 3.

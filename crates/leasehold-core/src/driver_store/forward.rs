@@ -10,7 +10,7 @@ use crate::{
     driver::Driver,
     listing::{Paged, PruneOptions, Pruned, Rosters},
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
-    store::{ShareMode, Sharers},
+    store::{ShareMode, SharedRecord, Sharers},
 };
 use std::time::Duration;
 
@@ -45,6 +45,10 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
 
     fn sharers<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
         self.erased.sharers(name)
+    }
+
+    fn inspect_shared<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<SharedRecord, StoreError>> {
+        self.erased.inspect_shared(name)
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {

@@ -11,7 +11,7 @@ use crate::{
     },
     lease::{Decision, Lease, Next, Owner},
     listing::{Paged, PruneOptions, Pruned},
-    store::{ShareMode, Sharers},
+    store::{ShareMode, SharedRecord, Sharers},
 };
 use futures_util::{
     TryStreamExt,
@@ -491,10 +491,15 @@ impl LeaseStore for ErasedStore {
     }
 
     fn sharers<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
+        Box::pin(async move { Ok(self.inspect_shared(name).await?.sharers) })
+    }
+
+    fn inspect_shared<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<SharedRecord, StoreError>> {
         Box::pin(async move {
             let seen = self.shared.get(name, &Key::lease(name)).await;
-            seen.map(|seen| seen.lease.sharers(seen.liveness, self.shared.change_time()))
-                .map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))
+            let seen = seen.map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))?;
+            let sharers = seen.lease.sharers(seen.liveness, self.shared.change_time());
+            Ok(SharedRecord { record: self.shared.to_record(name, &seen), sharers })
         })
     }
 

@@ -171,7 +171,15 @@ impl Lease {
         seats.sort();
         let fence = self.fence?;
         let overdue = term.is_overdue(now.stamp).then(|| Barrier::new(fence, term.renewals()));
-        Some(Sharers { fence, seats, has_more: term.more, ttl: term.ttl(), overdue })
+        Some(Sharers {
+            fence,
+            seats,
+            attempts: term.seats.keys().copied().collect(),
+            overdue_seats: term.overdue_seats(now.stamp),
+            has_more: term.more,
+            ttl: term.ttl(),
+            overdue,
+        })
     }
 
     /// How many seats its last term has, if that is shared.

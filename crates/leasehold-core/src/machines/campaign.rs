@@ -145,6 +145,15 @@ impl Campaign {
         Defeat::TimedOut { last: if self.is_unsettled() { last.map(Obstacle::unsettled) } else { last } }
     }
 
+    /// Begins the pauses after failures anew, for a caller that takes the campaign over. It then reports [`Event::Wake`].
+    #[doc(hidden)]
+    pub fn reset_backoff(&mut self, now: Moment) {
+        self.backoff.reset();
+        if let Phase::Pausing { until, .. } = &mut self.phase {
+            *until = (*until).min(now.after(self.backoff.next_delay()));
+        }
+    }
+
     /// Handles one event and returns what to do next. An ended campaign ignores all events.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Action> {
         let mut todo = Vec::new();

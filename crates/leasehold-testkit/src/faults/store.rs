@@ -7,7 +7,7 @@ use leasehold_core::{
     Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError,
     StoreErrorKind, Verb, Watch,
-    store::{ShareMode, Sharers},
+    store::{ShareMode, SharedRecord, Sharers},
     sync::{lock, spawn},
 };
 use std::{
@@ -212,6 +212,10 @@ impl LeaseStore for FaultyStore {
 
     fn sharers<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Option<Sharers>, StoreError>> {
         Box::pin(self.around_result(Verb::Inspect, Some(name), || self.store.sharers(name)))
+    }
+
+    fn inspect_shared<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<SharedRecord, StoreError>> {
+        Box::pin(self.around_result(Verb::Inspect, Some(name), || self.store.inspect_shared(name)))
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {

@@ -12,7 +12,7 @@ use leasehold_core::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Inbox, LeaseName, LeaseRecord,
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
     StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
-    store::{ShareMode, Sharers},
+    store::{ShareMode, SharedRecord, Sharers},
 };
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::{
@@ -261,6 +261,10 @@ impl StoreHandle {
 
     pub(crate) async fn sharers(&self, name: &LeaseName) -> Result<Option<Sharers>, StoreError> {
         self.call_for_lease(Verb::Inspect, name, || self.store.sharers(name)).await
+    }
+
+    pub(crate) async fn inspect_shared(&self, name: &LeaseName) -> Result<SharedRecord, StoreError> {
+        self.call_for_lease(Verb::Inspect, name, || self.store.inspect_shared(name)).await
     }
 
     pub async fn candidates(&self, name: &LeaseName) -> Result<Vec<Candidacy>, StoreError> {

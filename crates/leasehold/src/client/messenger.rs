@@ -33,6 +33,7 @@ use tokio::{
     time::timeout,
 };
 
+use barrier::Barriers;
 use candidacies::Candidacies;
 use futures_util::{StreamExt, stream};
 use readers::Readers;
@@ -113,6 +114,7 @@ pub(crate) struct Messaging {
     store: StoreHandle,
     replica: ReplicaId,
     candidacies: Candidacies,
+    barriers: Barriers,
     readers: Readers,
     calls: Calls,
     /// Reads messages, once there may be some. A replica that has only asked for a lease receives none.
@@ -140,6 +142,7 @@ impl Actor for Messenger {
             me,
             store: args.store.with_min_limit(MIN_TIMEOUT),
             replica: args.replica,
+            barriers: Barriers::default(),
             readers: Readers::default(),
             calls: Calls::default(),
             reader: None,
@@ -246,12 +249,13 @@ impl Messaging {
     }
 
     fn examine_sharers(&mut self, name: LeaseName, done: Reply<Option<Sharers>>) {
+        let barriers = self.barriers.clone();
         let store = self.store.clone();
         self.calls.start(async move {
             // If this fails, the next caller that gives up does it.
             let sharers = store.sharers(&name).await.ok().flatten();
             if let Some(sharers) = &sharers
-                && let Err(error) = barrier::set_if_overdue(&store, &name, sharers).await
+                && let Err(error) = barriers.set_if_overdue(&store, &name, sharers).await
             {
                 telemetry::roster_request_failed(&name, &error);
             }

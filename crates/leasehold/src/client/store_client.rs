@@ -26,7 +26,8 @@ use crate::{
 };
 use in_flight::InFlight;
 use leasehold_core::{
-    AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError, tenure::Action,
+    AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError, store::SharedRecord,
+    tenure::Action,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
@@ -81,10 +82,10 @@ pub(crate) enum StoreClientMsg {
         within: Duration,
         done: Reply<Result<LeaseRecord, StoreError>>,
     },
-    /// The same, but never by a request that is in flight already. It has the timeout of a release.
+    /// The same with its sharers, and never by a request that is in flight already. It has the timeout of a release.
     InspectAnew {
         name: LeaseName,
-        done: Reply<Result<LeaseRecord, StoreError>>,
+        done: Reply<Result<SharedRecord, StoreError>>,
     },
     /// The answer to `Inspect`.
     Inspected {

@@ -6,7 +6,7 @@
 
 use super::{key::Key, reads::Freshness};
 use crate::{client::store_client::ReleaseRequest, support::reply::Reply};
-use leasehold_core::{Fence, Granted, LeaseRecord, Moment, NotHolder, Release, StoreError, Timing};
+use leasehold_core::{Fence, Granted, Moment, NotHolder, Release, StoreError, Timing, store::SharedRecord};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
@@ -29,7 +29,7 @@ struct Seat {
     join: Arc<Join>,
     /// Until when holds may attach. `None` once it is closed.
     open_until: Option<Moment>,
-    /// When an answer has last shown its term as live. `None` if a later one has not.
+    /// When an answer has last shown it in a live term. `None` if a later one has not.
     confirmed_at: Option<Moment>,
     /// Whether the check in flight began after the join, and so says something about it.
     is_being_checked: bool,
@@ -50,15 +50,16 @@ impl Seat {
         Freshness::of(now, self.confirmed_at)
     }
 
-    /// What the store would have answered to a release.
-    fn answer_from(&self, record: &LeaseRecord) -> Release {
-        match record.claim() {
-            Some(claim) if claim.replica.is_shared() && claim.fence == self.fence() => Release::Released,
-            other => Release::NotHolder(NotHolder {
-                holder: other.map(|claim| (claim.replica.clone(), claim.fence)),
-                highest: record.counter,
-            }),
+    /// What the store would have answered to a release. The token alone proves nothing, because a failover can
+    /// lose one seat of a term.
+    fn answer_from(&self, shown: &SharedRecord) -> Release {
+        if shown.is_shared_by(&self.join.granted.claim) {
+            return Release::Released;
         }
+        Release::NotHolder(NotHolder {
+            holder: shown.record.claim().map(|claim| (claim.replica.clone(), claim.fence)),
+            highest: shown.record.counter,
+        })
     }
 }
 
@@ -159,7 +160,7 @@ impl Seats {
         }
     }
 
-    pub(super) fn on_checked(&mut self, now: Moment, read: Result<&LeaseRecord, &StoreError>) {
+    pub(super) fn on_checked(&mut self, now: Moment, read: Result<&SharedRecord, &StoreError>) {
         for seat in self.seats.values_mut().filter(|seat| seat.is_being_checked) {
             seat.is_being_checked = false;
             let answer = match read {

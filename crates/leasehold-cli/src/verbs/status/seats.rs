@@ -17,6 +17,9 @@ pub(crate) struct Seats {
     claim: Claim,
     #[serde(rename = "seats")]
     replicas: Vec<String>,
+    /// The replicas of the seats that have not written within their ttl.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    overdue: Vec<String>,
     /// Whether others have joined for whom no seat was left.
     more: bool,
 }
@@ -24,7 +27,12 @@ pub(crate) struct Seats {
 impl Seats {
     /// `None` for an exclusive claim. The seats are empty until they are [`read`].
     pub(super) fn of(claim: &Claim) -> Option<Self> {
-        claim.replica.is_shared().then(|| Self { claim: claim.clone(), replicas: Vec::new(), more: false })
+        claim.replica.is_shared().then(|| Self {
+            claim: claim.clone(),
+            replicas: Vec::new(),
+            overdue: Vec::new(),
+            more: false,
+        })
     }
 
     /// Names at most `limit` replicas. `None` if none is known.
@@ -32,7 +40,13 @@ impl Seats {
         if self.replicas.is_empty() {
             return None;
         }
-        let named = self.replicas[..limit.min(self.replicas.len())].join(", ");
+        let mut named = self.replicas[..limit.min(self.replicas.len())].to_vec();
+        for overdue in &self.overdue {
+            if let Some(seat) = named.iter_mut().find(|seat| seat.as_str() == overdue.as_str()) {
+                seat.push_str(" (overdue)");
+            }
+        }
+        let named = named.join(", ");
         Some(if self.more || self.replicas.len() > limit { named + ", and more" } else { named })
     }
 
@@ -42,6 +56,7 @@ impl Seats {
             && sharers.fence == self.claim.fence
         {
             self.replicas = sharers.seats.iter().map(ToString::to_string).collect();
+            self.overdue = sharers.overdue_seats.iter().map(ToString::to_string).collect();
             self.more = sharers.has_more;
         }
         Ok(())

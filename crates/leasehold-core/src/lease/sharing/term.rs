@@ -34,6 +34,12 @@ struct SeatRecord {
     at: u64,
 }
 
+impl SeatRecord {
+    const fn is_overdue(self, stamp: u64) -> bool {
+        stamp.abs_diff(self.at) > self.ttl
+    }
+}
+
 impl SharedTerm {
     pub(super) const fn ttl(&self) -> Duration {
         Duration::from_millis(self.ttl_ms)
@@ -50,9 +56,17 @@ impl SharedTerm {
 
     /// Whether no seat has written within its ttl. That is a guess: clocks differ, and a renewal need not write.
     pub(super) fn is_overdue(&self, stamp: u64) -> bool {
-        self.seats.keys().all(|seat| {
-            self.records.get(seat).map_or(self.crowded, |record| stamp.abs_diff(record.at) > record.ttl)
-        })
+        self.seats
+            .keys()
+            .all(|seat| self.records.get(seat).map_or(self.crowded, |record| record.is_overdue(stamp)))
+    }
+
+    /// The replicas of the seats whose records are overdue, in order.
+    pub(super) fn overdue_seats(&self, stamp: u64) -> Vec<ReplicaId> {
+        let overdue = self.records.iter().filter(|(_, record)| record.is_overdue(stamp));
+        let mut replicas: Vec<_> = overdue.filter_map(|(seat, _)| self.seats.get(seat).cloned()).collect();
+        replicas.sort();
+        replicas
     }
 
     pub(super) fn join(&mut self, attempt: AttemptId, replica: &ReplicaId, ttl: Duration, stamp: u64) {

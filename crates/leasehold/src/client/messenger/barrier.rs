@@ -4,27 +4,71 @@
 //! It then holds newcomers up until the next renewal, and ends nobody's term.
 
 use crate::client::handle::StoreHandle;
-use leasehold_core::{LeaseName, StoreError, roster::Barrier, store::Sharers};
+use leasehold_core::{LeaseName, ReplicaId, StoreError, roster::Barrier, store::Sharers, sync::lock};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::Instant;
 
 /// A barrier stays listed for so many ttls, and its term gets no other meanwhile. That limits what wrong guesses cost.
 const TTLS: u32 = 5;
+/// A barrier stops all new sharers for a ttl. Above this one, that costs more than the failed tries of a writer.
+const LONGEST_TTL: Duration = Duration::from_mins(1);
+/// How often a node warns of a lease that gets no barrier.
+const WARN_EVERY: Duration = Duration::from_mins(1);
 
-pub(super) async fn set_if_overdue(
-    store: &StoreHandle,
-    name: &LeaseName,
-    sharers: &Sharers,
-) -> Result<(), StoreError> {
-    let Some(barrier) = sharers.overdue else { return Ok(()) };
-    let listed = Barrier::latest_in(&store.candidates(name).await?);
-    if listed.is_some_and(|listed| listed.has_term_of(barrier)) {
-        return Ok(());
+#[derive(Clone, Default)]
+pub(super) struct Barriers {
+    warned_at: Arc<Mutex<HashMap<LeaseName, Instant>>>,
+}
+
+impl Barriers {
+    pub(super) async fn set_if_overdue(
+        &self,
+        store: &StoreHandle,
+        name: &LeaseName,
+        sharers: &Sharers,
+    ) -> Result<(), StoreError> {
+        let Some(barrier) = sharers.overdue else { return Ok(()) };
+        if sharers.ttl > LONGEST_TTL {
+            self.warn_of_long_ttl(name, sharers);
+            return Ok(());
+        }
+        let listed = Barrier::latest_in(&store.candidates(name).await?);
+        if listed.is_some_and(|listed| listed.has_term_of(barrier)) {
+            return Ok(());
+        }
+        let limits = store.capabilities();
+        let ttl = sharers.ttl.saturating_mul(TTLS).clamp(limits.min_ttl, limits.max_ttl);
+        store.announce(&[(barrier.entry(name), ttl)]).await?;
+        tracing::warn!(
+            lease = %name, fence = %sharers.fence, ttl = ?sharers.ttl, seats = %list_seats(sharers),
+            "no sharer has renewed the lease within its ttl, so new sharers wait until it is renewed or expires"
+        );
+        Ok(())
     }
-    let limits = store.capabilities();
-    let ttl = sharers.ttl.saturating_mul(TTLS).clamp(limits.min_ttl, limits.max_ttl);
-    store.announce(&[(barrier.entry(name), ttl)]).await?;
-    tracing::info!(
-        lease = %name, fence = %sharers.fence, ttl = ?sharers.ttl,
-        "no sharer has renewed the lease within its ttl, so new sharers wait until it is renewed or expires"
-    );
-    Ok(())
+
+    fn warn_of_long_ttl(&self, name: &LeaseName, sharers: &Sharers) {
+        let mut warned_at = lock(&self.warned_at);
+        warned_at.retain(|_, at| at.elapsed() < WARN_EVERY);
+        if warned_at.contains_key(name) {
+            return;
+        }
+        warned_at.insert(name.clone(), Instant::now());
+        drop(warned_at);
+        tracing::warn!(
+            lease = %name, fence = %sharers.fence, ttl = ?sharers.ttl, seats = %list_seats(sharers),
+            "no sharer has renewed the lease within its ttl, as far as its seats show, but new sharers keep it \
+             from expiring; let a writer wait for longer than the ttl, or if no sharer runs, end the term with \
+             `leasehold release NAME --force --reason TEXT`"
+        );
+    }
+}
+
+fn list_seats(sharers: &Sharers) -> String {
+    let mut replicas: Vec<_> = sharers.seats.iter().map(ReplicaId::as_str).collect();
+    replicas.dedup();
+    replicas.join(", ")
 }

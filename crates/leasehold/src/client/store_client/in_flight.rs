@@ -10,7 +10,9 @@ use crate::{
     client::{calls::Calls, watcher::WatcherMsg},
     support::reply::Reply,
 };
-use leasehold_core::{Acquire, AcquireRequest, AttemptId, Claim, LeaseName, LeaseRecord, StoreError};
+use leasehold_core::{
+    Acquire, AcquireRequest, AttemptId, Claim, LeaseName, LeaseRecord, StoreError, store::SharedRecord,
+};
 use ractor::ActorRef;
 use std::{
     collections::HashMap,
@@ -203,9 +205,9 @@ impl InFlight {
         });
     }
 
-    pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<LeaseRecord, StoreError>>) {
+    pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
         let store = self.shared.retried_store.clone();
-        self.task(async move { done.send(store.inspect(&name).await) });
+        self.task(async move { done.send(store.inspect_shared(&name).await) });
     }
 
     pub(super) fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {

@@ -16,7 +16,9 @@ use crate::queue::{
     seats::{Join, SeatId},
 };
 use leasehold_core::{
-    AttemptId, LeaseRecord, Moment, ReplicaId, StoreError, campaign::Obstacle, store::ShareMode,
+    AttemptId, Moment, ReplicaId, StoreError,
+    campaign::Obstacle,
+    store::{ShareMode, SharedRecord},
 };
 use std::time::Duration;
 
@@ -71,7 +73,7 @@ impl Arbiter {
     }
 
     /// The answer to [`Action::CheckLease`].
-    pub(in crate::queue) fn on_checked(&mut self, now: Moment, read: Result<LeaseRecord, StoreError>) {
+    pub(in crate::queue) fn on_checked(&mut self, now: Moment, read: Result<SharedRecord, StoreError>) {
         self.checks.on_answer(now, read.is_ok());
         self.seats.on_checked(now, read.as_ref());
         if read.is_ok() && !self.places[0].is_offered() {
@@ -80,7 +82,7 @@ impl Arbiter {
         match read {
             // Nothing would keep this knowledge current.
             _ if self.waiters.is_empty() => {}
-            Ok(record) => self.on_record(now, 0, &record, Source::Read),
+            Ok(shown) => self.on_record(now, 0, &shown.record, Source::Read),
             Err(error) => self.obstacle = Some(Obstacle::Store(error)),
         }
     }

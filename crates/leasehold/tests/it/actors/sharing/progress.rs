@@ -1,7 +1,7 @@
 //! Neither side keeps the other out, and a wait that runs out says why. The test cluster has the cases with unequal distances.
 
 use super::{share, start, term_of};
-use crate::actors::stage::{MS, SECOND, Stage, TTL};
+use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL};
 use leasehold::{Fence, Lease, Node};
 use leasehold_core::Stale;
 use leasehold_testkit::Fault;
@@ -87,5 +87,31 @@ async fn a_long_ttl_does_not_keep_sharers_behind_a_writer_that_has_left_or_crash
         writer.abort();
         let gone = Instant::now();
         assert!(sharer.await.unwrap().0 - gone <= bound + MS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_seat_with_a_ttl_above_a_minute_gets_one_warning_and_no_barrier() {
+    for (ttl, has_barrier) in [(60 * SECOND, true), (61 * SECOND, false)] {
+        let (lines, _capture) = Lines::capture();
+        let stage = Stage::new();
+        let (crashing, faults, _) = stage.apart("dead").await;
+        tokio::spawn(share(&crashing).ttl(ttl).hold(|_| pending::<()>()));
+        sleep(SECOND).await;
+        faults.everything(&Fault::Hang);
+        let node = stage.node("a").await;
+        for _ in 0..3 {
+            sleep(ttl / 2).await;
+            term_of(share(&node)).await.unwrap();
+        }
+        for _ in 0..3 {
+            refusal(node.lease("l").try_once()).await;
+            sleep(SECOND).await;
+        }
+        assert_eq!(term_of(share(&node).try_once()).await.is_err(), has_barrier);
+        let warnings = lines.with("no sharer has renewed");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].contains("WARN") && warnings[0].contains("seats=dead"), "{warnings:?}");
+        assert_eq!(warnings[0].contains("--force"), !has_barrier);
     }
 }

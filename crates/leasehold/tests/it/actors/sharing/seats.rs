@@ -4,7 +4,7 @@ use super::{share, start, term_of};
 use crate::actors::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at, name_of};
 use futures_util::future::join_all;
 use leasehold::{Defeat, Fence, HoldError, Node, Stopped};
-use leasehold_core::{LeaseStore, LostCause, Release, Roster, Stale, StoreErrorKind, Verb};
+use leasehold_core::{LeaseStore, LostCause, Release, ReleaseOptions, Roster, Stale, StoreErrorKind, Verb};
 use leasehold_testkit::Fault;
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -210,4 +210,21 @@ async fn six_hundred_readers_hardly_wait_in_simulated_time_and_let_a_writer_thro
     let reads: u64 = join_all(readers).await.into_iter().map(Result::unwrap).sum();
     let requests = stage.faults.total();
     assert!(reads >= 40_000 && requests < reads / 20, "{reads} reads, {requests} requests");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_hold_attaches_to_a_seat_that_the_store_has_lost() {
+    let stage = Stage::new();
+    let _other = start(share(&stage.node("b").await), 2 * SECOND).await;
+    let node = stage.node("a").await;
+    let first = share(&node).hold_scoped(async |term| {
+        let lost = stage.memory.release(term.grant().claim(), &ReleaseOptions::default()).await;
+        assert_eq!(lost, Release::Released);
+        sleep(100 * MS).await;
+        let _newcomer = start(share(&node), TTL).await;
+        term_of(stage.node("w").await.lease("l").try_once()).await
+    });
+    let first = first.await.unwrap();
+    assert!(first.output.is_err(), "I29: a writer ran beside the newcomer");
+    assert!(matches!(first.lost, Some(LostCause::NotHolder(_))));
 }
