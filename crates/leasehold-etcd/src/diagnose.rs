@@ -11,13 +11,18 @@ use leasehold_core::{Finding, Severity, driver::address::Host};
 use std::sync::Arc;
 
 /// Releases with known bugs that can end leases. Every older release of the same line has the bug too.
+///
+/// Later releases only narrow the race of a paused leader, so the driver [avoids it](crate::epoch) on all.
 const FAULTS: [((u32, u32), u32, Severity, &str); 5] = [
     ((3, 5), 3, Severity::Danger, "after a crash, its members can hold different data"),
-    ((3, 4), 31, Severity::Warning, "a former leader that was paused can end leases that are still held"),
-    ((3, 5), 13, Severity::Warning, "a former leader that was paused can end leases that are still held"),
+    ((3, 4), 31, Severity::Warning, STALE_LEADER),
+    ((3, 5), 13, Severity::Warning, STALE_LEADER),
     ((3, 5), 28, Severity::Warning, "a member that was paused can answer with outdated data"),
     ((3, 6), 9, Severity::Warning, "a member that was paused can answer with outdated data"),
 ];
+const STALE_LEADER: &str = "a former leader revokes leases without checking that it still leads. Later \
+    releases only make that rarer, so also update each replica of leasehold 0.1.9 or earlier, which does not \
+    guard against it";
 
 const MIB: i64 = 1 << 20;
 /// The space quota of a cluster that sets none.
@@ -96,6 +101,7 @@ fn of_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
     let has_alarm = |name: &str| status.errors.iter().any(|error| error.contains(name));
     if has_alarm("NOSPACE") {
         let text = "The cluster has reached its space quota. Holders keep their leases, but no lease can be acquired. \
+                    A leader that wakes from a freeze can now end leases that are held. \
                     Compact and defragment the cluster, then run `etcdctl alarm disarm`.";
         add(Severity::Danger, "no-space", text.to_owned());
     }

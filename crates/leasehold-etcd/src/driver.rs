@@ -5,9 +5,9 @@ use crate::{
     diagnose, entry,
     error::Failure,
     keys::{Keys, Part},
-    leases::Leases,
+    leases::{Grant, Leases},
     link::Link,
-    rpc::{KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
+    rpc::{Compare, KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
     subscription::EtcdSubscription,
 };
 use futures_util::{
@@ -40,7 +40,7 @@ pub struct EtcdDriver {
 /// What the write of a free entry has found before its transaction.
 enum Prepared {
     /// The result of [`Leases::lease_for`].
-    Lease((i64, bool)),
+    Lease((Grant, bool)),
     Conflict(Option<Entry>),
 }
 
@@ -145,10 +145,10 @@ impl EtcdDriver {
             let (lease, is_new) = match (prepared.take(), lives) {
                 (Some(lease), _) => lease,
                 (None, Some(ttl)) => self.leases.lease_for(key, ttl).await.map_err(read_error)?,
-                (None, None) => (0, false),
+                (None, None) => (Grant::default(), false),
             };
             let write = self.leases.begin_write(key);
-            let answer = self.transact(swap, self.write_operations(swap, &version, lease)).await;
+            let answer = self.transact(swap, self.write_operations(swap, &version, lease.id)).await;
             // The etcd lease was known, but has ended since, because it was revoked or a backup was restored.
             if !is_new && answer.as_ref().is_err_and(Failure::is_lease_not_found) {
                 self.leases.forget(key);
@@ -164,13 +164,34 @@ impl EtcdDriver {
             let swapped = self.outcome(swap, version, answer).await?;
             match (&swapped, lives.filter(|_| is_new)) {
                 (Swapped::Done(_), Some(ttl)) => self.leases.remember(key, lease, ttl),
-                (_, Some(_)) => self.leases.revoke(lease),
+                (_, Some(_)) => self.leases.revoke(lease.id),
                 (_, None) => {}
             }
             if let (Swapped::Done(_), None, Some(write)) = (&swapped, swap.ttl, write) {
                 self.leases.on_released(key, write);
             }
+            // The etcd lease of a message is never kept alive, so no leader ends it early.
+            if let (Swapped::Done(version), Some(ttl)) = (&swapped, lives)
+                && key.collection != Collection::Message
+                && !self.leases.is_current(lease)
+            {
+                return Box::pin(self.confirm_after_election(key, version, ttl)).await;
+            }
             return Ok(swapped);
+        }
+    }
+
+    /// Moves an entry that was written during an election. The write is made, but does not count without this.
+    async fn confirm_after_election(
+        &self,
+        key: &Key,
+        version: &Version,
+        ttl: Duration,
+    ) -> Result<Swapped, DriverError> {
+        match self.extend(key, version, ttl).await {
+            Ok(Swapped::Conflict(_)) => Err(DriverError::unknown(StoreErrorKind::Unreachable)
+                .because("the cluster has elected a leader during the request")),
+            moved => moved.map_err(|error| error.with_unknown(true)),
         }
     }
 
@@ -192,7 +213,7 @@ impl EtcdDriver {
         let (found, early_lease) = join(self.read(key), early_lease).await;
         if !found.as_ref().is_ok_and(|entry| swap.condition.holds(entry.as_ref())) {
             if let Some(Ok((new_lease, true))) = early_lease {
-                self.leases.revoke(new_lease);
+                self.leases.revoke(new_lease.id);
             }
             return found.map(Prepared::Conflict);
         }
@@ -233,27 +254,54 @@ impl EtcdDriver {
     }
 
     /// Keeps the etcd lease alive first, then checks that the entry still uses it, because the etcd lease outlives a
-    /// claim that was forced to end. This writes nothing.
+    /// claim that was forced to end. This writes nothing, unless the entry must move to a new etcd lease: after an
+    /// election, for another ttl, or because another process has extended it.
     async fn extend(&self, key: &Key, version: &Version, ttl: Duration) -> Result<Swapped, DriverError> {
-        if let Some(lease) = self.leases.extend(key, ttl).await? {
-            let kvs = self.range(key).await.map_err(|error| error.with_unknown(true))?;
-            match self.lease_of(key, version, &kvs) {
-                Some(used) if used == lease => return Ok(Swapped::Done(version.clone())),
-                // Another process extended the entry, with an etcd lease of its own.
-                Some(_) => {}
-                None => return self.to_entry(key, &kvs).await.map(Swapped::Conflict),
+        let mut kept = self.leases.extend(key, ttl).await?;
+        // An election has used up much of the holder's trust, so this saves the read.
+        if let Some(outdated) = self.leases.outdated(key) {
+            if self.move_to_new_lease(key, version, outdated, ttl).await? {
+                return Ok(Swapped::Done(version.clone()));
             }
+            kept = self.leases.extend(key, ttl).await?;
         }
+        // Each repetition means that another request has changed or moved the entry.
+        loop {
+            let kvs = self.range(key).await.map_err(|error| error.with_unknown(kept.is_some()))?;
+            let Some(used) = self.lease_of(key, version, &kvs) else {
+                return self.to_entry(key, &kvs).await.map(Swapped::Conflict);
+            };
+            if kept.is_some_and(|lease| lease.id == used && self.leases.is_current(lease))
+                || self.move_to_new_lease(key, version, used, ttl).await?
+            {
+                return Ok(Swapped::Done(version.clone()));
+            }
+            kept = self.leases.extend(key, ttl).await?;
+        }
+    }
+
+    /// Returns whether the entry still had this version and the etcd lease `from`. Without the second
+    /// condition, a late request would attach an older etcd lease, and shorten a later renewal.
+    async fn move_to_new_lease(
+        &self,
+        key: &Key,
+        version: &Version,
+        from: i64,
+        ttl: Duration,
+    ) -> Result<bool, DriverError> {
         let lease = self.leases.grant(ttl).await.map_err(read_error)?;
         let value = if key.collection.is_permanent() { "" } else { &**version };
-        let then = vec![Operation::put(self.keys.lease_key(key), value, lease)];
-        let answer = self.transact(&Swap::extend(key.clone(), version.clone(), ttl), then).await?;
+        let mut compare =
+            self.keys.compares(key, &Condition::Unchanged { version: version.clone(), live: true });
+        compare.push(Compare::has_lease(self.keys.lease_key(key), from));
+        let success = vec![Operation::put(self.keys.lease_key(key), value, lease.id)];
+        let answer = self.link.call(Txn { compare, success, failure: Vec::new() }).await?;
         if answer.succeeded {
             self.leases.remember(key, lease, ttl);
-            return Ok(Swapped::Done(version.clone()));
+        } else {
+            self.leases.revoke(lease.id);
         }
-        self.leases.revoke(lease);
-        self.conflict(key, answer).await
+        Ok(answer.succeeded)
     }
 
     /// What a full cluster still allows of a change of a live entry: to keep its etcd lease alive, or to end it. `left`
@@ -270,7 +318,7 @@ impl EtcdDriver {
         let used = async || Ok::<_, DriverError>(self.lease_of(key, version, &self.range(key).await?));
         let Ok(Some(lease)) = used().await else { return Err(full) };
         let is_done = match (&swap.write, swap.ttl, &swap.attachment) {
-            // This process has no etcd lease for it: another one has acquired or renewed the claim.
+            // The entry cannot move to a new etcd lease. Giving it up would stop all work at each election.
             (Write::Extend, Some(ttl), _) => {
                 self.leases.keep_alive(lease, ttl).await?
                     && used().await.map_err(|error| error.with_unknown(true))? == Some(lease)
@@ -415,7 +463,8 @@ impl Driver for EtcdDriver {
             ..self.keys.range_of_selection(collection, Selection::Prefix(prefix))
         };
         pages_by_cursor(first, move |range| async move {
-            let RangeResponse { mut kvs, more } = self.link.call(range.clone()).await.map_err(read_error)?;
+            let RangeResponse { mut kvs, more, .. } =
+                self.link.call(range.clone()).await.map_err(read_error)?;
             let mut next = None;
             if more {
                 // The value is the last key of an entry, so no entry is cut in two.

@@ -2,6 +2,7 @@
 //! also renew the claims of a worker that hangs.
 
 use crate::{
+    epoch::Epoch,
     error::Failure,
     link::Link,
     rpc::{LeaseGrant, LeaseKeepAlive, LeaseRevoke, LeaseTimeToLive},
@@ -42,9 +43,17 @@ struct LeaseCache {
     limit: usize,
 }
 
+/// An etcd lease as it was granted. The default stands for none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Grant {
+    pub(crate) id: i64,
+    /// The epoch before it was requested. The answer may already show the successor of its first leader.
+    epoch: Epoch,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Lease {
-    id: i64,
+    grant: Grant,
     seconds: i64,
     /// When it ends, unless it was kept alive since.
     until: Moment,
@@ -84,25 +93,38 @@ impl Leases {
     ///
     /// If the entry had one, that is used again, with its full time. If it [may be attached](Self::may_be_attached), and
     /// the write requires an entry that is not live, read first: the waiting replicas would keep it alive forever.
-    pub(crate) async fn lease_for(&self, key: &Key, ttl: Duration) -> Result<(i64, bool), Failure> {
+    pub(crate) async fn lease_for(&self, key: &Key, ttl: Duration) -> Result<(Grant, bool), Failure> {
         if key.collection == Collection::Message {
             return Ok((self.share(key, ttl).await?, false));
         }
-        if let Some(id) = self.extend(key, ttl).await? {
-            return Ok((id, false));
+        if let Some(grant) = self.extend(key, ttl).await? {
+            return Ok((grant, false));
         }
         if key.collection == Collection::Candidate
-            && let Some(id) = self.take_spare(ttl)
-            && self.keep_alive(id, ttl).await?
+            && let Some(grant) = self.take_spare(ttl)
+            && self.keep_alive(grant.id, ttl).await?
+            && self.is_current(grant)
         {
-            return Ok((id, true));
+            return Ok((grant, true));
         }
         Ok((self.grant(ttl).await?, true))
     }
 
-    fn take_spare(&self, ttl: Duration) -> Option<i64> {
+    /// Whether no election was seen since an etcd lease was requested. Only a read or a write after its
+    /// keep-alive proves that there was none.
+    pub(crate) fn is_current(&self, grant: Grant) -> bool {
+        grant.epoch == self.link.epoch()
+    }
+
+    /// The etcd lease of an entry, if it is from before an election.
+    pub(crate) fn outdated(&self, key: &Key) -> Option<i64> {
+        let grant = lock(&self.granted).by_entry.get(key)?.grant;
+        (!self.is_current(grant)).then_some(grant.id)
+    }
+
+    fn take_spare(&self, ttl: Duration) -> Option<Grant> {
         let spare = lock(&self.granted).spare.take()?;
-        (spare.seconds == seconds(ttl) && BootClock.now() < spare.until).then_some(spare.id)
+        (spare.seconds == seconds(ttl) && BootClock.now() < spare.until).then_some(spare.grant)
     }
 
     /// Keeps the etcd lease of a removed candidacy for the next one. Otherwise each wait would cost the cluster two more writes:
@@ -118,19 +140,22 @@ impl Leases {
     }
 
     /// The etcd lease of an entry, with its full time from now on. `None` if there is none of that length, or it has
-    /// ended.
-    pub(crate) async fn extend(&self, key: &Key, ttl: Duration) -> Result<Option<i64>, Failure> {
+    /// ended, or is not [current](Self::is_current).
+    pub(crate) async fn extend(&self, key: &Key, ttl: Duration) -> Result<Option<Grant>, Failure> {
         let Some(lease) = self.get_cached(key).filter(|lease| lease.seconds == seconds(ttl)) else {
             return Ok(None);
         };
-        if !self.keep_alive(lease.id, ttl).await? {
+        if !self.keep_alive(lease.grant.id, ttl).await? {
             self.forget(key);
+        }
+        if !self.is_current(lease.grant) {
+            return Ok(None);
         }
         // A release may have taken it in the meantime, to revoke it.
         let mut granted = lock(&self.granted);
-        Ok(granted.by_entry.get_mut(key).filter(|known| known.id == lease.id).map(|known| {
+        Ok(granted.by_entry.get_mut(key).filter(|known| known.grant == lease.grant).map(|known| {
             known.until = BootClock.now().after(ttl);
-            known.id
+            known.grant
         }))
     }
 
@@ -141,27 +166,28 @@ impl Leases {
     }
 
     /// A new one.
-    pub(crate) async fn grant(&self, ttl: Duration) -> Result<i64, Failure> {
-        Ok(self.link.call(LeaseGrant { ttl: seconds(ttl) }).await?.id)
+    pub(crate) async fn grant(&self, ttl: Duration) -> Result<Grant, Failure> {
+        let epoch = self.link.epoch();
+        Ok(Grant { id: self.link.call(LeaseGrant { ttl: seconds(ttl) }).await?.id, epoch })
     }
 
     /// Messages are never extended.
-    async fn share(&self, key: &Key, ttl: Duration) -> Result<i64, Failure> {
+    async fn share(&self, key: &Key, ttl: Duration) -> Result<Grant, Failure> {
         if let Some(lease) = self.get_cached(key) {
-            return Ok(lease.id);
+            return Ok(lease.grant);
         }
-        let id = self.grant(ttl + SHARING_PERIOD).await?;
-        self.remember(key, id, SHARING_PERIOD);
-        Ok(id)
+        let grant = self.grant(ttl + SHARING_PERIOD).await?;
+        self.remember(key, grant, SHARING_PERIOD);
+        Ok(grant)
     }
 
     fn get_cached(&self, key: &Key) -> Option<Lease> {
         let lease = lock(&self.granted).by_entry.get(&slot(key)).copied();
-        lease.filter(|lease| BootClock.now() < lease.until)
+        lease.filter(|lease| BootClock.now() < lease.until && self.is_current(lease.grant))
     }
 
     /// Records that an entry now uses this etcd lease.
-    pub(crate) fn remember(&self, key: &Key, id: i64, ttl: Duration) {
+    pub(crate) fn remember(&self, key: &Key, grant: Grant, ttl: Duration) {
         let now = BootClock.now();
         let mut granted = lock(&self.granted);
         if granted.by_entry.len() >= granted.limit.max(MIN_CACHE_LIMIT) {
@@ -169,7 +195,8 @@ impl Leases {
             // So that later calls do not look for them in vain.
             granted.limit = granted.by_entry.len() * 2;
         }
-        let lease = Lease { id, seconds: seconds(ttl), until: now.after(ttl), writes: 0, is_detached: false };
+        let lease =
+            Lease { grant, seconds: seconds(ttl), until: now.after(ttl), writes: 0, is_detached: false };
         granted.by_entry.insert(slot(key), lease);
     }
 
@@ -184,13 +211,13 @@ impl Leases {
         let lease = granted.by_entry.get_mut(key)?;
         lease.writes += 1;
         lease.is_detached = false;
-        Some(WriteId { lease: lease.id, number: lease.writes })
+        Some(WriteId { lease: lease.grant.id, number: lease.writes })
     }
 
     /// This write has left the entry without an etcd lease. Its answer may come after the next grant was sent.
     pub(crate) fn on_released(&self, key: &Key, write: WriteId) {
         if let Some(lease) = lock(&self.granted).by_entry.get_mut(key)
-            && lease.id == write.lease
+            && lease.grant.id == write.lease
             && lease.writes == write.number
         {
             lease.is_detached = true;
@@ -204,7 +231,7 @@ impl Leases {
     /// Revokes the etcd lease of an entry if it is `id`, and returns whether it did. It is not used again, so this ends
     /// no later claim.
     pub(crate) async fn revoke_own(&self, key: &Key, id: i64) -> Result<bool, Failure> {
-        if lock(&self.granted).by_entry.remove(key).is_none_or(|lease| lease.id != id) {
+        if lock(&self.granted).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
             return Ok(false);
         }
         self.link.call(LeaseRevoke { id }).await.map(|()| true)
@@ -225,7 +252,7 @@ impl Leases {
         let mut granted = lock(&self.granted);
         let length = granted.by_entry.get(&swap.key)?.seconds;
         let is_left = may_end && length > MAX_REUSED_TTL_SECS && swap.ttl.map(seconds) != Some(length);
-        is_left.then(|| granted.by_entry.remove(&swap.key))?.map(|lease| lease.id)
+        is_left.then(|| granted.by_entry.remove(&swap.key))?.map(|lease| lease.grant.id)
     }
 
     /// Like [`revoke`](Self::revoke), for a process that may end next.
@@ -258,10 +285,10 @@ mod tests {
         let leases = Leases::new(Arc::new(link));
         let key = Key::new(Collection::Lease, "feed", "");
         for has_new_lease in [false, true] {
-            leases.remember(&key, 1, Duration::from_secs(60));
+            leases.remember(&key, Grant { id: 1, ..Grant::default() }, Duration::from_secs(60));
             let late = leases.begin_write(&key).unwrap();
             if has_new_lease {
-                leases.remember(&key, 2, Duration::from_secs(60));
+                leases.remember(&key, Grant { id: 2, ..Grant::default() }, Duration::from_secs(60));
             }
             let last = leases.begin_write(&key).unwrap();
             leases.on_released(&key, late);

@@ -16,7 +16,7 @@
 //! ```text
 //! driver         EtcdDriver: each change is one transaction
 //! keys, entry    the key and the format of an entry
-//! leases         the etcd leases by which entries expire
+//! leases, epoch  the etcd leases by which entries expire, and the elections that outdate them
 //! subscription   notifications, by watches
 //! link, rpc      the connection to a member, and etcd's API
 //! diagnose       settings that endanger leases
@@ -27,6 +27,7 @@ mod config;
 mod diagnose;
 mod driver;
 mod entry;
+mod epoch;
 mod error;
 mod keys;
 mod leases;

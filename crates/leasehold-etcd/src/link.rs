@@ -2,6 +2,7 @@
 
 use crate::{
     config::Config,
+    epoch::{CurrentEpoch, Epoch},
     error::Failure,
     rpc::{Authenticate, Request, Status, WATCH, Watch, WatchResponse},
 };
@@ -46,6 +47,7 @@ pub(crate) struct Link {
     refusals: AtomicUsize,
     /// Connections with a lower number have failed, or took too long.
     doubted: AtomicUsize,
+    epoch: CurrentEpoch,
 }
 
 /// The attempts to connect.
@@ -77,11 +79,16 @@ impl Link {
             token: Credentials::default(),
             refusals: AtomicUsize::new(0),
             doubted: AtomicUsize::new(0),
+            epoch: CurrentEpoch::default(),
         })
     }
 
     pub(crate) const fn limits(&self) -> &Limits {
         &self.config.limits
+    }
+
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.epoch.get()
     }
 
     /// Sends a request to the cluster. If a member is down, the request is repeated at the next one, unless the first
@@ -109,6 +116,9 @@ impl Link {
             };
             let Err(failure) = answer else {
                 self.token.accepted();
+                if let Some(header) = answer.as_ref().ok().and_then(R::header) {
+                    self.epoch.on_answer(header.raft_term);
+                }
                 return answer;
             };
             is_certain &= token.is_err() || failure.is_certain();

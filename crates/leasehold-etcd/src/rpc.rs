@@ -13,24 +13,33 @@ pub(crate) trait Request: Message + Clone + 'static {
     fn is_repeatable(&self) -> bool {
         true
     }
+
+    /// The header of an answer that tells of the cluster's leader.
+    fn header(_: &Self::Response) -> Option<Header> {
+        None
+    }
 }
 
 macro_rules! requests {
-    ($($request:ident -> $response:ty, $path:literal;)*) => {$(
+    ($($request:ident -> $response:ty, $path:literal $(, $header:ident)?;)*) => {$(
         impl Request for $request {
             type Response = $response;
             const PATH: &'static str = $path;
+
+            $(fn header(response: &$response) -> Option<Header> {
+                response.$header
+            })?
         }
     )*};
 }
 
 requests! {
-    Range -> RangeResponse, "/etcdserverpb.KV/Range";
+    Range -> RangeResponse, "/etcdserverpb.KV/Range", header;
     // If it is granted twice, one of the two expires unused.
     LeaseGrant -> LeaseGranted, "/etcdserverpb.Lease/LeaseGrant";
     LeaseRevoke -> (), "/etcdserverpb.Lease/LeaseRevoke";
     // A stream, which is used here for one request and one answer.
-    LeaseKeepAlive -> LeaseKeptAlive, "/etcdserverpb.Lease/LeaseKeepAlive";
+    LeaseKeepAlive -> LeaseKeptAlive, "/etcdserverpb.Lease/LeaseKeepAlive", header;
     LeaseTimeToLive -> LeaseLeft, "/etcdserverpb.Lease/LeaseTimeToLive";
     Status -> StatusResponse, "/etcdserverpb.Maintenance/Status";
     Authenticate -> Authenticated, "/etcdserverpb.Auth/Authenticate";
@@ -43,10 +52,21 @@ impl Request for Txn {
     fn is_repeatable(&self) -> bool {
         false
     }
+
+    fn header(response: &TxnResponse) -> Option<Header> {
+        response.header
+    }
 }
 
 /// The stream of a watch.
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Header {
+    /// Rises with each election. A member notes it after a read or a write, but before a keep-alive.
+    #[prost(uint64, tag = "4")]
+    pub(crate) raft_term: u64,
+}
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KeyValue {
@@ -79,6 +99,8 @@ pub(crate) struct Range {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RangeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) header: Option<Header>,
     #[prost(message, repeated, tag = "2")]
     pub(crate) kvs: Vec<KeyValue>,
     /// Whether the limit has left keys out.
@@ -133,7 +155,7 @@ pub(crate) struct Compare {
     /// 0: equal, 1: greater.
     #[prost(int32, tag = "1")]
     result: i32,
-    /// 1: the create revision, 3: the value.
+    /// 1: the create revision, 3: the value, 4: the etcd lease.
     #[prost(int32, tag = "2")]
     target: i32,
     #[prost(string, tag = "3")]
@@ -142,12 +164,18 @@ pub(crate) struct Compare {
     create_revision: Option<i64>,
     #[prost(string, optional, tag = "7")]
     value: Option<String>,
+    #[prost(int64, optional, tag = "8")]
+    lease: Option<i64>,
 }
 
 impl Compare {
     /// Whether the key exists.
     pub(crate) fn exists(key: String, is_there: bool) -> Self {
         Self { result: i32::from(is_there), target: 1, key, create_revision: Some(0), ..Self::default() }
+    }
+
+    pub(crate) fn has_lease(key: String, lease: i64) -> Self {
+        Self { target: 4, key, lease: Some(lease), ..Self::default() }
     }
 
     pub(crate) fn has_value(key: String, value: &str) -> Self {
@@ -167,6 +195,8 @@ pub(crate) struct Txn {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct TxnResponse {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) header: Option<Header>,
     #[prost(bool, tag = "2")]
     pub(crate) succeeded: bool,
     #[prost(message, repeated, tag = "3")]
@@ -208,6 +238,8 @@ pub(crate) struct LeaseKeepAlive {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct LeaseKeptAlive {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) header: Option<Header>,
     /// 0: the etcd lease does not exist.
     #[prost(int64, tag = "3")]
     pub(crate) ttl: i64,

@@ -34,6 +34,8 @@ mod fixtures;
 #[doc(hidden)]
 pub mod haproxy;
 pub mod history;
+#[doc(hidden)]
+pub mod holders;
 #[cfg(unix)]
 pub mod kube_apiserver;
 #[cfg(feature = "kubernetes")]

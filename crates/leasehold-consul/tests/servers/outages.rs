@@ -4,10 +4,12 @@ use crate::{
     common::{eventually, keep, open, open_impatient, renew, request, retry, retry_acquire, retry_release},
     restores::after_a_restore_no_fence_comes_again_and_who_has_lost_is_told,
 };
+use leasehold_consul::ConsulStore;
 use leasehold_core::{LeaseStore, Renew, Scope};
 use leasehold_testkit::{
     Proxy,
     consul::{Consul, ConsulCluster},
+    holders::frozen_leader,
     outages::{lost_answers, lost_connections, restart, standstill},
     run_cases,
     steps::{poll, until},
@@ -56,4 +58,21 @@ async fn a_leader_that_is_killed_costs_no_lease_and_without_most_servers_nothing
         .await;
     cluster.servers[last].restart().await.unwrap();
     keep(&store, &claim).await;
+}
+
+#[tokio::test]
+async fn extended_a_frozen_leader_ends_no_trusted_term() {
+    let cluster = ConsulCluster::start().await.unwrap();
+    let open = async |address: String| retry(async || ConsulStore::open(&address).await).await;
+    let mut lasted = Vec::new();
+    for freeze in 0..6 {
+        let at = poll("there is a leader", async || cluster.leader(0)).await;
+        let leader = &cluster.servers[at];
+        let store = open(cluster.servers[(at + 1) % 3].url()).await;
+        // The rival asks the server that wakes with outdated data.
+        let rival = open(leader.url()).await;
+        let prefix = format!("freeze-{freeze}");
+        lasted.push(frozen_leader(&store, &rival, &prefix, || leader.pause(), || leader.resume()).await);
+    }
+    println!("terms that lasted: {lasted:?}");
 }

@@ -6,6 +6,7 @@ mod access;
 mod common;
 mod conformance;
 mod doctor;
+mod elections;
 mod leases;
 mod outages;
 mod quota;

@@ -21,7 +21,7 @@ use std::{
 const REUSED: Duration = Duration::from_secs(60);
 
 /// How many calls of this gRPC method have reached the server.
-fn calls(server: &EtcdServer, method: &str) -> u64 {
+pub(crate) fn calls(server: &EtcdServer, method: &str) -> u64 {
     let mut stream = TcpStream::connect(server.addr()).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     let mut metrics = String::new();

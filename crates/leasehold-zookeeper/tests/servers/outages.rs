@@ -7,6 +7,7 @@ use crate::{
 use leasehold_core::{LeaseStore, Scope};
 use leasehold_testkit::{
     Proxy,
+    holders::frozen_leader,
     outages::{lost_answers, lost_connections, restart, standstill},
     run_cases,
     steps::{poll, until},
@@ -104,4 +105,20 @@ async fn a_server_that_throttles_is_asked_again() {
         server.ask("mntr").lines().any(|line| line.starts_with("zk_throttled_ops") && !line.ends_with("\t0"))
     })
     .await;
+}
+
+#[tokio::test]
+async fn extended_a_frozen_leader_ends_no_trusted_term() {
+    let ensemble = ZooKeeperEnsemble::start().await.unwrap();
+    let open = async |address: String| retry(async || ZooKeeperStore::open(&address).await).await;
+    let store = open(ensemble.url()).await;
+    let mut lasted = Vec::new();
+    for freeze in 0..6 {
+        let leader = &ensemble.members[poll("there is a leader", async || ensemble.leader()).await];
+        // The rival asks the member that wakes with outdated data.
+        let rival = open(leader.url()).await;
+        let prefix = format!("freeze-{freeze}");
+        lasted.push(frozen_leader(&store, &rival, &prefix, || leader.pause(), || leader.resume()).await);
+    }
+    println!("terms that lasted: {lasted:?}");
 }

@@ -1,0 +1,119 @@
+//! Holders that renew in real time, as a node does, while their server is in trouble.
+
+use crate::{outages::retry, steps::request};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use leasehold_core::{
+    Acquire, AcquireRequest, BootClock, Claim, Clock, LeaseStore, LostCause, Moment, Renew, Renewal, Timing,
+    store::ShareMode,
+    tenure::{Action, Answer, Event, Tenure},
+};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The default ttl of a node.
+const TTL: Duration = Duration::from_secs(10);
+
+/// A claim, and when it was requested.
+struct Holder {
+    claim: Claim,
+    sent: Moment,
+}
+
+impl Holder {
+    async fn acquire(store: &impl LeaseStore, name: &str, is_shared: bool) -> Self {
+        let acquire = async || {
+            let mut request = AcquireRequest { ttl: TTL, ..request(name, "holder") };
+            let sent = BootClock.now();
+            let answer = if is_shared {
+                request.attempt = request.attempt.into_shared();
+                store.share(&request, ShareMode::JoinOrBegin).await
+            } else {
+                store.acquire(&request).await
+            };
+            match answer {
+                Acquire::Granted(granted) => Ok(Self { claim: granted.claim, sent }),
+                other => Err(other),
+            }
+        };
+        retry(acquire).await
+    }
+
+    /// Renews the claim until it is lost.
+    async fn run(&self, store: &impl LeaseStore) -> LostCause {
+        let timing = Timing::new(TTL).expect("a valid ttl");
+        let (mut tenure, mut actions) = Tenure::begin(timing, self.sent, TTL, BootClock.now(), 0);
+        let mut renewals = FuturesUnordered::new();
+        let mut wake = self.sent;
+        loop {
+            for action in actions {
+                match action {
+                    Action::Renew { sent, .. } => renewals.push(self.renew(store, sent)),
+                    Action::WakeAt(at) => wake = at,
+                    Action::End(cause) => return cause,
+                    _ => {}
+                }
+            }
+            let event = tokio::select! {
+                Some(answered) = renewals.next() => answered,
+                () = sleep(wake.since(BootClock.now())) => Event::Wake,
+            };
+            actions = tenure.step(BootClock.now(), event);
+        }
+    }
+
+    async fn renew(&self, store: &impl LeaseStore, sent: Moment) -> Event {
+        let renewal = [Renewal { claim: self.claim.clone(), ttl: TTL }];
+        let answer = match store.renew(&renewal).await.remove(0) {
+            Renew::Renewed { remaining } => Answer::Renewed { remaining },
+            Renew::NotHolder(answer) => Answer::NotHolder(answer),
+            Renew::Refused(error) | Renew::Unknown(error) => Answer::Failed(error),
+        };
+        Event::Answered { sent, answer }
+    }
+}
+
+/// Freezes the leader of a cluster for longer than a ttl, while 16 leases are held and a rival asks for them.
+/// Their names begin with `prefix`. Returns how many of them have lasted; the trust of the others ran out.
+///
+/// # Panics
+/// If the store ends a term that its holder trusts.
+pub async fn frozen_leader(
+    store: &impl LeaseStore,
+    rival: &impl LeaseStore,
+    prefix: &str,
+    pause: impl FnOnce(),
+    resume: impl FnOnce(),
+) -> usize {
+    let acquire = async |nth| Holder::acquire(store, &format!("{prefix}-{nth}"), nth % 4 == 0).await;
+    let holders = join_all((0..16).map(acquire)).await;
+    let contend = async |holder: &Holder| {
+        tokio::select! {
+            biased;
+            cause = holder.run(store) => assert_eq!(cause, LostCause::Expired, "I3: {}", holder.claim),
+            () = take_over(rival, &holder.claim) => panic!("I3: {} has two holders", holder.claim),
+        }
+    };
+    let mut terms: FuturesUnordered<_> = holders.iter().map(contend).collect();
+    let freeze = async {
+        sleep(TTL / 4).await;
+        pause();
+        sleep(TTL + TTL / 5).await;
+        resume();
+        // Each holder renews within this time, and so learns what the former leader has done.
+        sleep(TTL / 2).await;
+    };
+    let mut freeze = Box::pin(freeze);
+    loop {
+        tokio::select! {
+            () = &mut freeze => return terms.len(),
+            Some(()) = terms.next() => {}
+        }
+    }
+}
+
+async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
+    let request = AcquireRequest { ttl: TTL, ..request(claim.name.as_str(), "rival") };
+    while !matches!(rival.acquire(&request).await, Acquire::Granted(_)) {
+        sleep(TTL / 10).await;
+    }
+}
