@@ -1,12 +1,15 @@
 //! Limits the *hedges* of a member that leaves: the proposals that it makes beside one that is still open.
 //!
 //! Warm-ups often read from one source, so hedges for all shards would slow down the warm-ups that they wait for.
-//! Only one shard may hedge on a guess. The others need evidence that another member is quicker.
+//! Only one hedge may rest on a guess. The others need evidence that another member is quicker.
 
 use leasehold_core::{ReplicaId, sync::lock};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -19,6 +22,7 @@ const TOLERANCE: Duration = Duration::from_millis(100);
 pub(crate) struct Hedging {
     members: Arc<Mutex<BTreeMap<ReplicaId, Member>>>,
     guess: Arc<Semaphore>,
+    has_hedge_won: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -30,6 +34,10 @@ struct Member {
 }
 
 impl Member {
+    const fn was_ready(&self) -> bool {
+        self.slowest_warm_up.is_some()
+    }
+
     fn is_busy(&self) -> bool {
         Arc::strong_count(&self.first_choices) > 1
     }
@@ -37,7 +45,7 @@ impl Member {
 
 impl Default for Hedging {
     fn default() -> Self {
-        Self { members: Arc::default(), guess: Arc::new(Semaphore::new(1)) }
+        Self { members: Arc::default(), guess: Arc::new(Semaphore::new(1)), has_hedge_won: Arc::default() }
     }
 }
 
@@ -58,6 +66,11 @@ impl Hedging {
         member.slowest_warm_up = member.slowest_warm_up.max(Some(took));
     }
 
+    /// A member was ready before another that was asked earlier for the same shard.
+    pub(crate) fn on_hedge_won(&self) {
+        self.has_hedge_won.store(true, Relaxed);
+    }
+
     /// Whether some member has warmed up for its whole share in less time than a proposal has `waited`.
     pub(crate) fn is_late(&self, waited: Duration) -> bool {
         let is_quicker =
@@ -65,11 +78,16 @@ impl Hedging {
         lock(&self.members).values().any(|member| !member.is_busy() && is_quicker(member))
     }
 
-    /// Whether the member is late, and has not warmed up for any shard.
+    /// Whether the member is late, and has not warmed up for any shard. If that is true of most members, the quick
+    /// ones have probably had small shards, unless a hedge has won.
     pub(crate) fn may_hang(&self, member: &ReplicaId, waited: Duration) -> bool {
-        let was_ready =
-            lock(&self.members).get(member).is_some_and(|member| member.slowest_warm_up.is_some());
-        !was_ready && self.is_late(waited)
+        let is_late = self.is_late(waited);
+        let members = lock(&self.members);
+        let proven = members.values().filter(|member| member.was_ready()).count();
+        let unproven = members.len() - proven;
+        let known = members.get(member);
+        let is_outlier = unproven <= proven || self.has_hedge_won.load(Relaxed);
+        is_late && is_outlier && !known.is_some_and(Member::was_ready)
     }
 
     /// The right to hedge without evidence, unless another shard has it.

@@ -178,7 +178,8 @@ impl HeldTerm {
     pub(super) fn find_candidates(&mut self) -> Option<Event> {
         let handoff = self.observers.handoff.as_mut()?;
         let proposals = self.proposals.as_mut()?;
-        let named = proposals.find_candidates(&handoff.to, self.end.live_candidates().last());
+        let live: Vec<_> = self.end.live_candidates().collect();
+        let named = proposals.find_candidates(&handoff.to, &live);
         if named.is_none() {
             handoff.cold_start.on_read_begun();
         }

@@ -82,8 +82,8 @@ impl Proposals {
 
     /// Returns the candidates if they are known already. Otherwise the holder gets them later.
     ///
-    /// `latest` is the candidate that was asked last, among those that may be warming up.
-    pub(super) fn find_candidates(&mut self, to: &To, latest: Option<&ReplicaId>) -> Option<Vec<ReplicaId>> {
+    /// `live` has the candidates that may be warming up, in the order in which they were asked.
+    pub(super) fn find_candidates(&mut self, to: &To, live: &[&ReplicaId]) -> Option<Vec<ReplicaId>> {
         let (members, hedging) = match &self.successors {
             Successors::Candidates => {
                 self.read_roster(to);
@@ -92,8 +92,10 @@ impl Proposals {
             Successors::Undecided => return None,
             Successors::Named(members, inviter) => (members, &inviter.hedging),
         };
-        if latest.is_none_or(|latest| hedging.is_late(self.waited_for(latest))) {
+        if live.last().is_none_or(|latest| hedging.is_late(self.waited_for(latest))) {
             self.guess = None;
+        } else if live.len() > 1 {
+            return Some(Vec::new());
         } else if self.guess.is_none() {
             let Some(permit) = hedging.try_guess() else { return Some(Vec::new()) };
             self.guess = Some(permit);
@@ -118,6 +120,9 @@ impl Proposals {
             && let Some(open) = self.open.get(candidate)
         {
             inviter.hedging.on_ready(candidate, open.since.elapsed());
+            if self.open.values().any(|other| other.since < open.since) {
+                inviter.hedging.on_hedge_won();
+            }
         }
     }
 

@@ -66,10 +66,10 @@ impl Settings {
         SearchLimits { within, answer: self.plan(latency).answer, enlist }
     }
 
-    /// The trust that a search leaves to the worker. A renewal first gets a third of the trust that is left when it is
-    /// due, so that one failed request costs no warm-up.
+    /// The trust that a search leaves to the worker. A renewal's first attempt gets a third of the trust that is left
+    /// when it is due, and its retry a ninth, so that one lost request costs no warm-up.
     pub(super) fn trust_for_worker(&self) -> Duration {
-        self.timing.trust().saturating_sub(self.timing.renew_every()) * 2 / 3
+        self.timing.trust().saturating_sub(self.timing.renew_every()) * 5 / 9
     }
 
     /// The time limits for the steps that end a term.

@@ -1,7 +1,7 @@
 //! A member leaves a group whose warm-ups are slow, just after its replacement has joined.
 
 use super::player::HANGS;
-use crate::actors::stage::{MS, SECOND, Stage};
+use crate::actors::stage::{MS, SECOND, Stage, obeys};
 use leasehold::{Stopped, Term, shards::Shards};
 use std::{
     sync::{
@@ -87,7 +87,7 @@ async fn shards_follow_the_plan_if_all_warm_ups_are_too_slow() {
 async fn further_candidates_do_not_use_up_the_source_of_the_warm_ups() {
     let replacement = replace_one(6 * SECOND, 6 * SECOND).await;
     assert_eq!(replacement.cold_starts, 0, "I31: {replacement:?}");
-    assert!(replacement.warm_ups <= SHARE + 3, "{replacement:?}");
+    assert_eq!(replacement.warm_ups, SHARE + 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,4 +102,23 @@ async fn a_member_that_hangs_is_passed_over_even_if_only_one_warm_up_fits() {
     let replacement = replace_one(5 * SECOND, HANGS).await;
     assert_eq!(replacement.shares[3], 0, "{replacement:?}");
     assert_eq!(replacement.shares.iter().sum::<usize>(), 4 * SHARE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_small_shard_does_not_draw_the_others_to_its_member() {
+    let stage = Stage::new();
+    let warm_ups = Arc::new(AtomicUsize::new(0));
+    let mut members = Vec::new();
+    for id in ["a", "b", "c", "d", "e"] {
+        let warm_ups = warm_ups.clone();
+        let warm_up =
+            move |_| sleep(if warm_ups.fetch_add(1, Relaxed) == 0 { 100 * MS } else { 10 * SECOND });
+        let group = stage.node(id).await.shards("g", 20).warm_up(warm_up);
+        members.push(group.lead(|_, term| obeys(term)).await.unwrap());
+    }
+    sleep(10 * SECOND).await;
+    assert_eq!(warm_ups.load(Relaxed), 0);
+    assert_eq!(members.remove(0).stop(18 * SECOND).await, Stopped::Clean);
+    sleep(SECOND).await;
+    assert_eq!(members.iter().map(|member| member.leading().len()).collect::<Vec<_>>(), [5; 4]);
 }

@@ -39,7 +39,7 @@ async fn workers_flush_before_their_trust_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn one_failed_renewal_does_not_end_the_search() {
-    for fault in [Fault::Error(StoreErrorKind::Unreachable), Fault::Slow(1500 * MS)] {
+    for fault in [Fault::Error(StoreErrorKind::Unreachable), Fault::Slow(2 * SECOND), Fault::Hang] {
         let stage = Stage::new();
         let a = player(&stage, "a").await;
         let first = join(&a.node, Some(MS), MS).await;
