@@ -7,7 +7,7 @@ mod campaign_trace;
 mod obstacle_log;
 
 use crate::{
-    client::store_client::{AcquireMode, Acquired, StoreClientMsg},
+    client::store_client::{AcquireCall, AcquireMode, Acquired, StoreClientMsg},
     context::Context,
     observe::event::Happening,
     queue::{self, Join},
@@ -164,6 +164,7 @@ impl Acquisition {
         if is_fresh {
             self.attempt = None;
         }
+        let is_repeat = self.attempt.is_some();
         let (mode, trace) = match &self.campaign_trace {
             Some(campaign) => (campaign.mode(), campaign.parent(&self.options.trace)),
             None => (mode, self.options.trace.clone()),
@@ -181,7 +182,8 @@ impl Acquisition {
             crash_witness: self.options.crash_witness,
             trace,
         };
-        StoreClientMsg::Acquire { request, mode, within: self.options.timing.trust(), done }
+        let call = AcquireCall { request, mode, within: self.options.timing.trust() };
+        StoreClientMsg::Acquire { call, is_repeat, done }
     }
 
     /// Carries out [`Action::Undo`].

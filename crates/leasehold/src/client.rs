@@ -1,5 +1,6 @@
 //! A node's actors that talk to the store.
 
+pub(crate) mod admission;
 pub(crate) mod calls;
 pub(crate) mod floors;
 pub(crate) mod handle;

@@ -5,6 +5,7 @@
 //! | `erased` | the caller's work without its types |
 //! | `handle` | the caller's end of the task |
 //! | `task`, `inbox` | the task of one hold, and what wakes it |
+//! | `admission` | its wait for a saturated store |
 //! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
 //! | `wait_span`, `long_wait` | the span of that half, and what it says about who is in the way |
 //! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
@@ -13,6 +14,7 @@
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
 
+mod admission;
 mod erased;
 mod handle;
 mod holding;
@@ -43,6 +45,7 @@ use crate::{
     term::{ElectedWorker, Term, WorkState},
     worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
+use admission::PendingAdmission;
 use erased::{ErasedHold, ErasedOutput, ErasedWork};
 use handle::HoldHandle;
 use holding::WorkSite;
@@ -77,6 +80,8 @@ pub struct Lease {
     wait: Wait,
     owner: Owner,
     obeys_shutdown: bool,
+    /// Whether it waits while the store is saturated. The holds of schedules and the later names of a hold go ahead.
+    needs_admission: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -116,11 +121,12 @@ impl Lease {
             options: LeaseOptions::default(),
             wait: Wait::Forever,
             obeys_shutdown: true,
+            needs_admission: true,
         }
     }
 
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
-        Self { options, ..Self::new(node, Ok(name.into())) }
+        Self { options, needs_admission: false, ..Self::new(node, Ok(name.into())) }
     }
 
     /// Holds the lease together with other *sharers*, like the readers of a read-write lock. An exclusive hold of the same name runs
@@ -380,7 +386,7 @@ impl Lease {
         let Some(inbox) = Inbox::open(ctx, self.owner, self.obeys_shutdown) else {
             return Err(HoldError::Stopped { name: wanted.name }.with_begun(false));
         };
-        let mut ticket = None;
+        let mut caller = None;
         if options.patience != Patience::Try || self.access.is_shared() {
             let demand = Demand {
                 access: self.access,
@@ -389,13 +395,24 @@ impl Lease {
                 time_for_answer: waiting::time_for_answer(&inbox, &options),
                 wait: self.wait.limit(),
             };
-            let caller = Caller { demand, on_news: inbox.callback(Msg::Queue) };
-            // It is taken here, because tasks do not start in the order of their callers.
-            ticket = Some(Ticket::take(ctx, self.node.queues(), &wanted, caller));
+            caller = Some(Caller { demand, on_news: inbox.callback(Msg::Queue) });
+        }
+        let queues = self.node.queues();
+        let is_admitted = !self.needs_admission
+            || nesting.is_nested()
+            || ctx.store.admission().try_admit(caller.is_none() || !queues.is_in_use(&wanted));
+        let mut ticket = None;
+        let mut admission = None;
+        // The caller gets its position here, because tasks do not start in the order of their callers.
+        if is_admitted {
+            ticket = caller.map(|caller| Ticket::take(ctx, queues, &wanted, caller));
+        } else {
+            admission = Some(PendingAdmission::enqueue(self.node.clone(), &inbox, wanted.clone(), caller));
         }
         let (feed, standings) = Standings::open();
         let task = HoldTask {
             ticket,
+            admission,
             outer_lease: nesting.lease_after(&wanted).map(Box::new),
             wanted,
             access: self.access,

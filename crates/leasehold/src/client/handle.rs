@@ -2,7 +2,10 @@
 
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "hidden, and the store documents its verbs")]
 
-use super::pauses::{Pauses, Recovery};
+use super::{
+    admission::{Admission, MAX_LIMIT},
+    pauses::{Pauses, Recovery},
+};
 use crate::observe::incidents::Incidents;
 use futures_util::{
     FutureExt, StreamExt,
@@ -22,8 +25,9 @@ use tokio::{
 
 /// The limit for a store whose own limit is shorter, or that has none.
 const MIN_LIMIT: Duration = Duration::from_secs(10);
-/// How many requests are in flight at once. The others wait here, and not in the store's queue ahead of renewals.
-const MAX_IN_FLIGHT: usize = 256;
+/// How many requests are in flight at once. The others wait here, and not in the store's queue ahead of renewals. The acquire
+/// requests of holds leave some of this room to elections and groups.
+const MAX_IN_FLIGHT: usize = MAX_LIMIT + 32;
 
 /// A store whose requests end within their [limit](Self::limit). A timeout or a panic of the store's code becomes an error.
 #[derive(Debug, Clone)]
@@ -31,6 +35,7 @@ pub struct StoreHandle {
     store: SharedStore,
     min_limit: Duration,
     in_flight: Arc<Semaphore>,
+    admission: Arc<Admission>,
     recovery: Arc<Recovery>,
     /// Kept here, because each part of a node that warns of a lease has this handle.
     incidents: Arc<Incidents>,
@@ -41,7 +46,14 @@ impl StoreHandle {
     #[must_use]
     pub fn new(store: SharedStore) -> Self {
         let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
-        Self { store, min_limit: MIN_LIMIT, in_flight, recovery: Arc::default(), incidents: Arc::default() }
+        Self {
+            store,
+            min_limit: MIN_LIMIT,
+            in_flight,
+            admission: Arc::default(),
+            recovery: Arc::default(),
+            incidents: Arc::default(),
+        }
     }
 
     /// The same handle, for a caller that would rather ask again than wait 10 s. A slow server still gets its time.
@@ -66,6 +78,10 @@ impl StoreHandle {
         self.store.capabilities()
     }
 
+    pub(crate) const fn admission(&self) -> &Arc<Admission> {
+        &self.admission
+    }
+
     pub(crate) const fn incidents(&self) -> &Arc<Incidents> {
         &self.incidents
     }
@@ -79,7 +95,8 @@ impl StoreHandle {
         Pauses::new(self.recovery.clone(), first, longest)
     }
 
-    fn on_answer(&self) {
+    /// Ends the [`pauses`](Self::pauses) of this node soon.
+    pub(super) fn on_answer(&self) {
         self.recovery.answered.notify_waiters();
     }
 
@@ -129,10 +146,12 @@ impl StoreHandle {
         let about = |error| lease.into_iter().fold(error, StoreError::on);
         let timed_out = |after| about(StoreError::new(StoreErrorKind::TimedOut(after), verb, self.address()));
         let begun = Instant::now();
+        let _count;
         let _permit = match verb {
             // Subscriptions share one connection, and may take long to open.
             Verb::Renew | Verb::Release | Verb::Watch | Verb::Inbox => None,
             _ => {
+                _count = self.admission.count_request();
                 // A request that is sent at the end of its time would load the store, and nobody would wait for the answer.
                 let patience = within - within / 4;
                 let permit = timeout(patience, self.in_flight.acquire()).await;
@@ -154,9 +173,11 @@ impl StoreHandle {
     /// `within` is the time for which a grant could be trusted, at most.
     pub(crate) async fn acquire(&self, request: &AcquireRequest, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
+        let timer = self.admission.time_request();
         let answer = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
         let answer = answer.await.unwrap_or_else(acquire_failed);
-        if matches!(answer, Acquire::Granted(_) | Acquire::Held(_)) {
+        timer.finish(is_answer(&answer));
+        if is_answer(&answer) {
             self.on_answer();
         }
         answer
@@ -165,17 +186,23 @@ impl StoreHandle {
     /// Like [`acquire`](Self::acquire), but `None` for a free lease that was held before.
     pub(crate) async fn acquire_new(&self, request: &AcquireRequest, within: Duration) -> Option<Acquire> {
         let within = within.min(self.limit(Verb::Acquire));
+        let timer = self.admission.time_request();
         let answer =
             self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
-        answer.await.unwrap_or_else(|error| Some(acquire_failed(error)))
+        let answer = answer.await.unwrap_or_else(|error| Some(acquire_failed(error)));
+        timer.finish(answer.as_ref().is_none_or(is_answer));
+        answer
     }
 
     /// Like [`acquire`](Self::acquire), for a sharer.
     pub(crate) async fn share(&self, request: &AcquireRequest, mode: ShareMode, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
+        let timer = self.admission.time_request();
         let answer =
             self.call(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
-        answer.await.unwrap_or_else(acquire_failed)
+        let answer = answer.await.unwrap_or_else(acquire_failed);
+        timer.finish(is_answer(&answer));
+        answer
     }
 
     /// Has the precedence and the limit of a release. `None` if nothing was changed.
@@ -302,6 +329,10 @@ impl StoreHandle {
             stream::unfold(watching, |mut watching| async { Some((watching.next().await, watching)) });
         Subscription(events.boxed())
     }
+}
+
+const fn is_answer(answer: &Acquire) -> bool {
+    matches!(answer, Acquire::Granted(_) | Acquire::Held(_))
 }
 
 fn acquire_failed(error: StoreError) -> Acquire {

@@ -6,15 +6,17 @@
 
 mod acquire;
 mod in_flight;
+mod leftovers;
 mod overdue;
 mod release;
 mod renewal_meters;
 mod renewals;
 mod settle;
 mod tenure_id;
+mod undo;
 mod urgent;
 
-pub(crate) use acquire::{AcquireMode, Acquired};
+pub(crate) use acquire::{AcquireCall, AcquireMode, Acquired};
 pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{Keep, LastSeen, News};
 pub(crate) use tenure_id::TenureId;
@@ -26,9 +28,9 @@ use crate::{
 };
 use in_flight::InFlight;
 use leasehold_core::{
-    AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError, store::SharedRecord,
-    tenure::Action,
+    AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError, store::SharedRecord, tenure::Action,
 };
+use leftovers::Leftovers;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
     sync::{Arc, atomic::AtomicBool},
@@ -43,9 +45,9 @@ pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) enum StoreClientMsg {
     /// Acquire a lease. The answer is `None` only for [`AcquireMode::IfNew`].
     Acquire {
-        request: AcquireRequest,
-        mode: AcquireMode,
-        within: Duration,
+        call: AcquireCall,
+        /// Whether an earlier request of this attempt may have been granted.
+        is_repeat: bool,
         done: Reply<Option<Acquired>>,
     },
     /// The task of an acquire has ended.
@@ -54,7 +56,7 @@ pub(crate) enum StoreClientMsg {
         acquired: Option<Acquired>,
     },
     /// The result of this attempt is not needed: if it was granted, or is granted later, release it in the background (I7). After an
-    /// unknown outcome, the claim is looked for during 2 s, because the request may arrive late.
+    /// unknown outcome, the claim is looked for during 2 s, because the request may arrive late. An unsent request is dropped.
     Undo {
         name: LeaseName,
         attempt: AttemptId,
@@ -126,6 +128,9 @@ struct Shared {
     events: Events,
     meters: Meters,
     traces: Traces,
+    leftover_claims: Leftovers,
+    /// These have their own room, because each call during an outage can add one.
+    leftover_attempts: Leftovers,
     /// Set if a release was still unconfirmed after closing had begun.
     unconfirmed: AtomicBool,
     /// Set when closing begins: searches are cut short, and overdue releases are repeated at once.
@@ -156,9 +161,7 @@ impl Actor for StoreClient {
     ) -> Result<(), ActorProcessingErr> {
         in_flight.handle_urgent();
         match msg {
-            StoreClientMsg::Acquire { request, mode, within, done } => {
-                in_flight.acquire(request, mode, within, done);
-            }
+            StoreClientMsg::Acquire { call, is_repeat, done } => in_flight.acquire(call, is_repeat, done),
             StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.acquire_done(attempt, acquired),
             StoreClientMsg::Undo { name, attempt, ttl } => in_flight.undo(name, attempt, ttl),
             StoreClientMsg::Keep { keep, begun } => in_flight.renew(|renewals| renewals.keep(keep, begun)),

@@ -28,6 +28,8 @@ pub(super) enum Msg {
     },
     /// The deadline that was given to [`Inbox::next`] may have passed.
     Wake,
+    /// The hold has left the backlog of its node.
+    Admitted,
 
     // These four come while the hold waits.
     Queue(QueueNews),

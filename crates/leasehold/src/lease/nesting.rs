@@ -31,6 +31,11 @@ impl Nesting {
         Self { node: ctx.root.get_id(), terms: ENCLOSING.try_with(Clone::clone).unwrap_or_default() }
     }
 
+    /// Whether the caller holds a lease of this node already.
+    pub(super) fn is_nested(&self) -> bool {
+        self.claims().next().is_some()
+    }
+
     /// Fails if these terms hold the lease.
     pub(super) fn refuse(&self, name: &LeaseName) -> Result<(), ConfigError> {
         if self.claim_of(name).is_some() { Err(ConfigError::Nested { name: name.clone() }) } else { Ok(()) }

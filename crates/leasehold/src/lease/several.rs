@@ -150,7 +150,8 @@ impl Several {
         for (name, access) in &self.names {
             let lease = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
             let owner = self.lease.owner.clone();
-            let lease = Lease { access: *access, wait: self.next_wait(), owner, ..lease };
+            let needs_admission = self.holds.is_empty();
+            let lease = Lease { needs_admission, access: *access, wait: self.next_wait(), owner, ..lease };
             let (sender, mut term) = oneshot::channel();
             let mut hold =
                 lease.begin(WorkSite::Caller(sender), &self.nesting, Some(work.clone()), self.is_quiet)?;

@@ -1,6 +1,7 @@
 //! The task of a hold: it waits, and then holds. It does not depend on its caller, so that a dropped call is still settled.
 
 use super::{
+    admission::PendingAdmission,
     holding::{Holding, WorkSite},
     inbox::{Inbox, Msg},
     long_wait::LongWait,
@@ -30,6 +31,8 @@ pub(super) struct HoldReport {
 pub(super) struct HoldTask {
     /// `None` for an exclusive caller that only tries.
     pub(super) ticket: Option<Ticket>,
+    /// Set if the hold must be admitted first, and gets its ticket then.
+    pub(super) admission: Option<Box<PendingAdmission>>,
     /// A lease that the calling work holds, and that sorts after the wanted one.
     pub(super) outer_lease: Option<Box<LeaseName>>,
     pub(super) wanted: LeaseChoice,
@@ -71,16 +74,7 @@ impl HoldTask {
         if self.options.patience != Patience::Try {
             span = WaitSpan::begin(&self.inbox.ctx, &self.wanted, self.access, &mut self.options.trace);
         }
-        let waiting = Waiting::new(
-            &mut self.inbox,
-            &self.wanted,
-            &self.options,
-            self.access,
-            self.priority,
-            span.as_deref_mut(),
-            LongWait::new(self.options.begun, self.outer_lease.take()),
-        );
-        let won = Box::pin(waiting.acquire(&mut self.ticket)).await;
+        let won = self.wait(span.as_deref_mut()).await;
         if let Some(mut span) = span {
             match &won {
                 Ok(won) => span.on_granted(&self.inbox.ctx, &won.win),
@@ -98,6 +92,22 @@ impl HoldTask {
             self.record_leaving(&name);
         }
         Ok(HoldReport { name, term: report.ok_or(Abandoned::Stopped)? })
+    }
+
+    async fn wait(&mut self, span: Option<&mut WaitSpan>) -> Result<WonPlace, Abandoned> {
+        if let Some(admission) = self.admission.take() {
+            self.ticket = Box::pin(admission.wait(&mut self.inbox, &self.options)).await?;
+        }
+        let waiting = Waiting::new(
+            &mut self.inbox,
+            &self.wanted,
+            &self.options,
+            self.access,
+            self.priority,
+            span,
+            LongWait::new(self.options.begun, self.outer_lease.take()),
+        );
+        Box::pin(waiting.acquire(&mut self.ticket)).await
     }
 
     fn holder_args(&self, WonPlace { place, win }: WonPlace) -> HolderArgs {

@@ -55,7 +55,7 @@ pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &Store
     if error.retry() == Retry::Never {
         warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release, and a retry cannot succeed; the lease will expire", fence, %error);
     } else {
-        warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release; retrying in the background until the lease expires", fence, %error);
+        warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release; retrying in the background", fence, %error);
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn released_late(claim: &Claim, answer: &Release, repeats: u32) {
 }
 
 pub(crate) fn release_expired(incidents: &Incidents, claim: &Claim, repeats: u32) {
-    warn_or_count!(incidents, claim.name, cause: "", "the store never confirmed the release; the lease has expired", fence = claim.fence.get(), repeats);
+    warn_or_count!(incidents, claim.name, cause: "", "the store never confirmed the release; the lease should have expired by now", fence = claim.fence.get(), repeats);
 }
 
 pub(crate) fn note_dropped(claim: &Claim, error: &dyn fmt::Display) {

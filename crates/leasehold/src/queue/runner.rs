@@ -87,6 +87,12 @@ impl Queues {
         Runner { ctx: ctx.clone(), queue: queue.clone() }
     }
 
+    /// Whether another caller of this node seems to hold this lease, or to wait for it.
+    pub(crate) fn is_in_use(&self, wanted: &LeaseChoice) -> bool {
+        let key = (wanted.roster.clone(), wanted.places.last().cloned());
+        lock(&self.map).queues.get(&key).is_some_and(|queue| Arc::strong_count(queue) > 1)
+    }
+
     fn new_queue(&self, ctx: &Context, wanted: &LeaseChoice) -> Queue {
         // The places of a semaphore share their waiters, so a new place may have some.
         let may_be_new = matches!(&*wanted.places, [only] if ctx.floors.get(only).is_none());

@@ -3,6 +3,7 @@
 //! One theme a module. Comments name the invariants (I…) and the cases (B…) that a test is about.
 
 mod access;
+mod admission;
 mod blocking;
 mod clockwork;
 mod descendants;

@@ -13,6 +13,14 @@ use tracing::{Instrument, Span};
 /// A quicker grant is never renewed before its work begins.
 const SLOW_GRANT: Duration = Duration::from_secs(3);
 
+#[derive(Debug)]
+pub(crate) struct AcquireCall {
+    pub(crate) request: AcquireRequest,
+    pub(crate) mode: AcquireMode,
+    /// The time for which a grant could be trusted, at most.
+    pub(crate) within: Duration,
+}
+
 /// How a lease is asked for.
 #[derive(Debug, Default)]
 pub(crate) enum AcquireMode {
@@ -57,9 +65,7 @@ pub(crate) struct Acquired {
 
 pub(super) async fn run(
     shared: &Shared,
-    mut request: AcquireRequest,
-    mode: AcquireMode,
-    within: Duration,
+    AcquireCall { mut request, mode, within }: AcquireCall,
     done: impl FnOnce(Option<Acquired>),
 ) {
     let span = match &mode {

@@ -1,28 +1,29 @@
 //! The store client's state: the requests in flight.
 
 use super::{
-    AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire, release,
+    AcquireCall, AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire,
+    leftovers::Leftovers,
+    release,
     renewals::{DueRenewal, Renewals},
-    settle::{self, Absence, MIN_TIMEOUT},
+    settle::{self, MIN_TIMEOUT},
+    undo::{self, AttemptState},
     urgent::{self, Urgent, UrgentSender},
 };
 use crate::{
-    client::{calls::Calls, watcher::WatcherMsg},
+    client::{admission::MAX_LIMIT, calls::Calls, watcher::WatcherMsg},
     support::reply::Reply,
 };
-use leasehold_core::{
-    Acquire, AcquireRequest, AttemptId, Claim, LeaseName, LeaseRecord, StoreError, store::SharedRecord,
-};
+use leasehold_core::{Acquire, AttemptId, Claim, LeaseName, LeaseRecord, StoreError, store::SharedRecord};
 use ractor::ActorRef;
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
-use tokio::sync::{mpsc::UnboundedReceiver, watch};
+use tokio::sync::{mpsc::UnboundedReceiver, oneshot, watch};
 use tracing::Instrument;
 
 /// The largest number of renewals in one request.
@@ -34,6 +35,10 @@ pub(crate) struct InFlight {
     watcher: ActorRef<WatcherMsg>,
     calls: Calls,
     acquiring: HashMap<AttemptId, PendingAcquire>,
+    /// The requests of holds that wait for room. Those that are no longer in `acquiring` are dropped.
+    unsent: VecDeque<AcquireCall>,
+    /// How many requests of `acquiring` have been sent.
+    sent: usize,
     renewals: Renewals,
     urgent: UnboundedReceiver<Urgent>,
     to_urgent: UrgentSender,
@@ -46,7 +51,17 @@ pub(crate) struct InFlight {
 struct PendingAcquire {
     name: LeaseName,
     ttl: Duration,
-    done: Option<Reply<Option<Acquired>>>,
+    is_repeat: bool,
+    is_sent: bool,
+    receiver: AnswerReceiver,
+}
+
+enum AnswerReceiver {
+    Caller(Reply<Option<Acquired>>),
+    /// The caller has left. Dropping the sender calls off the search for the claim.
+    Undo {
+        _answer: oneshot::Sender<()>,
+    },
 }
 
 impl InFlight {
@@ -65,6 +80,8 @@ impl InFlight {
             events: args.events,
             meters: args.meters,
             traces: args.traces,
+            leftover_claims: Leftovers::new(),
+            leftover_attempts: Leftovers::new(),
             unconfirmed: AtomicBool::new(false),
             is_closing: watch::Sender::new(false),
         };
@@ -74,6 +91,8 @@ impl InFlight {
             watcher,
             calls: Calls::default(),
             acquiring: HashMap::new(),
+            unsent: VecDeque::new(),
+            sent: 0,
             renewals,
             urgent,
             to_urgent,
@@ -82,51 +101,80 @@ impl InFlight {
         }
     }
 
-    pub(super) fn acquire(
-        &mut self,
-        request: AcquireRequest,
-        mode: AcquireMode,
-        within: Duration,
-        done: Reply<Option<Acquired>>,
-    ) {
-        let (shared, me, attempt) = (self.shared.clone(), self.me.clone(), request.attempt);
-        let pending = PendingAcquire { name: request.name.clone(), ttl: request.ttl, done: Some(done) };
-        self.acquiring.insert(attempt, pending);
+    pub(super) fn acquire(&mut self, call: AcquireCall, is_repeat: bool, done: Reply<Option<Acquired>>) {
+        let request = &call.request;
+        let receiver = AnswerReceiver::Caller(done);
+        let pending = PendingAcquire {
+            name: request.name.clone(),
+            ttl: request.ttl,
+            is_repeat,
+            is_sent: false,
+            receiver,
+        };
+        self.acquiring.insert(request.attempt, pending);
+        let goes_ahead =
+            is_repeat || matches!(call.mode, AcquireMode::Candidate { .. } | AcquireMode::After(..));
+        if goes_ahead || self.sent < MAX_LIMIT {
+            self.send_acquire(call);
+        } else {
+            self.unsent.push_back(call);
+        }
+    }
+
+    fn send_acquire(&mut self, call: AcquireCall) {
+        let attempt = call.request.attempt;
+        let Some(pending) = self.acquiring.get_mut(&attempt) else { return };
+        pending.is_sent = true;
+        self.sent += 1;
+        let shared = self.shared.clone();
+        let me = self.me.clone();
         let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
-        self.task(async move { acquire::run(&shared, request, mode, within, done).await });
+        self.task(async move { acquire::run(&shared, call, done).await });
     }
 
     pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
-        let Some(PendingAcquire { name, ttl, done }) = self.acquiring.remove(&attempt) else { return };
-        if let Some(done) = done {
+        self.sent -= 1;
+        // Each answer lets one request go, so that those which go ahead cannot keep the others out.
+        while let Some(call) = self.unsent.pop_front() {
+            if self.acquiring.contains_key(&call.request.attempt) {
+                self.send_acquire(call);
+                break;
+            }
+        }
+        let Some(PendingAcquire { name, ttl, is_repeat, receiver, .. }) = self.acquiring.remove(&attempt)
+        else {
+            return;
+        };
+        self.shared.store.admission().on_acquire_done(matches!(receiver, AnswerReceiver::Undo { .. }));
+        if let AnswerReceiver::Caller(done) = receiver {
             return done.send(acquired);
         }
-        // It was undone while in flight. Only these answers may have left something in the store.
-        match acquired.map(|acquired| acquired.answer) {
-            Some(Acquire::Granted(_)) => self.settle(name, attempt, ttl, Absence::Proves),
-            Some(Acquire::Unknown(_)) => {
-                self.settle(name, attempt, ttl, Absence::MustLast(self.shared.is_closing.subscribe()));
-            }
-            Some(Acquire::Held(_) | Acquire::Refused(_)) | None => {}
-        }
+        // It was undone while in flight. Only these cases may have left something in the store.
+        let state = match acquired.map(|acquired| acquired.answer) {
+            Some(Acquire::Granted(granted)) => AttemptState::Granted(granted.claim),
+            Some(Acquire::Unknown(_)) => AttemptState::Unknown,
+            _ if is_repeat => AttemptState::Unknown,
+            Some(Acquire::Held(_) | Acquire::Refused(_)) | None => return,
+        };
+        self.start_undo(name, attempt, ttl, state);
     }
 
     pub(super) fn undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration) {
-        let absence = match self.acquiring.get_mut(&attempt) {
-            // The request may still be carried out. Its answer or timeout causes another search.
-            Some(acquiring) => {
-                drop(acquiring.done.take());
-                Absence::Proves
+        let state = match self.acquiring.get_mut(&attempt) {
+            Some(pending) if pending.is_sent => {
+                let (sender, answer) = oneshot::channel();
+                pending.receiver = AnswerReceiver::Undo { _answer: sender };
+                AttemptState::Unanswered(answer)
             }
-            None => Absence::MustLast(self.shared.is_closing.subscribe()),
+            Some(_) => return drop(self.acquiring.remove(&attempt)),
+            None => AttemptState::Unknown,
         };
-        // Search now too: the claim may already exist, and the answer may take long.
-        self.settle(name, attempt, ttl, absence);
+        self.start_undo(name, attempt, ttl, state);
     }
 
-    fn settle(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration, absence: Absence) {
-        let store = self.shared.retried_store.clone();
-        self.task(async move { settle::undo(&store, &name, attempt, ttl, absence).await });
+    fn start_undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration, state: AttemptState) {
+        let shared = self.shared.clone();
+        self.task(async move { undo::run(&shared, &name, attempt, ttl, state).await });
     }
 
     pub(super) fn handle_urgent(&mut self) {

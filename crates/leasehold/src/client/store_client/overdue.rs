@@ -16,7 +16,7 @@ use crate::{
     support::seed,
 };
 use leasehold_core::{Claim, Fence, Release, ReleaseOptions, Retry, StoreError, backoff::Backoff};
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
@@ -33,7 +33,7 @@ pub(super) struct OverdueRelease {
     pub(super) options: ReleaseOptions,
     pub(super) floor: Option<Fence>,
     pub(super) error: StoreError,
-    /// When the claim has certainly expired, because it is no longer renewed.
+    /// When the claim should have expired, because it is no longer renewed.
     pub(super) until: Instant,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct OverdueRelease {
 pub(super) enum OverdueOutcome {
     /// The store confirmed that the claim is over.
     Over,
-    /// Unconfirmed, but the claim has expired by now.
+    /// Unconfirmed, but the claim should have expired by now.
     Expired,
     /// The store client is closing, and a repetition would not help.
     GivenUp,
@@ -51,7 +51,7 @@ impl OverdueRelease {
     /// Repeats the release until the store confirms that the claim is over, or the claim has expired. When `closing` is set, it
     /// is repeated at once.
     pub(super) async fn settle(
-        mut self,
+        &mut self,
         store: &StoreHandle,
         events: &Events,
         mut closing: watch::Receiver<bool>,
@@ -103,6 +103,22 @@ impl OverdueRelease {
         };
         telemetry::release_open(&self.claim, &self.error);
         None
+    }
+
+    /// Repeats the release of a claim that should have expired. Breaks unless the store is still out of reach.
+    pub(super) async fn repeat_after_ttl(&self, store: &StoreHandle) -> ControlFlow<()> {
+        // A successor has stopped waiting by now, so a reservation would only keep the others out.
+        let options = ReleaseOptions { successor: None, ..self.options.clone() };
+        match store.release(&self.claim, &options, self.floor, Duration::MAX).await {
+            Release::Released | Release::NotHolder(_) => store.on_answer(),
+            Release::Refused(error) | Release::Unknown(error) => {
+                telemetry::release_open(&self.claim, &error);
+                if error.retry() == Retry::Soon {
+                    return ControlFlow::Continue(());
+                }
+            }
+        }
+        ControlFlow::Break(())
     }
 
     fn emit(&self, events: &Events, answer: &Release, repeats: u32) {

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{client::handle::StoreHandle, observe::failure::Failure, support::reply::Reply};
 use leasehold_core::{
-    Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind, Verb,
+    Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, Retry, StoreError, StoreErrorKind, Verb,
 };
 use ractor::ActorRef;
 use std::{sync::atomic::Ordering, time::Duration};
@@ -21,7 +21,7 @@ pub(crate) struct ReleaseRequest {
     pub(crate) options: ReleaseOptions,
     /// The answer comes within this time.
     pub(crate) within: Duration,
-    /// How long the claim may be live. A release that is not confirmed in time is repeated in the background until then.
+    /// How long the claim should live. An unconfirmed release is repeated often until then, and rarely afterwards.
     pub(crate) lives: Duration,
     pub(crate) done: Reply<Release>,
 }
@@ -139,12 +139,17 @@ impl<'a> ReleaseTask<'a> {
         // The rare steps are boxed, because a task reserves memory for its largest future.
         let store = &shared.retried_store;
         if let Some(error) = open {
-            let overdue =
+            let mut overdue =
                 OverdueRelease { claim: claim.clone(), options, floor, error, until: begun + lives };
             let outcome =
                 Box::pin(overdue.settle(store, &shared.events, shared.is_closing.subscribe())).await;
             if outcome != OverdueOutcome::Over {
                 shared.unconfirmed.fetch_or(*shared.is_closing.borrow(), Ordering::Relaxed);
+                if overdue.error.retry() == Retry::Soon {
+                    let release = || overdue.repeat_after_ttl(store);
+                    Box::pin(shared.leftover_claims.repeat(store, shared.is_closing.subscribe(), release))
+                        .await;
+                }
                 return;
             }
         }

@@ -27,7 +27,7 @@ const LAST_SEARCH: Duration = Duration::from_millis(250);
 
 /// What a missing claim proves about its attempt.
 pub(super) enum Absence {
-    /// The attempt has no claim: either its request was answered, or its answer will cause another search.
+    /// The attempt has no claim: its request was answered.
     Proves,
     /// Nothing yet, because the answer was lost. The claim must stay missing for a while. The signal shortens that
     /// time.
@@ -35,31 +35,31 @@ pub(super) enum Absence {
 }
 
 /// Releases the claim of an attempt that is no longer needed. Repeats the search until the outcome is certain, for at
-/// most one ttl: by then, a claim would have expired (I7).
+/// most one ttl: by then, a claim should have expired (I7). Returns whether it is certain.
 pub(super) async fn undo(
     store: &StoreHandle,
     name: &LeaseName,
     attempt: AttemptId,
     ttl: Duration,
     mut absence: Absence,
-) {
+) -> bool {
     let begun = Instant::now();
     let end = begun + ttl;
     let mut backoff = backoff(attempt);
     loop {
         let asked = Instant::now();
-        let Ok(seen) = timeout_at(end, find_and_release(store, name, attempt)).await else { return };
+        let Ok(seen) = timeout_at(end, find_and_release(store, name, attempt)).await else { return false };
         let again = Instant::now() + backoff.next_delay();
         match (seen, &mut absence) {
-            (SearchResult::Released, _) | (SearchResult::Absent, Absence::Proves) => return,
+            (SearchResult::Released, _) | (SearchResult::Absent, Absence::Proves) => return true,
             // A store that refuses at once is quicker than the timeout, even after the end.
-            (SearchResult::Unknown, _) if asked >= end => return,
-            (SearchResult::Unknown, _) => sleep_until(again.min(end)).await,
+            (SearchResult::Unknown(_), _) if asked >= end => return false,
+            (SearchResult::Unknown(_), _) => sleep_until(again.min(end)).await,
             (SearchResult::Absent, Absence::MustLast(closing)) => {
                 // A claim that was missing earlier may still appear, so the last search begins after this time.
                 let enough = begun + ttl.min(if *closing.borrow() { LAST_SEARCH } else { SEARCH });
                 if asked >= enough {
-                    return;
+                    return true;
                 }
                 if !*closing.borrow() {
                     tokio::select! {
@@ -74,17 +74,24 @@ pub(super) async fn undo(
 }
 
 /// The result of one search.
-enum SearchResult {
+pub(super) enum SearchResult {
     /// The claim existed, and has been released.
     Released,
     /// The claim does not exist.
     Absent,
     /// The store gave no certain answer.
-    Unknown,
+    Unknown(Retry),
 }
 
-async fn find_and_release(store: &StoreHandle, name: &LeaseName, attempt: AttemptId) -> SearchResult {
-    let Ok(record) = store.inspect(name).await else { return SearchResult::Unknown };
+pub(super) async fn find_and_release(
+    store: &StoreHandle,
+    name: &LeaseName,
+    attempt: AttemptId,
+) -> SearchResult {
+    let record = match store.inspect(name).await {
+        Ok(record) => record,
+        Err(error) => return SearchResult::Unknown(error.retry()),
+    };
     // A record shows no seats, so only the release of a sharer tells whether it has one.
     let may_be_ours = |claim: &&Claim| {
         if attempt.is_shared() { claim.replica.is_shared() } else { claim.attempt == attempt }
@@ -92,11 +99,16 @@ async fn find_and_release(store: &StoreHandle, name: &LeaseName, attempt: Attemp
     let Some(claim) = record.claim().filter(may_be_ours) else {
         return SearchResult::Absent;
     };
+    release_unused(store, &Claim { attempt, ..claim.clone() }).await
+}
+
+/// Releases a claim under which no work has run.
+pub(super) async fn release_unused(store: &StoreHandle, claim: &Claim) -> SearchResult {
     let nothing = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
-    match store.release(&Claim { attempt, ..claim.clone() }, &nothing, None, Duration::MAX).await {
-        Release::NotHolder(_) if attempt.is_shared() => SearchResult::Absent,
+    match store.release(claim, &nothing, None, Duration::MAX).await {
+        Release::NotHolder(_) if claim.attempt.is_shared() => SearchResult::Absent,
         Release::Released | Release::NotHolder(_) => SearchResult::Released,
-        Release::Refused(_) | Release::Unknown(_) => SearchResult::Unknown,
+        Release::Refused(error) | Release::Unknown(error) => SearchResult::Unknown(error.retry()),
     }
 }
 

@@ -1,13 +1,14 @@
-//! Releases that the store does not take when they are made: repeated in the background, as long as the lease may live.
+//! Releases that the store does not take when they are made: repeated in the background, until the store answers.
 
 use super::stage::{MS, SECOND, Stage, leads, obeys, until};
+use futures_util::future::join_all;
 use leasehold::{
-    Stopped,
-    store::{Release, StoreErrorKind},
+    MemoryStore, Node, Stopped,
+    store::{LeaseStore, ManualClock, Release, StoreErrorKind, TokioClock},
 };
 use leasehold_core::Verb;
-use leasehold_testkit::Fault;
-use std::future::pending;
+use leasehold_testkit::{Fault, FaultyStore};
+use std::{future::pending, sync::Arc};
 use tokio::time::{Instant, sleep, timeout};
 
 /// B40: whoever let go is told that the store does not know of it yet, and it is told to the store when that listens again,
@@ -45,9 +46,9 @@ async fn a_release_that_the_store_did_not_take_is_repeated_in_the_background_unt
     }
 }
 
-/// A store that never listens is not asked for longer than the lease lives, nor after the end of its node.
+/// A store that never listens is asked rarely after the ttl, and not at all after the end of its node.
 #[tokio::test(start_paused = true)]
-async fn a_release_is_repeated_no_longer_than_the_lease_lives_and_ends_with_its_node() {
+async fn a_release_is_repeated_rarely_after_the_ttl_and_ends_with_its_node() {
     for leaves in [false, true] {
         let stage = Stage::new();
         let a = stage.node("a").await;
@@ -63,7 +64,36 @@ async fn a_release_is_repeated_no_longer_than_the_lease_lives_and_ends_with_its_
         }
         let asked = stage.faults.count(Verb::Release);
         sleep(60 * SECOND).await;
-        assert_eq!(stage.faults.count(Verb::Release), asked, "leaves {leaves}");
+        let again = stage.faults.count(Verb::Release) - asked;
+        assert!(again <= if leaves { 0 } else { 16 }, "leaves {leaves}: {again}");
+        if !leaves {
+            assert_eq!(a.shutdown(SECOND).await, Stopped::Clean);
+        }
+    }
+}
+
+/// The clock of this store stands still, as if it gave each lease its ttl again after the outage.
+#[tokio::test(start_paused = true)]
+async fn claims_that_outlast_a_long_outage_are_released_when_it_ends() {
+    const CLAIMS: usize = 20;
+    for is_grant_heard in [true, false] {
+        let memory = MemoryStore::new(Arc::new(ManualClock::default()));
+        let (store, faults) = FaultyStore::new(Arc::new(memory.clone()));
+        let node = Node::builder(store).clock(Arc::new(TokioClock::new())).start().await.unwrap();
+        let count_held = async || {
+            memory.list("").await.unwrap().iter().flatten().filter(|record| record.claim().is_some()).count()
+        };
+        faults.everything(&Fault::Error(StoreErrorKind::Unreachable));
+        faults.next(Verb::Acquire, vec![if is_grant_heard { Fault::None } else { Fault::LoseReply }; CLAIMS]);
+        join_all((0..CLAIMS).map(|n| node.lease(format!("l{n}")).try_once().hold(|_| async {}))).await;
+        sleep(120 * SECOND).await;
+        let before = faults.total();
+        sleep(60 * SECOND).await;
+        assert!(faults.total() - before < 100, "{} requests in a minute", faults.total() - before);
+        assert_eq!(count_held().await, CLAIMS);
+        faults.heal();
+        sleep(5 * SECOND).await;
+        assert_eq!(count_held().await, 0, "heard: {is_grant_heard}");
     }
 }
 

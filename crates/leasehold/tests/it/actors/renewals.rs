@@ -174,6 +174,22 @@ async fn a_slow_grant_is_worth_only_what_is_left_of_it() {
     assert_eq!(held.lost, None);
 }
 
+/// A renewal is repeated after a third of the remaining trust, but its first request goes on.
+#[tokio::test(start_paused = true)]
+async fn the_answer_to_a_renewal_counts_until_the_trust_ends() {
+    for (first, later) in
+        [(2_500 * MS, 2_500 * MS), (3 * SECOND, 3 * SECOND), (TRUST - TTL / 3 - 10 * MS, TTL)]
+    {
+        let stage = Stage::new();
+        let node = stage.node("a").await;
+        stage.faults.next(Verb::Renew, [Fault::Late(first)]);
+        stage.faults.always(Verb::Renew, Fault::Late(later));
+        let length = if later < TTL { 6 * TTL } else { TRUST + SECOND };
+        let held = node.lease("l").hold(move |_| sleep(length)).await;
+        assert!(held.is_ok_and(|held| held.lost.is_none()), "{first:?}");
+    }
+}
+
 /// B88: an idle leader asks once an interval, and a store that fails at once is not hammered.
 #[tokio::test(start_paused = true)]
 async fn the_rate_of_renewals_is_bounded() {

@@ -227,10 +227,10 @@ async fn a_shutdown_in_the_middle_of_an_acquire_leaves_nothing_held() {
 async fn a_shutdown_waits_for_every_call_that_is_under_way() {
     let stage = Stage::new();
     let node = stage.node("a").await;
-    // Both requests are carried out after nobody wants them any more; then each is looked for and undone, at its own pace.
+    // Both requests are carried out after nobody wants them any more; then each is released, at its own pace.
     stage.faults.always(Verb::Acquire, Fault::Slow(500 * MS));
-    let reads = [Fault::None, Fault::None, Fault::Slow(100 * MS), Fault::Slow(400 * MS)];
-    stage.faults.next(Verb::Inspect, reads);
+    let releases = [Fault::Slow(100 * MS), Fault::Slow(400 * MS)];
+    stage.faults.next(Verb::Release, releases);
     for name in ["l", "m"] {
         let dropped = timeout(10 * MS, node.lease(name).hold(|_| pending::<()>())).await;
         assert!(dropped.is_err());

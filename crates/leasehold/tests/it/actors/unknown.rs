@@ -248,17 +248,27 @@ async fn a_shutdown_searches_a_last_time_for_a_request_that_was_lost() {
     drop(election);
 }
 
-/// What is undone in the ordinary way costs no search: a request whose answer is known is looked for once or twice.
+/// What is undone in the ordinary way costs no search: a late grant is released directly.
 #[tokio::test(start_paused = true)]
-async fn an_undo_whose_request_was_answered_costs_two_reads_at_most() {
+async fn an_undo_whose_request_was_answered_costs_only_its_release() {
     let stage = Stage::new();
     let a = stage.node("a").await;
-    stage.faults.always(Verb::Acquire, Fault::Slow(300 * MS));
+    stage.faults.always(Verb::Acquire, Fault::Slow(200 * MS));
     let dropped = timeout(10 * MS, a.lease("l").hold(|_| pending::<()>())).await;
     assert!(dropped.is_err());
     sleep(10 * SECOND).await;
     assert_eq!(stage.holder("l").await, None);
-    assert_eq!((stage.faults.count(Verb::Inspect), stage.faults.count(Verb::Release)), (2, 1));
+    assert_eq!((stage.faults.count(Verb::Inspect), stage.faults.count(Verb::Release)), (0, 1));
+}
+
+/// I7: the undo does not wait long for an answer that may never come.
+#[tokio::test(start_paused = true)]
+async fn a_grant_whose_answer_hangs_is_found_soon_after_its_caller_has_left() {
+    let stage = Stage::new();
+    let a = stage.node("a").await;
+    stage.faults.always(Verb::Acquire, Fault::HangAfter);
+    assert!(timeout(10 * MS, a.lease("l").hold(|_| pending::<()>())).await.is_err());
+    assert_free_soon(&stage.sound("b").await, "dropped").await;
 }
 
 /// Counts the works under way. Each has a clone until it ends.

@@ -41,7 +41,7 @@ impl InFlight {
         let released = self.events.clone();
         let observer = move |event: &Event| released.lock().unwrap().push(event.clone());
         let events = Events::new(self.claim.replica.clone(), vec![Box::new(observer)], Arc::default());
-        let overdue = OverdueRelease {
+        let mut overdue = OverdueRelease {
             claim: self.claim.clone(),
             options: ReleaseOptions::default(),
             floor: None,

@@ -25,7 +25,7 @@ async fn a_request_that_arrives_after_a_search_in_vain_is_undone() {
         faults.next(Verb::Acquire, [Fault::Slow(late * MS)]);
         let absence = Absence::MustLast(closing.subscribe());
         let store_handle = handle(store.clone());
-        let (arrived, ()) = tokio::join!(
+        let (arrived, _) = tokio::join!(
             store.acquire(&wanted),
             undo(&store_handle, &wanted.name, wanted.attempt, TTL, absence)
         );

@@ -1,0 +1,82 @@
+//! The callers that wait for admission, and who is next.
+//!
+//! The oldest is next, unless callers are giving up. It is then about to leave too, and would waste its requests, so the newest is
+//! next. This needs no deadlines, which the node does not know for a call inside a `timeout`.
+
+use crate::support::reply::Reply;
+use leasehold_core::LeaseName;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// For how long the newest callers go first after one has given up.
+const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
+/// One of so many turns always goes to the oldest caller, so that a patient one is served in any overload (I19).
+const OLDEST_EVERY: u64 = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// By the number of their arrival.
+    callers: BTreeMap<u64, Caller>,
+    by_queue: BTreeMap<LeaseName, BTreeSet<u64>>,
+    arrivals: u64,
+    turns: u64,
+    newest_first_until: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Caller {
+    queue: Option<LeaseName>,
+    start: Reply<()>,
+}
+
+impl Backlog {
+    pub(super) fn is_empty(&self) -> bool {
+        self.callers.is_empty()
+    }
+
+    /// Returns the number of the arrival.
+    pub(super) fn push(&mut self, queue: Option<LeaseName>, start: Reply<()>) -> u64 {
+        self.arrivals += 1;
+        if let Some(queue) = &queue {
+            self.by_queue.entry(queue.clone()).or_default().insert(self.arrivals);
+        }
+        self.callers.insert(self.arrivals, Caller { queue, start });
+        self.arrivals
+    }
+
+    /// Does nothing if the caller has been started.
+    pub(super) fn give_up(&mut self, arrival: u64, now: Instant) {
+        let Some(caller) = self.callers.remove(&arrival) else { return };
+        self.newest_first_until = Some(now + NEWEST_FIRST_FOR);
+        if let Some(queue) = &caller.queue
+            && let Some(arrivals) = self.by_queue.get_mut(queue)
+        {
+            arrivals.remove(&arrival);
+            if arrivals.is_empty() {
+                self.by_queue.remove(queue);
+            }
+        }
+    }
+
+    /// Starts the next caller with all others of its queue, because those are promised their order.
+    pub(super) fn start_next(&mut self, now: Instant) {
+        self.turns += 1;
+        let is_newest_next = self.newest_first_until > Some(now) && !self.turns.is_multiple_of(OLDEST_EVERY);
+        let next =
+            if is_newest_next { self.callers.last_key_value() } else { self.callers.first_key_value() };
+        let Some((&arrival, caller)) = next else { return };
+        match caller.queue.as_ref().and_then(|queue| self.by_queue.remove(queue)) {
+            Some(arrivals) => arrivals.into_iter().for_each(|arrival| self.start(arrival)),
+            None => self.start(arrival),
+        }
+    }
+
+    fn start(&mut self, arrival: u64) {
+        if let Some(caller) = self.callers.remove(&arrival) {
+            caller.start.send(());
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! How many requests may be in flight before new holds wait.
+//!
+//! At a saturated store, the latency is proportional to the requests in flight. So the limit is scaled to keep the latency of
+//! acquire requests at a target, which is long enough for full batches. If even the lowest limit misses the target, the store is slow
+//! or far, and the target rises.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub(crate) const MAX_LIMIT: usize = 256;
+const MIN_LIMIT: f64 = 4.0;
+/// A limit that is not used falls to this, or a peak would flood the store before its first slow answer.
+const IDLE_LIMIT: f64 = 24.0;
+/// At a slow store, it keeps room for so many requests a second, because it grows only with each round trip.
+const IDLE_RATE: f64 = 128.0;
+/// Targets are this times a power of two. So the nodes of a saturated store arrive at the same one, and do not outbid each other.
+const MIN_TARGET: Duration = Duration::from_millis(100);
+/// For how long the lowest limit must miss the target before that rises. Meanwhile, the requests of other nodes drain.
+const SLOW_AFTER: Duration = Duration::from_millis(500);
+/// The same if more requests stay in flight, because they need no admission.
+const CROWDED_AFTER: Duration = Duration::from_secs(5);
+
+/// An acquire request that has ended.
+#[derive(Clone, Copy)]
+pub(super) struct Sample {
+    pub(super) latency: Duration,
+    /// The requests in flight when it was sent, including itself.
+    pub(super) in_flight: f64,
+    /// The limit at that time.
+    pub(super) limit: f64,
+    pub(super) in_flight_at_end: f64,
+    pub(super) has_succeeded: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct ConcurrencyLimit {
+    limit: f64,
+    target: Duration,
+    /// A moving average. `None` before the first answer.
+    latency: Option<Duration>,
+    /// Since when requests have missed the target although few were in flight.
+    slow_since: Option<Instant>,
+    /// Since when they have missed it at the lowest limit.
+    crowded_since: Option<Instant>,
+}
+
+impl Default for ConcurrencyLimit {
+    fn default() -> Self {
+        Self {
+            limit: MAX_LIMIT as f64,
+            target: MIN_TARGET,
+            latency: None,
+            slow_since: None,
+            crowded_since: None,
+        }
+    }
+}
+
+impl ConcurrencyLimit {
+    pub(super) const fn get(&self) -> f64 {
+        self.limit
+    }
+
+    pub(super) fn latency(&self) -> Duration {
+        self.latency.unwrap_or_default()
+    }
+
+    /// Whether there is room beside so many requests.
+    pub(super) fn allows(&self, in_flight: usize) -> bool {
+        (in_flight as f64) < self.limit
+    }
+
+    pub(super) fn update(&mut self, now: Instant, sample: Sample) {
+        if sample.has_succeeded {
+            self.on_answer(now, sample);
+        } else if sample.latency > self.target {
+            self.decrease(sample, sample.latency);
+        }
+        self.limit = self.limit.clamp(MIN_LIMIT, MAX_LIMIT as f64);
+    }
+
+    fn on_answer(&mut self, now: Instant, sample: Sample) {
+        if self.latency.is_none() {
+            self.raise_target(sample.latency * 2);
+        }
+        let average = self.latency.map_or(sample.latency, |before| (before * 3 + sample.latency) / 4);
+        self.latency = Some(average);
+        if average < self.target / 4 {
+            self.lower_target();
+        }
+        let is_used = sample.in_flight.max(sample.in_flight_at_end) * 2.0 >= self.limit;
+        let idle_limit = IDLE_LIMIT.max(IDLE_RATE * average.as_secs_f64());
+        // One slow answer counts little, and not at all once a quick one has followed.
+        let latency = average.min(sample.latency);
+        if latency <= self.target {
+            self.slow_since = None;
+            self.crowded_since = None;
+            self.increase(sample, average.max(sample.latency));
+        } else if self.is_target_out_of_reach(now, sample) {
+            self.raise_target(latency);
+        } else {
+            self.decrease(sample, latency);
+        }
+        if !is_used && self.limit > idle_limit {
+            self.limit = idle_limit.max(self.limit * 0.9);
+        }
+    }
+
+    fn is_target_out_of_reach(&mut self, now: Instant, missed: Sample) -> bool {
+        if missed.in_flight <= MIN_LIMIT {
+            now - *self.slow_since.get_or_insert(now) >= SLOW_AFTER
+        } else {
+            missed.limit <= MIN_LIMIT && now - *self.crowded_since.get_or_insert(now) >= CROWDED_AFTER
+        }
+    }
+
+    pub(super) fn lower_target(&mut self) {
+        self.target = MIN_TARGET.max(self.target / 2);
+    }
+
+    fn raise_target(&mut self, at_least: Duration) {
+        self.slow_since = None;
+        self.crowded_since = None;
+        while self.target < at_least {
+            self.target *= 2;
+        }
+    }
+
+    /// The added request evens out the shares of the nodes.
+    fn increase(&mut self, sample: Sample, latency: Duration) {
+        self.limit = if latency < self.target / 2 {
+            self.limit.max(sample.in_flight) + 1.0
+        } else {
+            self.limit.max(self.scale(sample, latency) + 1.0)
+        };
+    }
+
+    fn decrease(&mut self, sample: Sample, latency: Duration) {
+        if sample.in_flight > MIN_LIMIT {
+            self.limit = self.limit.min(self.scale(sample, latency));
+        }
+    }
+
+    /// The limit at which a saturated store would have met the target.
+    fn scale(&self, sample: Sample, latency: Duration) -> f64 {
+        sample.in_flight.min(sample.limit) * self.target.div_duration_f64(latency)
+    }
+}

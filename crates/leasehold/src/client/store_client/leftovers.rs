@@ -1,0 +1,46 @@
+//! Claims that should have expired during an outage. Only the store's clock decides that, and etcd gives each lease its whole ttl
+//! again when it comes back. So they are still released once the store answers.
+
+use crate::client::handle::StoreHandle;
+use std::{ops::ControlFlow, time::Duration};
+use tokio::sync::{Semaphore, watch};
+
+/// How many claims are remembered. Further ones are left to expire.
+const MAX_CLAIMS: usize = 4096;
+/// The pauses are long, because one claim of the node probes for all, and any answer of the store ends them.
+const FIRST_PAUSE: Duration = Duration::from_secs(30);
+const LONGEST_PAUSE: Duration = Duration::from_mins(5);
+
+pub(super) struct Leftovers {
+    room: Semaphore,
+}
+
+impl Leftovers {
+    pub(super) fn new() -> Self {
+        Self { room: Semaphore::new(MAX_CLAIMS) }
+    }
+
+    /// Repeats `release` until it breaks. A shutdown does not wait for this.
+    pub(super) async fn repeat<F: Future<Output = ControlFlow<()>>>(
+        &self,
+        store: &StoreHandle,
+        mut is_closing: watch::Receiver<bool>,
+        release: impl Fn() -> F,
+    ) {
+        let Ok(_room) = self.room.try_acquire() else { return };
+        let repeat = async {
+            let mut pauses = store.pauses(FIRST_PAUSE, LONGEST_PAUSE);
+            loop {
+                pauses.pause().await;
+                if release().await.is_break() {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = is_closing.wait_for(|is_closing| *is_closing) => {}
+            () = repeat => {}
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The time before a hold joins its queue, if the store is saturated.
+
+use super::{
+    inbox::{Inbox, Msg},
+    request::{Abandoned, next_unless_stopped},
+    waiting::time_for_answer,
+};
+use crate::{
+    acquisition::AcquireOptions,
+    client::admission::BacklogEntry,
+    node::Node,
+    queue::{Caller, LeaseChoice, Ticket},
+    support::reply::Reply,
+};
+use leasehold_core::{
+    StoreError, StoreErrorKind, Verb,
+    campaign::{Defeat, Obstacle, Patience},
+};
+use tokio::sync::oneshot;
+
+/// A hold in the backlog of its node.
+pub(super) struct PendingAdmission {
+    _entry: BacklogEntry,
+    ticket: oneshot::Receiver<Option<Ticket>>,
+}
+
+impl PendingAdmission {
+    /// `caller` is `None` for a hold that needs no ticket.
+    pub(super) fn enqueue(
+        node: Node,
+        inbox: &Inbox,
+        wanted: LeaseChoice,
+        caller: Option<Caller>,
+    ) -> Box<Self> {
+        let queue = caller.is_some().then(|| wanted.roster.clone());
+        let (sender, ticket) = oneshot::channel();
+        let on_admission = inbox.callback(|()| Msg::Admitted);
+        let start = Reply::new(move |()| {
+            // The task must hear of this before any news of the queue.
+            on_admission.call(());
+            let ticket = caller.map(|caller| Ticket::take(node.context(), node.queues(), &wanted, caller));
+            let _ = sender.send(ticket);
+        });
+        Box::new(Self { _entry: inbox.ctx.store.admission().enqueue(&inbox.ctx.own, queue, start), ticket })
+    }
+
+    pub(super) async fn wait(
+        mut self: Box<Self>,
+        inbox: &mut Inbox,
+        options: &AcquireOptions,
+    ) -> Result<Option<Ticket>, Abandoned> {
+        let first_answer_by = options.begun.after(time_for_answer(inbox, options));
+        let deadline = match options.patience {
+            Patience::Forever => None,
+            Patience::Try => Some(first_answer_by),
+            Patience::Until(end) => Some(end.max(first_answer_by)),
+        };
+        while deadline.is_none_or(|deadline| inbox.ctx.now() < deadline) {
+            if matches!(next_unless_stopped(inbox, deadline).await?, Msg::Admitted) {
+                return (&mut self.ticket).await.map_err(|_| Abandoned::Stopped);
+            }
+        }
+        let kind = StoreErrorKind::TimedOut(inbox.ctx.now().since(options.begun));
+        let error = StoreError::new(kind, Verb::Acquire, inbox.ctx.store.address());
+        let error = error.on(&options.name).with_unknown(false).because(NotAdmitted);
+        Err(Abandoned::Defeat(if options.patience == Patience::Try {
+            Defeat::Store(error)
+        } else {
+            Defeat::TimedOut { last: Some(Obstacle::Store(error)) }
+        }))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the request was never sent, because the store does not keep up with those of this node")]
+struct NotAdmitted;

@@ -1,0 +1,122 @@
+//! More callers than the store can serve at once. The test cluster has whole peaks.
+
+use super::stage::{MS, SECOND, Stage, leads, obeys};
+use futures_util::future::join_all;
+use leasehold::{HoldError, Node, Stopped, store::Verb};
+use leasehold_testkit::{Fault, steps::ok};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep, timeout},
+};
+
+/// More than a node has in flight.
+const CROWD: usize = 300;
+
+fn call(node: &Node, name: String, wait: Duration) -> JoinHandle<Result<(), HoldError>> {
+    let lease = node.lease(name).wait(wait);
+    tokio::spawn(async { lease.hold_scoped(|_| async { ok(()) }).await.map(drop) })
+}
+
+/// A node whose requests take so long, with more callers than it admits.
+async fn crowded_node(stage: &Stage, latency: Duration) -> Node {
+    let node = stage.node("a").await;
+    stage.faults.always(Verb::Acquire, Fault::Slow(latency));
+    for number in 0..CROWD {
+        // The last ones come when the others are in flight, and so stay in the backlog.
+        if number == CROWD - 20 {
+            sleep(MS).await;
+        }
+        call(&node, format!("crowd/{number}"), 60 * SECOND);
+    }
+    sleep(MS).await;
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_leaves_before_its_turn_costs_no_request() {
+    let stage = Stage::new();
+    let node = crowded_node(&stage, SECOND).await;
+    let leases =
+        [node.lease("a"), node.lease("b").try_once(), node.lease("c").shared(), node.lease("d").and("e")];
+    let calls = join_all(leases.map(|lease| lease.hold(|_| async {})));
+    assert!(timeout(20 * MS, calls).await.is_err());
+    sleep(20 * SECOND).await;
+    let counts = [Verb::Acquire, Verb::Release, Verb::Inspect].map(|verb| stage.faults.count(verb) as usize);
+    assert_eq!(counts, [CROWD, CROWD, 0]);
+}
+
+/// The holds within a hold are not held up before their request, but that can still wait.
+#[tokio::test(start_paused = true)]
+async fn an_unsent_request_is_dropped_and_an_election_goes_ahead_of_it() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let outer = node.lease("outer").hold_scoped(async |_| {
+        stage.faults.always(Verb::Acquire, Fault::Slow(SECOND));
+        let holds = (0..CROWD).map(|n| node.lease(format!("x{n}")).try_once().hold_scoped(async |_| ok(())));
+        let election = async {
+            sleep(MS).await;
+            let election = node.election("l").lead(obeys).await.unwrap();
+            assert!(timeout(SECOND + 10 * MS, leads(&election)).await.is_ok(), "it has waited for the holds");
+        };
+        let _ = tokio::join!(timeout(900 * MS, join_all(holds)), election);
+        ok(())
+    });
+    assert_eq!(outer.await.unwrap().lost, None);
+    sleep(SECOND).await;
+    assert!(stage.faults.count(Verb::Acquire) < CROWD as u64);
+    assert_eq!(stage.faults.count(Verb::Inspect), 0);
+    assert_eq!(stage.faults.count(Verb::Release), stage.faults.count(Verb::Acquire), "I7");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_was_not_admitted_knows_that_it_holds_nothing() {
+    let stage = Stage::new();
+    let node = crowded_node(&stage, 5 * SECOND).await;
+    let begun = Instant::now();
+    for wait in [Duration::ZERO, MS, 2 * SECOND].map(|wait| call(&node, "l".into(), wait)) {
+        let error = wait.await.unwrap().unwrap_err();
+        assert!(matches!(&error, HoldError::NotAcquired { defeat, .. } if !defeat.may_be_held()), "{error}");
+    }
+    assert!(begun.elapsed() < 5 * SECOND);
+    let waiting = call(&node, "l".into(), 60 * SECOND);
+    sleep(MS).await;
+    assert_eq!(node.shutdown(20 * SECOND).await, Stopped::Clean);
+    assert!(matches!(waiting.await.unwrap(), Err(HoldError::Stopped { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_callers_of_one_name_keep_their_order_while_others_give_up() {
+    let stage = Stage::new();
+    let node = crowded_node(&stage, 400 * MS).await;
+    let order = Arc::<Mutex<Vec<u32>>>::default();
+    let holds = (0..5).map(|number| {
+        let order = order.clone();
+        node.lease("l").hold(move |_| async move { order.lock().unwrap().push(number) })
+    });
+    let _ = tokio::join!(join_all(holds), timeout(300 * MS, node.lease("other").hold(|_| async {})));
+    assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3, 4]);
+}
+
+/// A long latency looks like overload at first, but fewer requests do not shorten it.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_store_that_becomes_slow_for_everybody_still_serves_every_caller() {
+    for latency in [110 * MS, 300 * MS, SECOND] {
+        let stage = Stage::new();
+        let node = stage.node("a").await;
+        let mut calls = Vec::new();
+        for number in 0..400 {
+            if number == 10 {
+                stage.faults.everything(&Fault::Slow(latency));
+            }
+            calls.push(call(&node, format!("order/{number}"), 2 * SECOND + 6 * latency));
+            sleep(latency / 20).await;
+        }
+        let failed = join_all(calls).await.into_iter().filter(|call| !matches!(call, Ok(Ok(())))).count();
+        assert_eq!(failed, 0, "{latency:?}");
+    }
+}
