@@ -125,7 +125,9 @@ impl Admission {
             if has_caller_left { state.waste + WASTE_OF_AN_ANSWER } else { state.waste.saturating_sub(1) };
         if state.waste >= MAX_WASTE {
             state.waste = 0;
-            state.limit.lower_target();
+            if !state.backlog.is_empty() {
+                state.limit.on_waste(Instant::now());
+            }
         }
     }
 

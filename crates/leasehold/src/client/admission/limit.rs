@@ -19,6 +19,8 @@ const MIN_TARGET: Duration = Duration::from_millis(100);
 const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// The same if more requests stay in flight, because they need no admission.
 const CROWDED_AFTER: Duration = Duration::from_secs(5);
+/// For how long the latency of few requests is relied on. Those of other nodes may have caused it.
+const UNLOADED_FOR: Duration = Duration::from_secs(30);
 
 /// An acquire request that has ended.
 #[derive(Clone, Copy)]
@@ -42,6 +44,8 @@ pub(super) struct ConcurrencyLimit {
     slow_since: Option<Instant>,
     /// Since when they have missed it at the lowest limit.
     crowded_since: Option<Instant>,
+    /// The last latency with few requests in flight, and when it was seen.
+    unloaded: Option<(Duration, Instant)>,
 }
 
 impl Default for ConcurrencyLimit {
@@ -52,6 +56,7 @@ impl Default for ConcurrencyLimit {
             latency: None,
             slow_since: None,
             crowded_since: None,
+            unloaded: None,
         }
     }
 }
@@ -85,6 +90,9 @@ impl ConcurrencyLimit {
         }
         let average = self.latency.map_or(sample.latency, |before| (before * 3 + sample.latency) / 4);
         self.latency = Some(average);
+        if sample.in_flight <= MIN_LIMIT {
+            self.unloaded = Some((sample.latency, now));
+        }
         if average < self.target / 4 {
             self.lower_target();
         }
@@ -114,7 +122,14 @@ impl ConcurrencyLimit {
         }
     }
 
-    pub(super) fn lower_target(&mut self) {
+    /// Callers need quicker answers. That changes nothing if the store is known to be too slow for them anyway.
+    pub(super) fn on_waste(&mut self, now: Instant) {
+        if self.unloaded.is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_FOR) {
+            self.lower_target();
+        }
+    }
+
+    fn lower_target(&mut self) {
         self.target = MIN_TARGET.max(self.target / 2);
     }
 

@@ -13,7 +13,10 @@ use crate::{
     client::{admission::MAX_LIMIT, calls::Calls, watcher::WatcherMsg},
     support::reply::Reply,
 };
-use leasehold_core::{Acquire, AttemptId, Claim, LeaseName, LeaseRecord, StoreError, store::SharedRecord};
+use leasehold_core::{
+    Acquire, AttemptId, Claim, LeaseName, LeaseRecord, Moment, StoreError, StoreErrorKind, Verb,
+    store::SharedRecord,
+};
 use ractor::ActorRef;
 use std::{
     collections::{HashMap, VecDeque},
@@ -35,8 +38,8 @@ pub(crate) struct InFlight {
     watcher: ActorRef<WatcherMsg>,
     calls: Calls,
     acquiring: HashMap<AttemptId, PendingAcquire>,
-    /// The requests of holds that wait for room. Those that are no longer in `acquiring` are dropped.
-    unsent: VecDeque<AcquireCall>,
+    /// The requests of holds that wait for room, and since when. Those that are no longer in `acquiring` are dropped.
+    unsent: VecDeque<(AcquireCall, Moment)>,
     /// How many requests of `acquiring` have been sent.
     sent: usize,
     renewals: Renewals,
@@ -117,7 +120,7 @@ impl InFlight {
         if goes_ahead || self.sent < MAX_LIMIT {
             self.send_acquire(call);
         } else {
-            self.unsent.push_back(call);
+            self.unsent.push_back((call, self.shared.clock.now()));
         }
     }
 
@@ -132,15 +135,34 @@ impl InFlight {
         self.task(async move { acquire::run(&shared, call, done).await });
     }
 
+    /// The wait counts towards a request's time, and one that has too little left is refused.
+    fn send_next_unsent(&mut self) {
+        while let Some((mut call, since)) = self.unsent.pop_front() {
+            let attempt = call.request.attempt;
+            let waited = self.shared.clock.now().since(since);
+            let within = call.within.min(self.shared.store.limit(Verb::Acquire));
+            if waited < within - within / 4 && self.acquiring.contains_key(&attempt) {
+                call.within = within - waited;
+                return self.send_acquire(call);
+            }
+            if let Some(PendingAcquire { name, receiver: AnswerReceiver::Caller(done), .. }) =
+                self.acquiring.remove(&attempt)
+            {
+                let error = StoreError::new(
+                    StoreErrorKind::TimedOut(waited),
+                    Verb::Acquire,
+                    self.shared.store.address(),
+                );
+                let answer = Acquire::Refused(error.on(&name).with_unknown(false));
+                done.send(Some(Acquired { sent: since, answer, trace: call.request.trace }));
+            }
+        }
+    }
+
     pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
         self.sent -= 1;
         // Each answer lets one request go, so that those which go ahead cannot keep the others out.
-        while let Some(call) = self.unsent.pop_front() {
-            if self.acquiring.contains_key(&call.request.attempt) {
-                self.send_acquire(call);
-                break;
-            }
-        }
+        self.send_next_unsent();
         let Some(PendingAcquire { name, ttl, is_repeat, receiver, .. }) = self.acquiring.remove(&attempt)
         else {
             return;

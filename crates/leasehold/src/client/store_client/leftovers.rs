@@ -7,17 +7,20 @@ use tokio::sync::{Semaphore, watch};
 
 /// How many claims are remembered. Further ones are left to expire.
 const MAX_CLAIMS: usize = 4096;
+/// How many are released at once, so that they hold up no election when the store returns.
+const MAX_IN_FLIGHT: usize = 16;
 /// The pauses are long, because one claim of the node probes for all, and any answer of the store ends them.
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
 const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 
 pub(super) struct Leftovers {
     room: Semaphore,
+    in_flight: Semaphore,
 }
 
 impl Leftovers {
     pub(super) fn new() -> Self {
-        Self { room: Semaphore::new(MAX_CLAIMS) }
+        Self { room: Semaphore::new(MAX_CLAIMS), in_flight: Semaphore::new(MAX_IN_FLIGHT) }
     }
 
     /// Repeats `release` until it breaks. A shutdown does not wait for this.
@@ -32,6 +35,7 @@ impl Leftovers {
             let mut pauses = store.pauses(FIRST_PAUSE, LONGEST_PAUSE);
             loop {
                 pauses.pause().await;
+                let _permit = self.in_flight.acquire().await;
                 if release().await.is_break() {
                     return;
                 }

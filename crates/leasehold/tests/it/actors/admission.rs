@@ -101,6 +101,18 @@ async fn the_callers_of_one_name_keep_their_order_while_others_give_up() {
     assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3, 4]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_unsent_request_keeps_its_time_limit() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let outer = node.lease("outer").hold_scoped(async |_| {
+        stage.faults.always(Verb::Acquire, Fault::Hang);
+        let holds = (0..CROWD).map(|n| node.lease(format!("x{n}")).try_once().hold_scoped(async |_| ok(())));
+        ok(timeout(15 * SECOND, join_all(holds)).await.is_ok())
+    });
+    assert_eq!(outer.await.unwrap().output, Ok(true));
+}
+
 /// A long latency looks like overload at first, but fewer requests do not shorten it.
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
@@ -114,6 +126,10 @@ async fn a_store_that_becomes_slow_for_everybody_still_serves_every_caller() {
                 stage.faults.everything(&Fault::Slow(latency));
             }
             calls.push(call(&node, format!("order/{number}"), 2 * SECOND + 6 * latency));
+            if number % 3 == 0 {
+                // No limit could make the store quick enough for this caller.
+                tokio::spawn(timeout(latency / 2, node.lease(format!("hasty/{number}")).hold(|_| async {})));
+            }
             sleep(latency / 20).await;
         }
         let failed = join_all(calls).await.into_iter().filter(|call| !matches!(call, Ok(Ok(())))).count();
