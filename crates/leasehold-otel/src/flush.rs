@@ -16,6 +16,8 @@ pub(crate) struct Flush {
     pub(crate) traces: Option<(SdkTracerProvider, Option<Delivery>)>,
     pub(crate) metrics: Option<(SdkMeterProvider, Option<Delivery>)>,
     pub(crate) engine: Option<Engine>,
+    /// Waits for the log, for at most the given time.
+    pub(crate) log: Option<fn(Duration)>,
 }
 
 /// The runtime for the exporters and the Prometheus endpoint. It has one thread, because both mostly wait. It can be
@@ -76,6 +78,9 @@ impl Flush {
             }
         }
         drop(self.engine);
+        if let Some(flush_log) = self.log {
+            flush_log(until.since(BootClock.now()));
+        }
         match waits.first() {
             Some(signal) => Err(Undelivered::InTime { signal: signal.name(), within }),
             None => outcome,

@@ -1,6 +1,6 @@
 //! A subscriber for a process without one.
 
-use crate::{Telemetry, error::InstallError};
+use crate::{Telemetry, error::InstallError, stderr::Stderr};
 use std::io::{self, IsTerminal};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, Layer, layer::SubscriberExt, util::SubscriberInitExt};
@@ -9,13 +9,17 @@ impl Telemetry {
     /// Installs a `tracing` subscriber for this process, with [`layer`](Self::layer) and a log on standard error,
     /// filtered by `RUST_LOG` (default: info). It has colours only on a terminal, and without `NO_COLOR`.
     ///
+    /// A line is written before the call that logs it returns, unless that takes over 100 ms. Lines are then queued until the log has
+    /// caught up. Beyond 4 MiB, the oldest are dropped, and the log says how many. The end of this `Telemetry` waits for the queue,
+    /// within its time limit.
+    ///
     /// # Errors
     /// [`InstallError`] if there is a subscriber already. It stays in use.
     pub fn install(&self) -> Result<(), InstallError> {
         let filter = EnvFilter::builder().with_default_directive(LevelFilter::INFO.into()).from_env_lossy();
         #[allow(clippy::expect_used, reason = "a constant that each test parses")]
         let filter = filter.add_directive("ractor=off".parse().expect("a directive"));
-        let mut lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
+        let mut lines = tracing_subscriber::fmt::layer().with_writer(|| Stderr);
         if !io::stderr().is_terminal() {
             lines = lines.with_ansi(false);
         }

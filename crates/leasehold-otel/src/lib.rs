@@ -36,7 +36,7 @@
 //! * `catalogue`: all metrics. `meter`: updates them from events and measurements; `shared_holds`: counts sharers;
 //!   `positions`: which replicas lead, computed
 //!   at collection. `labels`: limits the number of names.
-//! * `install`: a subscriber with both layers and a log (feature `install`, on by default).
+//! * `install`: a subscriber with both layers and a log (feature `install`, on by default). `stderr`: the writer of that log.
 //! * `propagator`: traces across processes. `layer`: spans for the exporter, refusals for a counter.
 //! * `sampler`, `processor`: the parts for a provider of traces, ours or yours.
 //! * `page`: the HTTP endpoint for Prometheus. `exporters`: OTLP over gRPC and HTTP. `flush`: the final flush.
@@ -64,6 +64,8 @@ mod sampler;
 mod schedules;
 mod setup;
 mod shared_holds;
+#[cfg(feature = "install")]
+mod stderr;
 mod telemetry;
 
 pub use error::{InstallError, SetupError, Undelivered};

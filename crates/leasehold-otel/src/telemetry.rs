@@ -86,7 +86,11 @@ impl Telemetry {
             meter: None,
             level: setup.level,
             address: None,
-            flush: Flush::default(),
+            flush: Flush {
+                #[cfg(feature = "install")]
+                log: Some(crate::stderr::flush),
+                ..Flush::default()
+            },
             ignored: std::mem::take(&mut setup.ignored),
             harmless: IgnoredValues::new(),
             warned: Once::new(),

@@ -5,6 +5,7 @@
 mod collectors;
 mod ending;
 mod external;
+mod log;
 mod metrics;
 mod page;
 mod rig;

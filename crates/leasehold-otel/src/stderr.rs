@@ -1,0 +1,114 @@
+//! Writes the log to standard error from a separate thread, so that a pipe that nobody reads cannot freeze the process.
+//!
+//! A caller waits until its line is written, because nothing would flush a queue at `process::exit`, or after the last line of
+//! `main`. If that takes too long, callers only queue their lines, until the thread has caught up.
+
+use std::{
+    collections::VecDeque,
+    io::{self, Write},
+    sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
+    thread,
+    time::Duration,
+};
+
+/// The log counts as blocked if a line waits for this long.
+const MAX_WAIT: Duration = Duration::from_millis(100);
+/// Beyond this, the oldest lines of a blocked log are dropped.
+const MAX_QUEUED_BYTES: usize = 4 << 20;
+
+static QUEUE: Mutex<Queue> = Mutex::new(Queue {
+    lines: VecDeque::new(),
+    bytes: 0,
+    accepted: 0,
+    finished: 0,
+    dropped: 0,
+    is_blocked: false,
+});
+static ACCEPTED: Condvar = Condvar::new();
+static FINISHED: Condvar = Condvar::new();
+
+struct Queue {
+    lines: VecDeque<Vec<u8>>,
+    bytes: usize,
+    /// The number of all lines so far.
+    accepted: u64,
+    /// How many of those were written, or reported as dropped.
+    finished: u64,
+    /// The lines that were dropped ahead of `lines`.
+    dropped: u64,
+    is_blocked: bool,
+}
+
+fn lock_queue() -> MutexGuard<'static, Queue> {
+    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Takes one whole line with each write.
+pub(crate) struct Stderr;
+
+impl Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        static HAS_THREAD: OnceLock<bool> = OnceLock::new();
+        let start = || thread::Builder::new().name("leasehold-log".to_owned()).spawn(write_lines).is_ok();
+        if !HAS_THREAD.get_or_init(start) {
+            return io::stderr().write(line);
+        }
+        let mut queue = lock_queue();
+        while queue.is_blocked
+            && queue.bytes > MAX_QUEUED_BYTES
+            && let Some(oldest) = queue.lines.pop_front()
+        {
+            queue.bytes -= oldest.len();
+            queue.dropped += 1;
+        }
+        queue.lines.push_back(line.to_vec());
+        queue.bytes += line.len();
+        queue.accepted += 1;
+        ACCEPTED.notify_one();
+        if !queue.is_blocked {
+            wait_until_written(queue, MAX_WAIT);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Blocks until the queued lines are written, for at most `within`.
+pub(crate) fn flush(within: Duration) {
+    wait_until_written(lock_queue(), within);
+}
+
+fn wait_until_written(queue: MutexGuard<'_, Queue>, within: Duration) {
+    let last = queue.accepted;
+    let waited = FINISHED.wait_timeout_while(queue, within, |queue| queue.finished < last);
+    let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+    queue.is_blocked |= queue.finished < last;
+}
+
+fn write_lines() {
+    let mut queue = lock_queue();
+    loop {
+        let Some(line) = queue.lines.pop_front() else {
+            queue.is_blocked = false;
+            queue = ACCEPTED.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            continue;
+        };
+        queue.bytes -= line.len();
+        let dropped = std::mem::take(&mut queue.dropped);
+        drop(queue);
+        // An error of the log cannot be reported anywhere.
+        if dropped > 0 {
+            let warning = format!(
+                "WARN leasehold: the log was not read, so lines are missing here dropped={dropped}\n"
+            );
+            let _ = io::stderr().write_all(warning.as_bytes());
+        }
+        let _ = io::stderr().write_all(&line);
+        queue = lock_queue();
+        queue.finished += dropped + 1;
+        FINISHED.notify_all();
+    }
+}
