@@ -158,7 +158,11 @@ impl Replica {
         #[cfg(feature = "telemetry")]
         let telemetry = startup.telemetry;
         let environment = Environment::read(service)?;
-        let mut node = Node::builder(Box::pin(leasehold::connect(&environment.store)).await?);
+        let mut node = if environment.has_renewal_thread {
+            Box::pin(Node::with_renewal_thread(&environment.store)).await?
+        } else {
+            Node::builder(Box::pin(leasehold::connect(&environment.store)).await?)
+        };
         let opened = open.await?;
         if let Some(id) = environment.replica {
             node = node.replica(id.as_str());

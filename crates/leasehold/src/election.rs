@@ -470,7 +470,6 @@ impl Electing {
         let fence = win.claim.grant.fence();
         self.record_change(fence, win.claim.predecessor.end_reason());
         let ctx = &self.args.ctx;
-        ctx.store.incidents().on_elected(&self.args.options.name, &ctx.replica, &win.claim.predecessor);
         let warmed = self.succession.take_warmed();
         let assumed_in = self.succession.on_acquired(&win.claim, warmed.is_some());
         let owner = me.clone();

@@ -190,4 +190,7 @@ pub enum StartError {
     /// The node was stopped.
     #[error("the node has been stopped: start another one")]
     Stopped,
+    /// The operating system has refused the [thread for renewals](crate::Node::with_renewal_thread).
+    #[error("the thread for renewals could not be started: {0}")]
+    Thread(std::sync::Arc<std::io::Error>),
 }

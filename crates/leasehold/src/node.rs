@@ -3,6 +3,7 @@
 mod builder;
 mod children;
 mod guardian;
+mod renewal_thread;
 mod root;
 mod stop;
 
@@ -64,6 +65,26 @@ impl Node {
     /// [`StartError`] if the store cannot be opened.
     pub async fn connect(url: &str) -> Result<Self, StartError> {
         Self::builder(crate::connect(url).await?).start().await
+    }
+
+    /// Opens the store at `url` on a separate thread, and sets up a node that [renews there](NodeBuilder::renew_on). Renewals then do not
+    /// wait behind your tasks and actors. Workers still run on the runtime that starts the node.
+    ///
+    /// ```
+    /// # async fn example() -> Result<(), leasehold::BoxError> {
+    /// let node = leasehold::Node::with_renewal_thread("sqlite:leases.db").await?.start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// A lease is still lost if its worker blocks for a ttl, or if the workers' runtime runs no new task for so long. All such nodes of a
+    /// process share one thread, which lasts as long as the process, and ignores a paused clock. Observers and meters run on it too.
+    ///
+    /// # Errors
+    /// [`StartError`] if the thread cannot be started, or the store cannot be opened.
+    pub async fn with_renewal_thread(url: &str) -> Result<NodeBuilder, StartError> {
+        let runtime = renewal_thread::runtime().await?;
+        Ok(Self::builder(crate::connect_on(runtime, url).await?).renew_on(runtime.clone()))
     }
 
     /// Sets up a node on a store that is already open.

@@ -2,7 +2,7 @@
 //!
 //! A term is a claim and a work. `claim` has what belongs to the lease: the grant, the predecessor and the notes. `work` has what
 //! belongs to the user's code: its `children`, its `liveness`, the request to `quiesce`, and in an election, its `leadership`.
-//! `elected` ties the holds of a worker to it, and `forest` has the linked descendants of its actors.
+//! `elected` ties the holds of a worker to it, and `forest` has the linked descendants of its actors. The `pacer` makes busy work yield.
 
 mod child_end;
 mod children;
@@ -13,6 +13,7 @@ mod interception;
 mod leadership;
 mod liveness;
 mod notice;
+mod pacer;
 mod panic;
 mod quiesce;
 mod supervised;
@@ -25,6 +26,7 @@ pub(crate) use interception::Interceptor;
 pub use interception::{Gate, Intercepted};
 pub(crate) use leadership::{Leadership, WarmUpOutput};
 pub use notice::{Notice, Pulse};
+pub(crate) use pacer::paced;
 pub use panic::panic_text;
 pub(crate) use supervised::Supervised;
 pub(crate) use work::WorkState;

@@ -143,7 +143,9 @@ async fn on_term_a_replica_turns_unready_hands_over_and_finishes_its_requests_by
     for (file, pem) in [("ca", authority.pem()), ("cert", cert.pem()), ("key", key.serialize_pem())] {
         fs::write(dir.path().join(file), pem).unwrap();
     }
-    let (mut a, server, probes) = start_carts(dir.path(), &format!("{TLS} LEASEHOLD_STOP_WITHIN=10m")).await;
+    let (mut a, server, probes) =
+        start_carts(dir.path(), &format!("{TLS} LEASEHOLD_STOP_WITHIN=10m LEASEHOLD_RENEWAL_THREAD=true"))
+            .await;
     assert_eq!(ask(&server, "POST /ada").await, "1");
     let (_b, other, _) = start_carts(dir.path(), TLS).await;
 
@@ -207,6 +209,7 @@ fn variables_that_cannot_work_are_named_before_anything_is_opened() {
         (&format!("{TLS} LEASEHOLD_ADVERTISE=localhost"), "LEASEHOLD_STORE is not set"),
         (&format!("{TLS} LEASEHOLD_INSECURE_PLAINTEXT=true"), "contradicts"),
         ("LEASEHOLD_INSECURE_PLAINTEXT=no", "must be true or false"),
+        ("LEASEHOLD_RENEWAL_THREAD=1", "LEASEHOLD_RENEWAL_THREAD must be true or false"),
         ("LEASEHOLD_STOP_WITHIN=20", "must be a duration"),
     ] {
         let mut carts = spawn_carts(dir.path(), variables);

@@ -9,6 +9,7 @@ const TLS_FILES: &str = "LEASEHOLD_TLS_CA, LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_
 
 pub(super) struct Environment {
     pub(super) store: String,
+    pub(super) has_renewal_thread: bool,
     pub(super) replica: Option<ReplicaId>,
     pub(super) listen: String,
     pub(super) advertise: Option<String>,
@@ -26,6 +27,11 @@ pub fn variable(name: &str) -> Result<Option<String>, String> {
     }
 }
 
+fn flag(name: &str) -> Result<bool, String> {
+    variable(name)?
+        .map_or(Ok(false), |text| text.parse().map_err(|_| format!("{name} must be true or false")))
+}
+
 impl Environment {
     pub(super) fn read(service: &str) -> Result<Self, BoxError> {
         let [ca, cert, key, name] =
@@ -35,8 +41,8 @@ impl Environment {
             (Some(ca), Some(cert), Some(key), name) => Some((ca, cert, key, name)),
             _ => return Err(format!("mutual TLS needs all of {TLS_FILES}").into()),
         };
-        let is_plaintext = variable("LEASEHOLD_INSECURE_PLAINTEXT")?.map_or(Ok(false), |text| text.parse());
-        let is_plaintext = is_plaintext.map_err(|_| "LEASEHOLD_INSECURE_PLAINTEXT must be true or false")?;
+        let is_plaintext = flag("LEASEHOLD_INSECURE_PLAINTEXT")?;
+        let has_renewal_thread = flag("LEASEHOLD_RENEWAL_THREAD")?;
         let stop_within = variable("LEASEHOLD_STOP_WITHIN")?.map(|text| duration("", &text));
         let stop_within = stop_within.unwrap_or(Ok(super::STOP_WITHIN)).ok();
         let stop_within = stop_within
@@ -80,6 +86,6 @@ impl Environment {
             );
             DEFAULT_STORE.to_owned()
         });
-        Ok(Self { store, replica, listen, advertise, stop_within, transport })
+        Ok(Self { store, has_renewal_thread, replica, listen, advertise, stop_within, transport })
     }
 }

@@ -4,12 +4,13 @@ use crate::{
     client::store_client::AcquireMode,
     context::Context,
     observe::{
+        incidents::Incidents,
         sightings::{Sighting, Sightings},
         spans::Takeover,
     },
 };
 use leasehold_core::{Acquire, Granted, LeaseName, LeaseState, Moment, TraceContext, campaign::Event};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 pub(super) struct CampaignTrace {
     begun_in: TraceContext,
@@ -18,6 +19,7 @@ pub(super) struct CampaignTrace {
     /// The trace of the release that has left the lease vacant.
     released_in: TraceContext,
     sightings: Sightings,
+    incidents: Arc<Incidents>,
 }
 
 impl CampaignTrace {
@@ -28,7 +30,13 @@ impl CampaignTrace {
             fence: loss.fence,
         });
         let sightings = Sightings::new(ctx.replica.clone(), ttl, last_held);
-        Self { begun_in, is_standby: false, released_in: TraceContext::NONE, sightings }
+        Self {
+            begun_in,
+            is_standby: false,
+            released_in: TraceContext::NONE,
+            sightings,
+            incidents: ctx.store.incidents().clone(),
+        }
     }
 
     pub(super) fn on(&mut self, now: Moment, event: &Event) {
@@ -45,6 +53,8 @@ impl CampaignTrace {
                     _ => TraceContext::NONE,
                 };
             }
+            Event::Answered { answer: Acquire::Refused(error) | Acquire::Unknown(error), .. }
+            | Event::ReadFailed(error) => self.incidents.on_store_failure(error),
             _ => {}
         }
     }
@@ -67,7 +77,7 @@ impl CampaignTrace {
         let own_loss = ctx.origins.take_loss(&granted.claim.name).filter(|loss| Some(loss.fence) == ended);
         // The store shows a lease as held for a while after its holder has given it up.
         let seen_at = own_loss.as_ref().map(|loss| loss.at).or_else(|| last_held.map(|held| held.at));
-        ctx.traces.record_takeover(&Takeover {
+        let takeover = Takeover {
             granted,
             ttl,
             acquired_in,
@@ -75,6 +85,8 @@ impl CampaignTrace {
             unseen_for: seen_at.map(|at| ctx.now().since(at)),
             store_error: self.sightings.outage.as_ref().map(|outage| &outage.last_error),
             lost_in: own_loss.as_ref().map(|loss| &loss.trace),
-        });
+        };
+        ctx.traces.record_takeover(&takeover);
+        ctx.store.incidents().on_elected(&takeover);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     },
     observe::event::WorkerOutcome,
     support::{alarm::Alarm, reply::Callback},
-    term::{ClaimState, Term, WorkState, panic_text},
+    term::{ClaimState, Term, WorkState, paced, panic_text},
 };
 use futures_util::{FutureExt, future::select_all};
 use leasehold_core::sync::spawn_on;
@@ -120,7 +120,7 @@ impl ScopedTerm {
         let returned = tokio::select! {
             biased;
             () = self.wait_for_kill() => return None,
-            returned = self.work.liveness.watch(work) => returned,
+            returned = self.work.liveness.watch(paced(work)) => returned,
         };
         self.outcome = match &returned {
             Ok(Ok(_)) => WorkerOutcome::Finished,

@@ -87,7 +87,7 @@ impl NodeBuilder {
     /// lease within two ttls.
     ///
     /// The connections of a store run on the runtime where the store was opened. Open the store of a server on
-    /// `runtime` too, with [`connect_on`](crate::connect_on).
+    /// `runtime` too, with [`connect_on`](crate::connect_on). [`Node::with_renewal_thread`] does both.
     pub fn renew_on(mut self, runtime: Handle) -> Self {
         self.renew_on = Some(runtime);
         self
@@ -156,13 +156,14 @@ impl NodeBuilder {
         let traces = Traces::new(self.propagator);
         let store = StoreHandle::new(self.store);
         let floors = Floors::default();
-        let events = Events::new(replica.clone(), self.observers, store.incidents().clone());
         let is_metered = !self.meters.is_empty();
         let meters = Meters::new(self.meters);
         let (clock, probe) = match self.clock {
             Some(clock) => (clock, Probe::idle()),
             None => (Arc::new(BootClock) as _, Probe::new(&app, &own, apart, meters.clone())),
         };
+        let events =
+            Events::new(replica.clone(), self.observers, store.incidents().clone()).with_probe(probe.clone());
         let children = Children::default();
         let client = StoreClientArgs {
             store: store.clone(),

@@ -2,7 +2,12 @@
 
 use crate::{
     log_or_count,
-    observe::{failure::truncate, incidents::Incidents, subscriber, telemetry},
+    observe::{
+        failure::truncate,
+        incidents::Incidents,
+        probe::{Probe, Stall},
+        subscriber, telemetry,
+    },
 };
 use leasehold_core::{
     Claim, EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
@@ -195,8 +200,21 @@ impl Happening {
 }
 
 impl Event {
+    /// The stall of this process that explains a late renewal or a loss, if there is one.
+    fn stall(&self, probe: &Probe) -> Option<Stall> {
+        match &self.what {
+            Happening::Jeopardy { cause: JeopardyCause::NoHeartbeat, .. }
+            | Happening::Lost { cause: LostCause::NoHeartbeat } => probe.stall_of_workers(),
+            Happening::Jeopardy { .. }
+            | Happening::Lost { cause: LostCause::Expired | LostCause::LastCall } => {
+                probe.stall_of_renewals()
+            }
+            _ => None,
+        }
+    }
+
     /// Logs the event, with the lease, the fence and the replica as fields.
-    fn log(&self, incidents: &Incidents) {
+    fn log(&self, incidents: &Incidents, probe: &Probe) {
         // A group logs one line for all its shards that come or go.
         macro_rules! routine {
             ($($said:tt)*) => {
@@ -210,6 +228,7 @@ impl Event {
         let lease = &self.lease;
         let replica = &self.replica;
         let fence = self.fence.map(Fence::get);
+        let stall = self.stall(probe);
         match &self.what {
             Happening::Campaigning => routine!(%lease, %replica, "campaigning"),
             Happening::Acquired { predecessor, waited, trusted } => {
@@ -217,7 +236,13 @@ impl Event {
                 routine!(%lease, %replica, fence, shared, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
             }
             Happening::Jeopardy { cause, remaining } => {
-                warn_or_count!(cause: cause, "not renewed; still held", %replica, fence, %cause, ?remaining);
+                if stall.is_none()
+                    && let JeopardyCause::Store(error) = cause
+                {
+                    incidents.on_store_failure(error);
+                }
+                let (cause, symptom) = blame(stall.as_ref(), cause);
+                warn_or_count!(cause: cause, "not renewed; still held", %replica, fence, %cause, symptom, ?remaining);
             }
             Happening::Renewed { remaining } => {
                 debug!(target: TARGET, %lease, %replica, fence, ?remaining, "renewed");
@@ -225,7 +250,10 @@ impl Event {
             Happening::ClockAnomaly { asked, remaining } => {
                 warn_or_count!(cause: "", "the store's clock is inconsistent", %replica, fence, ?asked, ?remaining);
             }
-            Happening::Lost { cause } => warn_or_count!(cause: cause, "lost", %replica, fence, %cause),
+            Happening::Lost { cause } => {
+                let (cause, symptom) = blame(stall.as_ref(), cause);
+                warn_or_count!(cause: cause, "lost", %replica, fence, %cause, symptom);
+            }
             Happening::Quiescing { by, reason } => {
                 routine!(%lease, %replica, fence, by = &**by, reason = &*truncate(reason), "quiescing");
             }
@@ -294,6 +322,14 @@ impl Event {
     }
 }
 
+/// The cause and the symptom for the log. A stall makes requests time out, so the error of a healthy store is only its symptom.
+fn blame(stall: Option<&Stall>, seen: &dyn fmt::Display) -> (String, Option<String>) {
+    match stall {
+        Some(stall) => (stall.to_string(), Some(seen.to_string())),
+        None => (seen.to_string(), None),
+    }
+}
+
 pub(crate) type Observer = dyn Fn(&Event) + Send + Sync;
 
 /// Receives the events of one node's actors.
@@ -302,11 +338,17 @@ pub(crate) struct Events {
     replica: ReplicaId,
     observers: Arc<[Box<Observer>]>,
     incidents: Arc<Incidents>,
+    probe: Probe,
 }
 
 impl Events {
     pub(crate) fn new(replica: ReplicaId, observers: Vec<Box<Observer>>, incidents: Arc<Incidents>) -> Self {
-        Self { replica, observers: observers.into(), incidents }
+        Self { replica, observers: observers.into(), incidents, probe: Probe::idle() }
+    }
+
+    /// Lets the warnings name the stalls that `probe` sees.
+    pub(crate) fn with_probe(self, probe: Probe) -> Self {
+        Self { probe, ..self }
     }
 
     /// Whether renewals are logged or observed.
@@ -358,7 +400,7 @@ impl Events {
 
     fn publish(&self, event: &Event, is_logged: bool) {
         if is_logged {
-            subscriber::catch_subscriber_panic(|| event.log(&self.incidents));
+            subscriber::catch_subscriber_panic(|| event.log(&self.incidents, &self.probe));
         }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.

@@ -1,8 +1,8 @@
 //! Keeps the log of a node to one warning for each incident, however many shards, keys or messages it concerns.
 
-use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
+use super::{cause::error_pattern, spans::Takeover, subscriber::catch_subscriber_panic};
 use leasehold_core::{
-    LeaseName, Predecessor, ReplicaId,
+    Claim, Granted, LeaseName, Predecessor, ReplicaId, StoreError,
     sync::{AbortOnDrop, lock, spawn_on},
 };
 use std::{
@@ -48,6 +48,9 @@ pub struct Incidents {
     groups: Mutex<Vec<Weak<Repetitions>>>,
     /// When each crashed replica was named.
     crashes: Mutex<BTreeMap<ReplicaId, Instant>>,
+    /// The last failure of a request for any lease. A campaign that begins after an outage has not seen that outage itself.
+    store_failure: Mutex<Option<(Instant, StoreError)>>,
+    outage_named_at: Mutex<Option<Instant>>,
 }
 
 impl Incidents {
@@ -76,8 +79,24 @@ impl Incidents {
         self.group_of(lease).is_none_or(|group| group.is_first(message, &cause.to_string(), lease))
     }
 
-    /// Names the previous holder of a lease that `replica` has won, if that holder has vanished. Its other leases add no line.
-    pub(crate) fn on_elected(&self, lease: &LeaseName, replica: &ReplicaId, predecessor: &Predecessor) {
+    pub(crate) fn on_store_failure(&self, error: &StoreError) {
+        *lock(&self.store_failure) = Some((Instant::now(), error.clone()));
+    }
+
+    /// The failure of the store that may have ended the previous term.
+    fn outage_before(&self, takeover: &Takeover<'_>) -> Option<StoreError> {
+        if takeover.store_error.is_some() || !matches!(takeover.granted.predecessor, Predecessor::Expired(_))
+        {
+            return takeover.store_error.cloned();
+        }
+        let (at, error) = lock(&self.store_failure).clone()?;
+        // Some stores count the ttl anew when they are back.
+        (at.elapsed() < 2 * takeover.ttl).then_some(error)
+    }
+
+    /// Says why the term before a new one was not released: an outage, or a holder that has vanished. Its other leases add no line.
+    pub(crate) fn on_elected(&self, takeover: &Takeover<'_>) {
+        let Granted { claim: Claim { name: lease, replica, .. }, predecessor, .. } = takeover.granted;
         let (ended, message) = match predecessor {
             Predecessor::Crashed(ended) => (ended, "a replica has crashed; its leases are taken over"),
             Predecessor::Expired(ended) => {
@@ -85,6 +104,18 @@ impl Incidents {
             }
             _ => return,
         };
+        if let Some(error) = self.outage_before(takeover) {
+            let mut named_at = lock(&self.outage_named_at);
+            if named_at.is_none_or(|at| at.elapsed() >= PERIOD) {
+                *named_at = Some(Instant::now());
+                drop(named_at);
+                let message = "leases have ended while the store was failing, and are taken over";
+                catch_subscriber_panic(
+                    || warn!(target: TARGET, from = %ended.replica, %lease, %replica, %error, "{message}"),
+                );
+            }
+            return;
+        }
         let crashed = &ended.replica;
         let mut crashes = lock(&self.crashes);
         crashes.retain(|_, named_at| named_at.elapsed() < PERIOD);

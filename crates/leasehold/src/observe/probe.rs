@@ -29,8 +29,8 @@ use tokio::{
 const WORKERS: &str = "workers";
 /// The interval between two samples.
 const PERIOD: Duration = Duration::from_millis(100);
-/// How many samples are taken before they are evaluated.
-const VERDICT_AFTER: u32 = 600;
+/// How long samples are taken before they are evaluated.
+const VERDICT_AFTER: Duration = Duration::from_mins(1);
 /// Warn if stalls would cost a lease more often than once in this time.
 const RARELY: Duration = Duration::from_hours(24);
 /// Do not warn if the longest stall is shorter than this fraction (1/4) of what the lease survives, however often stalls occur.
@@ -43,6 +43,37 @@ struct ProbedRuntime {
     runtime: Handle,
     /// Whether renewals are sent from this runtime.
     renews: bool,
+    lag: Arc<Mutex<Lag>>,
+}
+
+#[derive(Default)]
+struct Lag {
+    /// When the next sample is due, while the probe runs. After a stall, a loss may be logged before that sample is taken.
+    due: Option<Moment>,
+    /// The last delay that has endangered a lease.
+    stall: Duration,
+    stall_ended: Option<Moment>,
+}
+
+/// A stall of this process, as the cause of a late renewal or a loss.
+pub(super) struct Stall {
+    length: Duration,
+    /// Whether workers and renewals have the same runtime.
+    is_shared: bool,
+}
+
+impl fmt::Display for Stall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.length.as_secs_f64();
+        write!(
+            f,
+            "this process's runtime was stalled for {seconds:.1} s: move blocking calls to `spawn_blocking`, "
+        )?;
+        if self.is_shared {
+            f.write_str("use `Node::with_renewal_thread` or LEASEHOLD_RENEWAL_THREAD, ")?;
+        }
+        f.write_str("or give the process more processor time")
+    }
 }
 
 /// The probe of a node's runtimes. Cloning it copies one pointer, because each held lease has one.
@@ -51,7 +82,7 @@ pub(crate) struct Probe(Arc<Probes>);
 
 struct Probes {
     runtimes: Vec<ProbedRuntime>,
-    /// When a timer last ran on the runtime of the workers, in nanoseconds of the boot clock. `None` if renewals have no runtime
+    /// When a task of the probe last ran on the runtime of the workers, in nanoseconds of the boot clock. `None` if renewals have no runtime
     /// of their own.
     workers_seen: Option<AtomicU64>,
     meters: Meters,
@@ -63,14 +94,38 @@ struct Probes {
 struct Holding {
     terms: BTreeMap<Duration, (Timing, usize)>,
     running: Vec<AbortHandle>,
+    /// The timing of the term that has ended last, and when. A loss is logged only after that end.
+    last_ended: Option<(Timing, Moment)>,
+}
+
+impl Holding {
+    /// The shortest ttl is lost first.
+    fn shortest(&self) -> Option<Timing> {
+        self.terms.values().next().map(|(timing, _)| *timing)
+    }
+
+    fn shortest_recent(&self) -> Option<Timing> {
+        let recent = self.last_ended.filter(|(timing, at)| BootClock.now().since(*at) < timing.ttl());
+        self.shortest().into_iter().chain(recent.map(|(timing, _)| timing)).min_by_key(Timing::ttl)
+    }
+}
+
+fn is_dangerous(stall: Duration, timing: &Timing) -> bool {
+    stall >= timing.longest_stall() / DANGER
 }
 
 impl Probe {
     /// Creates a probe for the runtime of the workers and, if it is a separate one, that of the renewals.
     pub(crate) fn new(app: &Handle, own: &Handle, apart: bool, meters: Meters) -> Self {
-        let mut runtimes = vec![ProbedRuntime { name: WORKERS, runtime: app.clone(), renews: !apart }];
+        let mut runtimes =
+            vec![ProbedRuntime { name: WORKERS, runtime: app.clone(), renews: !apart, lag: Arc::default() }];
         if apart {
-            runtimes.push(ProbedRuntime { name: "renewals", runtime: own.clone(), renews: true });
+            runtimes.push(ProbedRuntime {
+                name: "renewals",
+                runtime: own.clone(),
+                renews: true,
+                lag: Arc::default(),
+            });
         }
         let workers_seen = apart.then(|| AtomicU64::new(BootClock.now().as_nanos()));
         Self(Arc::new(Probes { runtimes, workers_seen, meters, holding: Mutex::default() }))
@@ -90,6 +145,39 @@ impl Probe {
         seen.filter(|seen| now.since(*seen) > 2 * PERIOD).unwrap_or(now)
     }
 
+    /// A dangerous stall of the runtime that renews, now or within the last ttl.
+    pub(super) fn stall_of_renewals(&self) -> Option<Stall> {
+        self.stall_of(self.0.runtimes.last()?)
+    }
+
+    /// The same for the runtime of the workers.
+    pub(super) fn stall_of_workers(&self) -> Option<Stall> {
+        self.stall_of(self.0.runtimes.first()?)
+    }
+
+    fn stall_of(&self, probed: &ProbedRuntime) -> Option<Stall> {
+        let timing = self.lock().shortest_recent()?;
+        let now = BootClock.now();
+        let lag = lock(&probed.lag);
+        let mut length = lag.due.map_or(Duration::ZERO, |due| now.since(due));
+        if lag.stall_ended.is_some_and(|ended| now.since(ended) < timing.ttl()) {
+            length = length.max(lag.stall);
+        }
+        is_dangerous(length, &timing).then_some(Stall { length, is_shared: self.0.runtimes.len() == 1 })
+    }
+
+    /// Records how late the task of this runtime is, and expects it again after a period.
+    fn record_lag(&self, probed: &ProbedRuntime) {
+        let timing = self.lock().shortest_recent();
+        let now = BootClock.now();
+        let mut lag = lock(&probed.lag);
+        let late = lag.due.replace(now.after(PERIOD)).map_or(Duration::ZERO, |due| now.since(due));
+        if timing.is_some_and(|timing| is_dangerous(late, &timing)) {
+            lag.stall = late;
+            lag.stall_ended = Some(now);
+        }
+    }
+
     fn record_tick(&self, runtime: &'static str) {
         if let Some(seen) = self.0.workers_seen.as_ref().filter(|_| runtime == WORKERS) {
             seen.store(BootClock.now().as_nanos(), Ordering::Relaxed);
@@ -103,9 +191,14 @@ impl Probe {
         if holding.running.is_empty() {
             self.record_tick(WORKERS);
             let start = |probed: &ProbedRuntime| {
+                lock(&probed.lag).due = Some(BootClock.now().after(PERIOD));
                 spawn_on(&probed.runtime, watch(self.clone(), probed.clone())).abort_handle()
             };
             holding.running = self.0.runtimes.iter().map(start).collect();
+            if let [workers, renewals] = &self.0.runtimes[..] {
+                let pings = ping_workers(self.clone(), workers.runtime.clone());
+                holding.running.push(spawn_on(&renewals.runtime, pings).abort_handle());
+            }
         }
         drop(holding);
         Probing { probe: self.clone(), ttl: timing.ttl() }
@@ -116,6 +209,7 @@ impl Probe {
         let mut holding = self.lock();
         if holding.terms.is_empty() {
             holding.running.drain(..).for_each(|task| task.abort());
+            self.0.runtimes.iter().for_each(|probed| lock(&probed.lag).due = None);
         }
         holding.terms.is_empty()
     }
@@ -137,9 +231,18 @@ impl Drop for Probing {
         if let Some((_, count)) = holding.terms.get_mut(&self.ttl) {
             *count -= 1;
             if *count == 0 {
-                holding.terms.remove(&self.ttl);
+                holding.last_ended =
+                    holding.terms.remove(&self.ttl).map(|(timing, _)| (timing, BootClock.now()));
             }
         }
+    }
+}
+
+/// A runtime runs a task from outside long before its timers if it is busy, or if the one thread that serves them is blocked.
+async fn ping_workers(probe: Probe, workers: Handle) {
+    while spawn_on(&workers, async {}).await.is_ok() {
+        probe.record_tick(WORKERS);
+        tokio::time::sleep(PERIOD).await;
     }
 }
 
@@ -147,9 +250,11 @@ async fn watch(probe: Probe, probed: ProbedRuntime) {
     let runtime = probed.name;
     let mut stalls = Stalls::default();
     loop {
-        for _ in 0..VERDICT_AFTER {
+        let verdict_at = Instant::now() + VERDICT_AFTER;
+        while Instant::now() < verdict_at {
             let begun = Instant::now();
             sleep_until(begun + PERIOD).await;
+            probe.record_lag(&probed);
             if probe.end_if_idle() {
                 return;
             }
@@ -159,10 +264,9 @@ async fn watch(probe: Probe, probed: ProbedRuntime) {
             probe.0.meters.record(&Measurement::RuntimeLag { runtime, late });
             stalls.add(passed, late);
         }
-        // The shortest ttl is lost first.
-        let shortest = probe.lock().terms.values().next().map(|(timing, _)| *timing);
+        let shortest = probe.lock().shortest();
         if let Some(timing) = shortest.filter(|_| probed.renews)
-            && stalls.longest() >= timing.longest_stall() / DANGER
+            && is_dangerous(stalls.longest(), &timing)
             && let Some(every) = stalls.loses(&timing).filter(|every| *every < RARELY)
         {
             telemetry::stalls(

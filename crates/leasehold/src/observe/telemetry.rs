@@ -52,6 +52,7 @@ pub(crate) fn stalls(runtime: &str, timing: &Timing, every: Duration, longest: D
 pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &StoreError) {
     let lease = &claim.name;
     let fence = claim.fence.get();
+    incidents.on_store_failure(error);
     if error.retry() == Retry::Never {
         warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release, and a retry cannot succeed; the lease will expire", fence, %error);
     } else {

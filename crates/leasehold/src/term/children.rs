@@ -5,6 +5,7 @@ mod supervisor;
 use super::{
     elected::ElectedWorker,
     forest::{Forest, Kill, Role, Root, WalkBudget},
+    pacer::paced,
     panic::panic_text,
     supervised::Supervised,
 };
@@ -120,7 +121,7 @@ impl Children {
         let task = ElectedWorker::scope(self.elected_worker(), task);
         let watched = async move {
             let task = pin!(task);
-            let Err(panic) = AssertUnwindSafe(origin.poll(task)).catch_unwind().await else {
+            let Err(panic) = AssertUnwindSafe(origin.poll(paced(task))).catch_unwind().await else {
                 return;
             };
             if let Some(registry) = registry.upgrade() {

@@ -7,6 +7,7 @@ use super::{
     child_end::{ChildEnd, ParentEnd},
     elected::ElectedWorker,
     forest::Root,
+    pacer::Pacer,
     panic::{panic_message, panic_text},
     work::WorkState,
 };
@@ -30,6 +31,7 @@ type Outcome<T = ()> = Result<T, ActorProcessingErr>;
 pub(crate) struct Supervised<A> {
     actor: A,
     root: Root,
+    pacer: Pacer,
     /// The origin of the spans of its start.
     start: Origin,
     /// The origin of its later spans.
@@ -47,6 +49,7 @@ impl<A> Supervised<A> {
         Self {
             actor,
             root,
+            pacer: Pacer::default(),
             start: origin.or_here(),
             origin: origin.clone(),
             elected_worker,
@@ -76,7 +79,7 @@ impl<A> Supervised<A> {
 
     fn watch_links<F: Future>(&self, mut hook: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |context| {
-            let polled = hook.as_mut().poll(context);
+            let polled = self.pacer.poll(|| hook.as_mut().poll(context));
             self.root.on_polled();
             polled
         })

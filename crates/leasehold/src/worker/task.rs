@@ -3,7 +3,7 @@
 use super::{BeforeWork, BoxError, SpawnedWorker, WorkerFactory, factory::start};
 use crate::{
     support::reply::Callback,
-    term::{ElectedWorker, Term},
+    term::{ElectedWorker, Term, paced},
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::{pin::Pin, sync::Arc};
@@ -84,7 +84,7 @@ impl Actor for TaskWorker {
             // This task has just woken the renewer, and tokio schedules a woken task on the same thread. Without
             // this yield, work that blocks immediately would block its own renewal, even if other threads are idle.
             tokio::task::yield_now().await;
-            term.work.liveness.watch(term.work.children.origin().poll(work)).await?;
+            term.work.liveness.watch(term.work.children.origin().poll(paced(work))).await?;
         }
         me.stop(None);
         Ok(())

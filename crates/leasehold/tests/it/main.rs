@@ -4,6 +4,8 @@
 mod actors;
 #[cfg(feature = "etcd")]
 mod etcd;
+#[cfg(feature = "redis")]
+mod busy;
 mod fenced_resource;
 mod measured;
 mod on_signal;

@@ -120,3 +120,20 @@ async fn a_new_code_is_news_and_a_count_quotes_the_latest_failure() {
     let [count] = &lines.with("repeated: failed")[..] else { panic!("{:#?}", lines.with("")) };
     assert!(count.contains("lease=g/shard/1") && count.contains("db2.internal answered 503"), "{count}");
 }
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn an_outage_is_not_logged_as_a_crash() {
+    for fault in [DOWN, Fault::Hang] {
+        for seconds in [12, 60] {
+            let fleet = Fleet::of(3, 9).await;
+            let (lines, _captured) = Lines::capture();
+            fleet.replicas.values().for_each(|replica| replica.faults.everything(&fault));
+            sleep(seconds * SECOND).await;
+            fleet.replicas.values().for_each(|replica| replica.faults.heal());
+            fleet.until_led().await;
+            assert_eq!(lines.with("has crashed"), [""; 0], "{fault:?} for {seconds} s");
+            assert!((1..=3).contains(&lines.with("while the store was failing").len()));
+        }
+    }
+}

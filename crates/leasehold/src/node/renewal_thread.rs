@@ -1,0 +1,28 @@
+//! The thread on which the nodes of a process can renew their leases.
+
+use crate::error::StartError;
+use std::{future::pending, io, sync::Arc, thread};
+use tokio::{
+    runtime::{Builder, Handle},
+    sync::{OnceCell, oneshot},
+};
+
+/// The thread never ends, because a store that was opened on it can outlive its node.
+pub(super) async fn runtime() -> Result<&'static Handle, StartError> {
+    static RUNTIME: OnceCell<Handle> = OnceCell::const_new();
+    RUNTIME.get_or_try_init(start).await.map_err(|error| StartError::Thread(Arc::new(error)))
+}
+
+async fn start() -> io::Result<Handle> {
+    let (report, started) = oneshot::channel();
+    let run = move || match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            if report.send(Ok(runtime.handle().clone())).is_ok() {
+                runtime.block_on(pending::<()>());
+            }
+        }
+        Err(error) => drop(report.send(Err(error))),
+    };
+    thread::Builder::new().name("leasehold-renew".to_owned()).spawn(run)?;
+    started.await.map_err(io::Error::other)?
+}

@@ -1,0 +1,73 @@
+//! Reads and lowers the budget that tokio gives each poll of a task. Each ready channel, socket or timer takes a unit of it.
+
+use std::task::{Context, Poll, Waker};
+use tokio::task::coop::{RestoreOnPending, has_budget_remaining, poll_proceed};
+
+/// The budget of a new poll. tokio does not promise this, so a test checks it.
+pub(super) const FULL: u32 = 128;
+
+/// Spends one unit. Dropping the result restores the budget to what it was before.
+fn take_unit() -> Option<RestoreOnPending> {
+    if has_budget_remaining()
+        && let Poll::Ready(unit) = poll_proceed(&mut Context::from_waker(Waker::noop()))
+    {
+        return Some(unit);
+    }
+    None
+}
+
+/// Spends at most `units`, and returns how many there were.
+pub(super) fn spend(units: u32) -> u32 {
+    for spent in 0..units {
+        let Some(unit) = take_unit() else { return spent };
+        unit.made_progress();
+    }
+    units
+}
+
+/// A task without a budget has [`FULL`].
+pub(super) fn remaining() -> u32 {
+    let Some(_restore) = take_unit() else { return 0 };
+    1 + spend(FULL - 1)
+}
+
+/// Runs `poll` with at most `units`. If it uses them up, the task has to yield. Otherwise it gets the withheld units back.
+pub(super) fn limit<T>(units: u32, poll: impl FnOnce() -> T) -> T {
+    let withheld = remaining().saturating_sub(units);
+    if withheld == 0 {
+        return poll();
+    }
+    let restore = take_unit();
+    spend(withheld - 1);
+    let polled = poll();
+    let left = remaining();
+    drop(restore);
+    spend(if left == 0 { FULL } else { units.saturating_sub(left) });
+    polled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::task::{coop::unconstrained, yield_now};
+
+    #[tokio::test]
+    async fn a_poll_begins_with_the_expected_budget() {
+        yield_now().await;
+        assert_eq!(spend(100 * FULL), FULL);
+    }
+
+    #[tokio::test]
+    async fn a_limit_charges_what_was_used_or_else_ends_the_poll() {
+        yield_now().await;
+        assert_eq!(limit(8, || spend(3)), 3);
+        assert_eq!(remaining(), FULL - 3);
+        assert_eq!(limit(8, || limit(20, || spend(FULL))), 8);
+        assert_eq!(remaining(), 0);
+    }
+
+    #[tokio::test]
+    async fn an_unconstrained_task_has_no_limit() {
+        assert_eq!(unconstrained(async { limit(1, || spend(1000)) }).await, 1000);
+    }
+}
