@@ -8,6 +8,7 @@ use ractor::{ActorCell, SupervisionEvent};
 pub(super) struct ChildEnd {
     child: ActorCell,
     cause: Cause,
+    had_children: bool,
     /// Whether the worker had been asked to stop before the parent heard of this.
     was_asked: bool,
 }
@@ -27,18 +28,23 @@ pub(super) enum ParentEnd {
 }
 
 impl ChildEnd {
-    pub(super) fn of(event: &SupervisionEvent, was_asked: bool) -> Option<Self> {
+    pub(super) fn of(event: &SupervisionEvent, had_children: bool, was_asked: bool) -> Option<Self> {
         let cause = match event {
             SupervisionEvent::ActorFailed(_, error) => Cause::Failed(error.to_string()),
             SupervisionEvent::ActorTerminated(_, _, None) => Cause::Unexplained,
             SupervisionEvent::ActorTerminated(_, _, Some(reason)) if is_kill(reason) => Cause::Killed,
             _ => return None,
         };
-        Some(Self { child: event.actor_cell()?.clone(), cause, was_asked })
+        Some(Self { child: event.actor_cell()?.clone(), cause, had_children, was_asked })
     }
 
     pub(super) const fn is_unexplained(&self) -> bool {
         matches!(self.cause, Cause::Unexplained)
+    }
+
+    /// Whether no failure can lie behind it.
+    pub(super) const fn is_orderly(&self) -> bool {
+        self.is_unexplained() && !self.had_children
     }
 
     /// `is_asked` says whether the worker had been asked to stop when the parent began to.
@@ -57,7 +63,7 @@ impl ChildEnd {
             Cause::Unexplained if is_unasked_worker => {
                 failure("has stopped without a reason, as it does if an actor below it fails")
             }
-            Cause::Unexplained if is_overtaken => ParentEnd::Unknown,
+            Cause::Unexplained if is_overtaken || self.had_children => ParentEnd::Unknown,
             Cause::Unexplained => ParentEnd::Finished,
         }
     }

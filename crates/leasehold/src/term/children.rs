@@ -237,7 +237,7 @@ impl Children {
         }
     }
 
-    /// The worker is asked to stop within this time.
+    /// The worker is asked to stop. `within` is the whole time of that stop, with the search for a successor.
     pub(crate) fn begin_stop(&self, within: Duration) {
         if let Some(forest) = self.forest() {
             forest.limit_stop(within);

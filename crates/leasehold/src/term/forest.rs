@@ -85,6 +85,7 @@ impl Forest {
     pub(super) fn set_stopping(self: &Arc<Self>, is_stopping: bool) {
         let mut state = lock(&self.state);
         state.is_stopping = is_stopping;
+        state.budget.set_stopping(is_stopping);
         if !is_stopping {
             state.stop = None;
         }

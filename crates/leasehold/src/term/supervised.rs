@@ -185,13 +185,19 @@ impl<A: Actor> Actor for Supervised<A> {
         if let SupervisionEvent::ActorStarted(child) = &event {
             self.root.on_child_started(child);
         }
-        let cause = ChildEnd::of(&event, self.root.is_asked_to_stop());
+        let had_children = match &event {
+            SupervisionEvent::ActorFailed(child, _) | SupervisionEvent::ActorTerminated(child, ..) => {
+                self.root.on_child_ended(child)
+            }
+            _ => false,
+        };
+        let cause = ChildEnd::of(&event, had_children, self.root.is_asked_to_stop());
         let cell = me.get_cell();
         self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await?;
         if let Some(cause) = cause {
             // An actor that drains may see further children end. The worst end counts.
             let mut known = lock(&self.cause);
-            if known.is_none() || !cause.is_unexplained() {
+            if known.as_ref().is_none_or(ChildEnd::is_orderly) || !cause.is_unexplained() {
                 *known = Some(cause);
             }
             drop(known);

@@ -423,8 +423,10 @@ impl HeldTerm {
                 self.emit(Happening::Quiescing { by: asked.by.clone(), reason: asked.reason.clone() });
             }
         }
+        let handoff = self.observers.handoff.as_ref().filter(|handoff| handoff.ending.is_none());
+        let searched = handoff.map_or(Duration::ZERO, |handoff| self.ctx.now().since(handoff.begun_at));
         let span = || Some(self.observers.handoff.as_mut()?.spans.as_mut()?.quiesce());
-        self.worker.quiesce(&self.term, within, span);
+        self.worker.quiesce(&self.term, within, searched, span);
     }
 
     fn resume(&mut self) {

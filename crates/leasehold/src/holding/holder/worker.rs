@@ -47,10 +47,17 @@ impl HeldWorker {
         matches!(self.state, State::WindingDown)
     }
 
+    /// `searched` is the time that the search for a successor has taken.
     /// `span` gives the span in which the worker handles the notice.
-    pub(super) fn quiesce(&mut self, term: &Term, within: Duration, span: impl FnOnce() -> Option<Span>) {
+    pub(super) fn quiesce(
+        &mut self,
+        term: &Term,
+        within: Duration,
+        searched: Duration,
+        span: impl FnOnce() -> Option<Span>,
+    ) {
         let now = Instant::now();
-        term.work.children.begin_stop(within.min(YEAR));
+        term.work.children.begin_stop(searched + within.min(YEAR));
         if let State::Spawned(notify) = &self.state
             && !within.is_zero()
         {

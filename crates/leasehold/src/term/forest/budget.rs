@@ -8,34 +8,53 @@ use std::{
     time::Duration,
 };
 
-/// With this, the walks take about a hundredth of a core.
+/// With this, the walks of each count take about a hundredth of a core.
 const INTERVAL_PER_ACTOR: Duration = Duration::from_micros(50);
 
 /// Counts the actors that a node walks. Clones share the count.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct WalkBudget(Arc<AtomicUsize>);
+pub(crate) struct WalkBudget(Arc<Counts>);
+
+/// Trees that stop are counted apart, so that idle ones do not delay their walks.
+#[derive(Debug, Default)]
+struct Counts {
+    running: AtomicUsize,
+    stopping: AtomicUsize,
+}
 
 /// The actors that one term adds to the count.
 #[derive(Default)]
 pub(super) struct Share {
     budget: WalkBudget,
     actors: usize,
+    is_stopping: bool,
 }
 
 impl Share {
     pub(super) const fn of(budget: WalkBudget) -> Self {
-        Self { budget, actors: 0 }
+        Self { budget, actors: 0, is_stopping: false }
+    }
+
+    fn count(&self) -> &AtomicUsize {
+        if self.is_stopping { &self.budget.0.stopping } else { &self.budget.0.running }
+    }
+
+    pub(super) fn set_stopping(&mut self, is_stopping: bool) {
+        let actors = self.actors;
+        self.set(0);
+        self.is_stopping = is_stopping;
+        self.set(actors);
     }
 
     pub(super) fn set(&mut self, actors: usize) {
-        self.budget.0.fetch_add(actors, Relaxed);
-        self.budget.0.fetch_sub(self.actors, Relaxed);
+        self.count().fetch_add(actors, Relaxed);
+        self.count().fetch_sub(self.actors, Relaxed);
         self.actors = actors;
     }
 
-    /// The shortest time between two walks of any term of the node.
+    /// The shortest time between two walks of this term.
     pub(super) fn interval(&self) -> Duration {
-        INTERVAL_PER_ACTOR * u32::try_from(self.budget.0.load(Relaxed)).unwrap_or(u32::MAX)
+        INTERVAL_PER_ACTOR * u32::try_from(self.count().load(Relaxed)).unwrap_or(u32::MAX)
     }
 }
 

@@ -16,6 +16,8 @@ pub(super) struct Descendants {
     root: ActorCell,
     /// A parent is older than its children, so it comes first.
     known: BTreeMap<ActorId, Descendant>,
+    /// The children of the root that were seen with children, until the root hears of their end.
+    supervisors: HashSet<ActorId>,
     /// Set once the root or its term has ended. From then on, the known actors have no links.
     killed: Option<Kill>,
     /// The first one that was killed while it stopped or drained.
@@ -43,8 +45,8 @@ impl Descendant {
 }
 
 impl Descendants {
-    pub(super) const fn of(root: ActorCell) -> Self {
-        Self { root, known: BTreeMap::new(), killed: None, interrupted: None }
+    pub(super) fn of(root: ActorCell) -> Self {
+        Self { root, known: BTreeMap::new(), supervisors: HashSet::new(), killed: None, interrupted: None }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -103,6 +105,9 @@ impl Descendants {
         let departed = self.known.values().filter(|descendant| self.has_departed(descendant));
         for actor in departed.map(|descendant| descendant.actor.clone()).collect::<Vec<_>>() {
             self.known.remove(&actor.get_id());
+            if actor.get_status() < ActorStatus::Stopping {
+                self.supervisors.remove(&actor.get_id());
+            }
             for below in walk(&actor) {
                 self.known.remove(&below.actor.get_id());
             }
@@ -118,6 +123,11 @@ impl Descendants {
         }
     }
 
+    /// Returns whether this child of the root was seen with children.
+    pub(super) fn forget_supervisor(&mut self, child: &ActorCell) -> bool {
+        self.supervisors.remove(&child.get_id())
+    }
+
     fn record_below(&mut self, top: &ActorCell) {
         for descendant in walk(top) {
             self.insert(descendant);
@@ -125,6 +135,10 @@ impl Descendants {
     }
 
     fn insert(&mut self, descendant: Descendant) {
+        let parent = descendant.parent.get_id();
+        if self.known.get(&parent).is_some_and(|known| known.parent == self.root) {
+            self.supervisors.insert(parent);
+        }
         match self.known.entry(descendant.actor.get_id()) {
             Entry::Occupied(known) => known.into_mut().parent = descendant.parent,
             Entry::Vacant(vacant) => vacant.insert(descendant).record_status(),

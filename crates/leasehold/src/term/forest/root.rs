@@ -98,6 +98,11 @@ impl Root {
         }
     }
 
+    /// Returns whether the child was seen with children of its own.
+    pub(crate) fn on_child_ended(&self, child: &ActorCell) -> bool {
+        self.has_tree() && lock(&self.forest.state).tree_of(self.actor()).forget_supervisor(child)
+    }
+
     pub(crate) const fn role(&self) -> Role {
         self.role
     }

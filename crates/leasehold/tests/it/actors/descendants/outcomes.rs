@@ -66,3 +66,17 @@ async fn a_release_with_an_unknown_outcome_does_not_count_as_an_expiry() {
     sleep(300 * SECOND).await;
     assert_eq!(lines.with("keep expiring"), [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tree_has_not_finished_if_a_grandchild_fails_in_its_stop() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let tree = |_| {
+        Tree::new(Plain::default(), 2)
+            .stop_with(|root| root.get_children()[0].get_children()[0].send_message(Order::Fail).unwrap())
+    };
+    let election = node.election("l").lead_tree(tree).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(election.stop(TTL).await, Stopped::Clean);
+    assert_eq!(stage.memory.inspect(&name_of("l")).await.unwrap().predecessor.work(), WorkEnd::Unknown);
+}

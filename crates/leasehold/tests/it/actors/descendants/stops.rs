@@ -111,3 +111,40 @@ async fn many_small_trees_are_walked_no_more_often_than_one_of_their_total_size(
     }
     assert!(parks[1] < 2 * parks[0], "{parks:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_tree_does_not_let_the_writer_of_another_escape() {
+    let node = Stage::new().node("a").await;
+    let idle = Plain::default();
+    let tree = idle.clone();
+    let _large = node.election("large").lead_tree(move |_| Tree::new(tree.clone(), 0)).await.unwrap();
+    let [idle_root] = idle.started().await;
+    for _ in 0..1000 {
+        ractor::call!(idle_root, Order::Spawn).unwrap();
+    }
+    let plain = Plain::default();
+    let small = elect(&node, &plain, 1).await;
+    let [root, middle] = plain.started().await;
+    root.cast(Order::SetFlush(SECOND)).unwrap();
+    sleep(3 * SECOND).await;
+    let (stopped, writer) = tokio::join!(small.stop(20 * SECOND), async {
+        sleep(5 * MS).await;
+        let writer = ractor::call!(middle, Order::Spawn).unwrap();
+        sleep(25 * MS).await;
+        drain_for(&writer, 5 * SECOND);
+        middle.stop(None);
+        writer
+    });
+    assert_eq!(stopped, Stopped::Clean);
+    assert_eq!(writer.get_status(), ractor::ActorStatus::Stopped, "I6");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_warm_up_does_not_cut_a_drain_that_fits() {
+    let scene = Scene::new(Entry::Tree, Plain::default()).await;
+    let successor = scene.stage.node("b").await.election("l").warm_up(|| sleep(8 * SECOND));
+    let _successor = successor.lead(|_| sleep(LONG)).await.unwrap();
+    sleep(2 * SECOND).await;
+    drain_for(&scene.leaf, 16 * SECOND);
+    assert_eq!(scene.node.shutdown(20 * SECOND).await, Stopped::Clean);
+}
