@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
 mod actors;
-#[cfg(feature = "etcd")]
-mod etcd;
 #[cfg(feature = "redis")]
 mod busy;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod fenced_resource;
 mod measured;
 mod on_signal;
