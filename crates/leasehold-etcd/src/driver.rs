@@ -289,6 +289,7 @@ impl EtcdDriver {
         from: i64,
         ttl: Duration,
     ) -> Result<bool, DriverError> {
+        self.leases.retire(from, ttl);
         let lease = self.leases.grant(ttl).await.map_err(read_error)?;
         let value = if key.collection.is_permanent() { "" } else { &**version };
         let mut compare =

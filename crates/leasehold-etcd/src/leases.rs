@@ -24,6 +24,8 @@ const MIN_CACHE_LIMIT: usize = 1_024;
 const SHARING_PERIOD: Duration = Duration::from_secs(10);
 /// Up to this many seconds, an etcd lease is kept after its entry for the next term, which saves two writes.
 const MAX_REUSED_TTL_SECS: i64 = 60;
+/// An etcd lease stays retired for its ttl and this time, which outlasts each answer that could cache it.
+const RETIREMENT_MARGIN: Duration = Duration::from_secs(120);
 /// How long a release waits for the revocation.
 const REVOKE_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -32,6 +34,8 @@ pub(crate) struct Leases {
     link: Arc<Link>,
     // A std mutex, because it is never held across an await.
     granted: Mutex<LeaseCache>,
+    /// The etcd leases from which a move was begun, and until when that is remembered.
+    retired: Mutex<HashMap<i64, Moment>>,
 }
 
 #[derive(Default)]
@@ -85,7 +89,7 @@ fn slot(key: &Key) -> Key {
 
 impl Leases {
     pub(crate) fn new(link: Arc<Link>) -> Self {
-        Self { link, granted: Mutex::default() }
+        Self { link, granted: Mutex::default(), retired: Mutex::default() }
     }
 
     /// Returns an etcd lease for an entry that is about to be written, and whether it is new to that entry. A new one belongs
@@ -111,12 +115,23 @@ impl Leases {
     }
 
     /// Whether no election was seen since an etcd lease was requested. Only a read or a write after its
-    /// keep-alive proves that there was none.
+    /// keep-alive proves that there was none. A [retired](Self::retire) one is never current.
     pub(crate) fn is_current(&self, grant: Grant) -> bool {
-        grant.epoch == self.link.epoch()
+        grant.epoch == self.link.epoch() && !lock(&self.retired).contains_key(&grant.id)
     }
 
-    /// The etcd lease of an entry, if it is from before an election.
+    /// Call this before an entry moves away from an etcd lease. The move may arrive at any later time, so no
+    /// renewal may rely on that lease again.
+    pub(crate) fn retire(&self, id: i64, ttl: Duration) {
+        let now = BootClock.now();
+        let mut retired = lock(&self.retired);
+        if retired.len() == retired.capacity() {
+            retired.retain(|_, until| now < *until);
+        }
+        retired.insert(id, now.after(ttl + RETIREMENT_MARGIN));
+    }
+
+    /// The etcd lease of an entry, if it is no longer [current](Self::is_current).
     pub(crate) fn outdated(&self, key: &Key) -> Option<i64> {
         let grant = lock(&self.granted).by_entry.get(key)?.grant;
         (!self.is_current(grant)).then_some(grant.id)

@@ -167,20 +167,30 @@ async fn an_election_is_noticed_although_the_keep_alive_shows_the_former_term() 
 #[tokio::test]
 async fn a_move_that_arrives_late_does_not_undo_a_later_one() {
     let server = Etcd::new().start().await.unwrap();
-    let proxy = Proxy::start(server.addr()).await.unwrap();
-    let near = open(&server.url()).await;
-    let far = open(&format!("etcd://{}", proxy.addr())).await;
-    let renewal = Swap { ttl: Some(TTL), ..Reuse::Renewal.prepare(&near).await };
-    let before = calls(&server, "LeaseGrant");
-    let mut late = Box::pin(apply(&far, renewal.clone()));
+    let mover = open(&server.url()).await;
+    overtake_a_move(&server, &open(&server.url()).await, &mover, TTL).await;
+}
+
+#[tokio::test]
+async fn no_renewal_relies_on_an_etcd_lease_that_a_late_move_will_leave() {
+    let server = Etcd::new().start().await.unwrap();
+    let store = open(&server.url()).await;
+    overtake_a_move(&server, &store, &store, REUSED).await;
+}
+
+/// The holder renews for `ttl` between the grant of a move and its transaction.
+async fn overtake_a_move(server: &EtcdServer, holder: &EtcdStore, mover: &EtcdStore, ttl: Duration) {
+    let renewal = Swap { ttl: Some(TTL), ..Reuse::Renewal.prepare(holder).await };
+    let before = calls(server, "LeaseGrant");
+    let mut late = Box::pin(apply(mover, renewal.clone()));
     // It is polled only between two looks, so it stops before it has read the answer to its grant.
     eventually("its etcd lease is requested", async || {
-        calls(&server, "LeaseGrant") > before || futures_util::FutureExt::now_or_never(&mut late).is_some()
+        calls(server, "LeaseGrant") > before || futures_util::FutureExt::now_or_never(&mut late).is_some()
     })
     .await;
-    eventually("its etcd lease exists", async || lease_ids(&server).len() == 2).await;
-    let older = lease_ids(&server);
-    apply(&near, renewal).await;
+    eventually("its etcd lease exists", async || lease_ids(server).len() == 2).await;
+    let older = lease_ids(server);
+    apply(holder, Swap { ttl: Some(ttl), ..renewal }).await;
     late.await;
     let attached = number(&server.ctl(&["get", "leasehold/lease/Renewal/time", "-w", "json"]), "lease");
     assert!(!older.contains(&format!("{attached:016x}")), "I3");
