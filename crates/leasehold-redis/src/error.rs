@@ -119,9 +119,14 @@ fn describe_error(error: &RedisError) -> String {
 
 /// Any refusal of a connection comes as the reply to `AUTH`, also that of a full server or of protected mode.
 fn is_wrong_login(error: &RedisError) -> bool {
-    error.kind() == ErrorKind::AuthenticationFailed
+    (error.kind() == ErrorKind::AuthenticationFailed || is_denied_by_cluster(error))
         && kind(error) == StoreErrorKind::Denied
         && code(error) != Some("DENIED")
+}
+
+/// The client of a Cluster reports a refused login as an error of I/O, and keeps only its text.
+fn is_denied_by_cluster(error: &RedisError) -> bool {
+    error.is_io_error() && ["WRONGPASS", "NOAUTH"].iter().any(|code| error.to_string().contains(code))
 }
 
 /// Texts or codes of servers, and what to do.
@@ -225,6 +230,7 @@ fn kind(error: &RedisError) -> StoreErrorKind {
         ErrorKind::AuthenticationFailed => StoreErrorKind::Denied,
         ErrorKind::InvalidClientConfig => config(&text),
         ErrorKind::ClusterConnectionNotFound => StoreErrorKind::Unreachable,
+        _ if is_denied_by_cluster(error) => StoreErrorKind::Denied,
         _ if is_no_redis(error) || error.is_io_error() => StoreErrorKind::Unreachable,
         _ => StoreErrorKind::Other,
     }

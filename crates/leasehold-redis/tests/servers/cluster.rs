@@ -302,3 +302,13 @@ async fn a_node_that_does_not_know_its_own_host_is_reached_by_the_one_in_the_add
         assert_eq!(store.list("").await.unwrap().len(), 1);
     }
 }
+
+#[tokio::test]
+async fn a_wrong_or_missing_password_is_a_denial() {
+    let node = leasehold_testkit::redis::Redis::new().cluster_node().start().await.unwrap();
+    node.cli(&["CONFIG", "SET", "requirepass", "canary"]);
+    for login in [":wrong@", "nobody:wrong@", ""] {
+        let error = RedisStore::open(&format!("redis+cluster://{login}{}", node.addr())).await.unwrap_err();
+        assert_eq!(*error.kind(), StoreErrorKind::Denied, "{login}: {error:?}");
+    }
+}
