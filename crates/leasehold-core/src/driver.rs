@@ -39,6 +39,7 @@ mod findings;
 mod layout;
 #[doc(hidden)]
 pub mod link;
+mod lookup;
 mod observed;
 mod pages;
 #[doc(hidden)]

@@ -57,7 +57,7 @@ impl Config {
             .endpoint
             .connect_timeout(self.limits.connect(1))
             .http2_keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(self.limits.response());
+            .keep_alive_timeout(self.limits.request());
         Ok(route)
     }
 }

@@ -163,6 +163,7 @@ impl Link {
                 let answer = unary(&connection.channel, request, token.clone());
                 or_doubt(patience.or_else(|| Some(limits.patience())), answer, || self.doubt(&connection))
                     .await
+                    .inspect(|_| self.on_answer(&connection))
             }
         };
         let answer = limits.send(request.is_repeatable(), attempt).await;
@@ -276,6 +277,21 @@ impl Link {
     /// Sends later requests to another member, unless that has happened already.
     pub(crate) fn doubt(&self, connection: &Connection) {
         self.doubted.fetch_max(connection.number + 1, Ordering::Relaxed);
+    }
+
+    /// A doubted connection that answers was only slow. It stays in use, unless another one has replaced it.
+    fn on_answer(&self, connection: &Connection) {
+        if self.is_latest(connection) {
+            return;
+        }
+        self.connection.send_if_modified(|current| {
+            let is_replaced = current.as_ref().is_some_and(|current| self.is_latest(current));
+            if !is_replaced {
+                self.doubted.store(connection.number, Ordering::Relaxed);
+                *current = Some(connection.clone());
+            }
+            !is_replaced
+        });
     }
 
     /// Whether requests still use this connection.

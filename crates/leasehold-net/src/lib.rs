@@ -2,10 +2,12 @@
 //!
 //! # Map
 //! * `tls`: the settings of a client; `verifier`: its checks of the server.
-//! * `proxy`: TCP through the proxy that the environment names (feature `http`).
+//! * `proxy`: TCP through the proxy that the environment names (feature `http`); `direct`: TCP to a name.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[cfg(feature = "http")]
+mod direct;
 #[cfg(feature = "http")]
 mod proxy;
 mod tls;

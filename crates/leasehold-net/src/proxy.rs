@@ -1,6 +1,9 @@
 //! TCP through the proxy that the environment names.
 
-use crate::TlsClient;
+use crate::{
+    TlsClient,
+    direct::{ConnectResult, Direct},
+};
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_rustls::{DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector};
@@ -32,8 +35,6 @@ use tower_service::Service;
 /// Connects to `http://` and `https://`.
 pub type Connector = HttpsConnector<Proxied>;
 
-type ConnectResult = Result<TokioIo<TcpStream>, Box<dyn Error + Send + Sync>>;
-
 /// How long a proxy is tried alone. One that cannot reach a server may take minutes to say so.
 const HEAD_START: Duration = Duration::from_millis(750);
 
@@ -49,7 +50,7 @@ pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Conn
     let http = if variable("REQUEST_METHOD").is_some() { String::new() } else { get("HTTP_PROXY") };
     #[allow(deprecated, reason = "older versions of hyper-util lack `build_lossy`, which does the same")]
     let proxies = Matcher::builder().http(http).https(get("HTTPS_PROXY")).no(get("NO_PROXY")).build();
-    let tcp = Proxied { tcp, proxies: proxies.into() };
+    let tcp = Proxied { tcp: Direct(tcp), proxies: proxies.into() };
     let tls = tls.cloned().unwrap_or_default();
     let config = tls.config()?;
     Ok(match tls.server_name {
@@ -64,14 +65,14 @@ pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Conn
 /// connection reaches may be missing from `NO_PROXY`.
 #[derive(Debug, Clone)]
 pub struct Proxied {
-    tcp: HttpConnector,
+    tcp: Direct,
     proxies: Arc<Matcher>,
 }
 
 impl Proxied {
     async fn connect(mut self, server: Uri) -> ConnectResult {
         let Some(proxy) = self.proxies.intercept(&server).filter(|_| !is_local(&server)) else {
-            return Ok(self.tcp.call(server).await?);
+            return self.tcp.call(server).await;
         };
         let name = if server.scheme_str() == Some("https") { "HTTPS_PROXY" } else { "HTTP_PROXY" };
         let host = server.host().unwrap_or_default();
@@ -93,7 +94,7 @@ impl Proxied {
     }
 }
 
-async fn tunnel(tcp: HttpConnector, proxy: Intercept, server: Uri) -> ConnectResult {
+async fn tunnel(tcp: Direct, proxy: Intercept, server: Uri) -> ConnectResult {
     if proxy.uri().scheme_str() != Some("http") {
         return Err("only http:// proxies are supported".into());
     }

@@ -52,6 +52,7 @@ pub(crate) struct Connection {
     unanswered: AtomicUsize,
     is_silent: AtomicBool,
     is_doubted: AtomicBool,
+    is_retired: AtomicBool,
     /// How many commits have stopped waiting for a synchronous standby.
     unreplicated: Arc<AtomicUsize>,
 }
@@ -76,6 +77,7 @@ impl Connection {
             unanswered: AtomicUsize::new(0),
             is_silent: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
+            is_retired: AtomicBool::new(false),
         }
     }
 
@@ -96,16 +98,25 @@ impl Connection {
     }
 
     pub(crate) fn is_usable(&self) -> bool {
-        !self.client.is_closed() && !self.is_silent() && !self.is_doubted.load(Ordering::Relaxed)
+        self.may_answer() && !self.is_silent() && !self.is_doubted.load(Ordering::Relaxed)
     }
 
-    /// Whether it was given up because the server did not answer. Its backend may be waiting for something.
+    /// Whether it has not failed, although its answers may be late.
+    pub(crate) fn may_answer(&self) -> bool {
+        !self.client.is_closed() && !self.is_retired.load(Ordering::Relaxed)
+    }
+
+    /// Whether a request has timed out since the last answer. Its backend may be waiting for something.
     pub(crate) fn is_silent(&self) -> bool {
         self.is_silent.load(Ordering::Relaxed)
     }
 
-    /// It has failed, or an answer takes too long for a lease. Later requests use another connection, and this one closes after its last
-    /// answer.
+    /// Later requests use another connection, and this one closes after its last answer.
+    pub(crate) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
+    }
+
+    /// An answer is late. The next request opens another connection, unless this one has answered by then.
     pub(crate) fn doubt(&self) {
         self.is_doubted.store(true, Ordering::Relaxed);
     }
@@ -156,9 +167,14 @@ impl Connection {
     }
 
     async fn with_timeout<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
-        let limit = self.limits.response();
+        let limit = self.limits.for_caller(self.limits.response());
         match timeout(limit, answer).await {
-            Ok(answer) => Ok(answer?),
+            Ok(answer) => {
+                let answer = answer?;
+                self.is_silent.store(false, Ordering::Relaxed);
+                self.is_doubted.store(false, Ordering::Relaxed);
+                Ok(answer)
+            }
             Err(_) => {
                 self.is_silent.store(true, Ordering::Relaxed);
                 Err(Fault::Silence(limit))

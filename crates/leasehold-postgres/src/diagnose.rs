@@ -68,7 +68,7 @@ async fn is_pooled(pool: &Pool) -> Result<bool, DriverError> {
         return Ok(false);
     }
     // A connection that no other request uses during the check.
-    let connection = pool.server.connect(None, None).await?;
+    let connection = pool.server.connect(None).await?;
     Ok(!pool.server.is_one_session(&connection).await?)
 }
 

@@ -63,8 +63,8 @@ impl Session {
 
     /// The next query opens a new connection.
     pub fn reconnect(&self) {
-        if let Some(Ok(connection)) = self.0.quick().connection(&self.0.server).peek() {
-            connection.doubt();
+        if let Some(connection) = self.0.quick().current() {
+            connection.retire();
         }
     }
 
@@ -79,7 +79,7 @@ impl Session {
         let connection = connected.map_err(|error| failure(error.with_unknown(false), None))?;
         connection.query(&query.0, values).await.map_err(|fault| {
             if fault.ends_connection() {
-                connection.doubt();
+                connection.retire();
             }
             let refusal = match &fault {
                 Fault::Postgres(error) => error.as_db_error().cloned().map(Box::new),

@@ -72,7 +72,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 }
 
 pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
-    let connection = server.connect(None, None).await?;
+    let connection = server.connect(None).await?;
     // Without a transaction, which a pooler in statement mode refuses.
     if let Ok(SchemaContent::Version(LAYOUT_VERSION)) = find(&connection, server.config.schema()).await {
         let advance =

@@ -5,15 +5,20 @@
 
 use crate::error::Fault;
 use leasehold_core::{
-    StoreErrorKind,
-    driver::{DriverError, link::first_ok},
+    AttemptId, StoreErrorKind,
+    driver::{
+        DriverError,
+        link::{first_ok, lookup},
+        unreachable,
+    },
 };
 use std::{
-    net::IpAddr,
+    io,
+    net::{IpAddr, SocketAddr},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
-use tokio::{net::lookup_host, time::timeout};
+use tokio::time::timeout;
 use tokio_postgres::{
     Client, Config, Connection, Socket,
     config::{Host, LoadBalanceHosts, TargetSessionAttrs},
@@ -40,11 +45,13 @@ pub(crate) async fn log_in(
     allows_read_only: bool,
 ) -> Result<Login, Fault> {
     let configs = match timeout(connect_timeout, configs(client)).await {
-        Ok(configs) if configs.len() > 1 => configs,
-        // Use the name unresolved: the error of the connection attempt explains best why it cannot be resolved.
-        _ => vec![client.clone()],
-    }
-    .into_iter();
+        Ok(Ok(configs)) => configs.into_iter(),
+        Ok(Err(error)) => {
+            let cause = unreachable(error.to_string());
+            return Err(DriverError::refused(StoreErrorKind::Unreachable).because(cause).into());
+        }
+        Err(_) => return Err(Fault::Silence(connect_timeout)),
+    };
     let log_in = async |config: Config| match timeout(connect_timeout, config.connect(tls.clone())).await {
         Ok(made) => made.map_err(Fault::from),
         Err(_) => Err(Fault::Silence(connect_timeout)),
@@ -84,25 +91,40 @@ pub(crate) async fn log_in(
     }
 }
 
-/// One configuration for each address of each host, in order.
-async fn configs(client: &Config) -> Vec<Config> {
-    if client.get_load_balance_hosts() == LoadBalanceHosts::Random {
-        return Vec::new();
-    }
+/// One configuration for each address of each host, in the order in which they are tried. A name that cannot
+/// be resolved is an error only if no other host is left.
+async fn configs(client: &Config) -> io::Result<Vec<Config>> {
+    let mut failure = None;
     let (hosts, addresses, ports) = (client.get_hosts(), client.get_hostaddrs(), client.get_ports());
     let mut configs = Vec::new();
     for at in 0..hosts.len().max(addresses.len()) {
         let (host, port) = (hosts.get(at), ports.get(at).or_else(|| ports.first()).copied().unwrap_or(5432));
         match (host, addresses.get(at)) {
             (host, Some(address)) => configs.push(config(client, host, Some(*address), port)),
-            (Some(Host::Tcp(name)), None) => {
-                let found = lookup_host((&**name, port)).await.into_iter().flatten();
-                configs.extend(found.map(|address| config(client, host, Some(address.ip()), port)));
-            }
+            (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
+                Ok(found) => {
+                    configs.extend(found.iter().map(|address| config(client, host, ip_of(address), port)))
+                }
+                Err(error) => failure = Some(error),
+            },
             (host, None) => configs.push(config(client, host, None, port)),
         }
     }
-    configs
+    if client.get_load_balance_hosts() == LoadBalanceHosts::Random {
+        configs.sort_by_cached_key(|_| *AttemptId::random().as_bytes());
+    }
+    match failure {
+        Some(error) if configs.is_empty() => Err(error),
+        _ => Ok(configs),
+    }
+}
+
+/// `None` for an address with a zone, which the client keeps only if it looks up the name itself.
+const fn ip_of(address: &SocketAddr) -> Option<IpAddr> {
+    match address {
+        SocketAddr::V6(address) if address.scope_id() != 0 => None,
+        _ => Some(address.ip()),
+    }
 }
 
 /// The same settings for one address of one host. The client's configuration can only be extended, so it is built

@@ -5,27 +5,25 @@
 //! to a second, and are used once there are leases to renew. One of them is left to the changes that skip locked rows.
 //! Each connection is opened when it is needed.
 
+mod slot;
+
 use crate::{
     batch::{Delete, Get, List, Notify, Part, Put},
-    connection::{Backend, Connection, Values},
+    connection::Values,
     entry::request_index,
     error::{Fault, LOCK_TIMEOUT},
     server::Server,
     statements::{Effect, Statement},
 };
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, Shared},
-};
 use leasehold_core::{
     StoreErrorKind,
-    backoff::Backoff,
     driver::{
         DriverError,
-        link::{Batch, Batcher, Caller, backoff},
+        link::{Batch, Batcher, Caller, either_ok, inherit_renewal},
     },
     sync::lock,
 };
+use slot::Slot;
 use std::{
     sync::{
         Arc, Mutex,
@@ -36,15 +34,10 @@ use std::{
 use tokio::time::sleep;
 use tokio_postgres::{Row, types::ToSql};
 
-/// The first and the longest pause between attempts to connect.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 /// A further connection is opened only when this many requests wait for one another.
 const MAX_QUEUED_REQUESTS: usize = 8;
 /// How often a request is repeated after the server rolled it back because of a conflict.
 const MAX_CONFLICT_RETRIES: u32 = 5;
-
-/// An attempt to connect, and its result. It continues even if no caller waits for it.
-type Connecting = Shared<BoxFuture<'static, Result<Arc<Connection>, DriverError>>>;
 
 /// The connections of a store.
 pub(crate) struct Pool {
@@ -59,14 +52,6 @@ pub(crate) struct Pool {
     choosing: Mutex<()>,
 }
 
-/// A slot for one connection.
-pub(crate) struct Slot {
-    // A std mutex, because it is never held across an await.
-    state: Mutex<SlotState>,
-    /// Each statement that may wait for a lock holds a clone.
-    blocking: Arc<()>,
-}
-
 /// The right to send a statement on a connection.
 struct Seat<'a> {
     slot: &'a Slot,
@@ -79,11 +64,10 @@ pub(crate) struct Reservation<'a> {
     _blocking: Arc<()>,
 }
 
-struct SlotState {
-    connecting: Option<Connecting>,
-    /// The server process of a connection that did not answer. The next connection ends it.
-    stale_backend: Option<Backend>,
-    backoff: Backoff,
+impl<'a> Reservation<'a> {
+    fn new(slot: &'a Slot) -> Self {
+        Self { slot, _blocking: slot.blocking.clone() }
+    }
 }
 
 /// What the server answered.
@@ -138,13 +122,9 @@ impl Pool {
         &self.slots[0]
     }
 
-    /// Makes later requests use new connections. Those in progress go on.
+    /// Makes later requests use new connections, unless the old ones answer first. Those in progress go on.
     pub(crate) fn doubt_all(&self) {
-        for slot in &self.slots {
-            if let Some(Ok(connection)) = lock(&slot.state).connecting.as_ref().and_then(Shared::peek) {
-                connection.doubt();
-            }
-        }
+        self.slots.iter().for_each(Slot::doubt);
     }
 
     /// Whether so many changes may use the first connection. A process that only campaigns needs no second one, because it has no
@@ -174,7 +154,7 @@ impl Pool {
     /// A connection for a change whose row may be locked, unless that could block the last free one.
     pub(crate) fn try_reserve(&self) -> Option<Reservation<'_>> {
         let _choosing = lock(&self.choosing);
-        (self.may_share(1) || !self.is_one_left()).then(|| self.blocking().reserve())
+        (self.may_share(1) || !self.is_one_left()).then(|| Reservation::new(self.blocking()))
     }
 
     /// A connection for a change whose row was just found locked. It queues behind other such changes rather than take the last
@@ -184,7 +164,7 @@ impl Pool {
         let blocked = self.slots.iter().skip(1).filter(|slot| slot.may_be_blocked());
         let shared = blocked.min_by_key(|slot| slot.pending_requests()).filter(|_| self.is_one_left());
         let slot = shared.or_else(|| self.least_busy(2)).or_else(|| self.least_busy(1));
-        slot.unwrap_or_else(|| self.quick()).reserve()
+        Reservation::new(slot.unwrap_or_else(|| self.quick()))
     }
 
     /// Runs a statement that may wait for a lock.
@@ -193,7 +173,7 @@ impl Pool {
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        self.ask_reserved(self.blocking().reserve(), statement, values).await
+        self.ask_reserved(Reservation::new(self.blocking()), statement, values).await
     }
 
     /// The same on a connection that is already chosen.
@@ -218,6 +198,9 @@ impl Pool {
 
     /// Opens this connection, or borrows that of the renewals if the login takes longer than `login_wait`.
     async fn seat<'a>(&'a self, slot: &'a Slot, login_wait: Duration) -> Result<Seat<'a>, DriverError> {
+        if slot.doubted_for_renewal().is_some() {
+            return Ok(Seat { slot, _turn: None });
+        }
         // A login to a slow server takes many round trips: longer than one such statement could delay a renewal.
         let turn = async {
             if !login_wait.is_zero() {
@@ -257,6 +240,26 @@ impl Pool {
         if patience.is_some() {
             self.renews.store(true, Ordering::Relaxed);
         }
+        let Some(doubted) = slot.doubted_for_renewal() else {
+            return self.ask_with_retries(slot, statement, values, patience).await;
+        };
+        // A slow server answers on the old connection long before a new one has logged in.
+        let on_new = async { Ok(self.ask_with_retries(slot, statement, values, patience).await?.rows) };
+        let rows = Box::pin(either_ok(on_new, doubted.query(statement, values))).await;
+        let may_write = statement.effect != Effect::None;
+        Ok(Answer {
+            rows: rows.map_err(|error: DriverError| error.with_unknown(may_write))?,
+            earlier: may_write.then(|| Fault::Silence(self.server.limits.renewal_patience()).into()),
+        })
+    }
+
+    async fn ask_with_retries(
+        &self,
+        slot: &Slot,
+        statement: &Statement,
+        values: Values<'_>,
+        patience: Option<Duration>,
+    ) -> Result<Answer, DriverError> {
         let (mut earlier, mut is_second, mut conflicts) = (None, false, 0);
         loop {
             let connection = slot.connection(&self.server).await;
@@ -277,9 +280,12 @@ impl Pool {
             // Servers close idle connections, which shows only at the next request. But after a timeout, the caller has
             // no time for a second one.
             let may_again = fault.ends_connection() && !matches!(fault, Fault::Silence(_)) && !is_second;
-            if fault.ends_connection() {
+            if matches!(fault, Fault::Silence(_)) {
+                // A firewall that has forgotten one idle connection has forgotten the others too.
+                self.doubt_all();
+            } else if fault.ends_connection() {
                 // The slot may have another one by now, which must stay.
-                connection.doubt();
+                connection.retire();
             }
             let error = blame(fault.into(), &earlier);
             if !may_again || (statement.effect == Effect::Once && error.is_unknown()) {
@@ -299,7 +305,7 @@ impl Pool {
         if !caller.has_company() {
             return None;
         }
-        let spawn = |batch| drop(self.server.runtime.spawn(self.clone().send_batch(batch)));
+        let spawn = |batch| drop(self.server.runtime.spawn(inherit_renewal(self.clone().send_batch(batch))));
         caller.join(part(), spawn).await.unwrap_or_else(|error| Some(Err(error)))
     }
 
@@ -349,63 +355,4 @@ fn outcome_of_error(error: &DriverError, statement: &Statement) -> Outcome {
     let may_have_written = error.is_unknown() && statement.effect != Effect::None;
     let is_of_the_server = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
     (may_have_written || is_of_the_server).then(|| Err(error.clone()))
-}
-
-impl Slot {
-    fn new() -> Self {
-        let backoff = backoff(PAUSES.0, PAUSES.1);
-        Self {
-            state: Mutex::new(SlotState { connecting: None, stale_backend: None, backoff }),
-            blocking: Arc::default(),
-        }
-    }
-
-    fn reserve(&self) -> Reservation<'_> {
-        Reservation { slot: self, _blocking: self.blocking.clone() }
-    }
-
-    fn may_be_blocked(&self) -> bool {
-        Arc::strong_count(&self.blocking) > 1
-    }
-
-    fn is_open(&self) -> bool {
-        matches!(lock(&self.state).connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_usable())
-    }
-
-    fn pending_requests(&self) -> usize {
-        let state = lock(&self.state);
-        let connection = state.connecting.as_ref().and_then(Shared::peek);
-        connection.map_or(0, |made| made.as_ref().map_or(0, |connection| connection.pending_requests()))
-    }
-
-    /// Returns its connection, and opens one if there is none.
-    pub(crate) fn connection(&self, server: &Arc<Server>) -> Connecting {
-        let mut state = lock(&self.state);
-        let mut pause = None;
-        if let Some(connecting) = state.connecting.clone() {
-            match connecting.peek() {
-                None => return connecting,
-                Some(Ok(connection)) if connection.is_usable() => return connecting,
-                Some(Ok(connection)) => {
-                    state.stale_backend = Some(connection.backend()).filter(|_| connection.is_silent());
-                    state.backoff.reset();
-                }
-                Some(Err(_)) => pause = Some(state.backoff.next_delay()),
-            }
-        }
-        let (server, stale_backend) = (server.clone(), state.stale_backend);
-        let runtime = server.runtime.clone();
-        let task = runtime.spawn(async move {
-            if let Some(pause) = pause {
-                sleep(pause).await;
-            }
-            server.connect(stale_backend, None).await.map_err(DriverError::from)
-        });
-        let ended = async { task.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into())) };
-        let connecting = ended.boxed().shared();
-        // A result that nobody has awaited would count as a login in progress, and its error would fail a later request.
-        runtime.spawn(connecting.clone().map(drop));
-        state.connecting = Some(connecting.clone());
-        connecting
-    }
 }

@@ -93,30 +93,26 @@ impl Server {
         })
     }
 
-    /// Connects. `stale_backend` is the server process of an earlier connection that did not answer. It is terminated, so that
-    /// waiting backends do not pile up.
+    /// Connects, on the runtime of the store.
     pub(crate) async fn connect(
         self: &Arc<Self>,
-        stale_backend: Option<Backend>,
         notifications: Option<mpsc::Sender<Notification>>,
     ) -> Result<Arc<Connection>, Fault> {
         let server = self.clone();
-        let connecting = async move {
-            let connection = server.open(notifications).await?;
-            if let Some(Backend { pid, since, server_since }) =
-                stale_backend.filter(|_| connection.is_direct())
-            {
-                let ended =
-                    connection.query(&server.statements.end_backend, &[&pid, &since, &server_since]).await;
-                // The role may lack the permission. The new connection works all the same.
-                if let Err(fault) = ended {
-                    let code = fault.code().map(SqlState::code);
-                    tracing::warn!(store = %server.config.address(), pid, code, "could not end a session that does not answer");
-                }
-            }
-            Ok(connection)
-        };
+        let connecting = async move { server.open(notifications).await };
         self.runtime.spawn(connecting).await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into()))
+    }
+
+    /// Terminates the server process of a connection that did not answer, so that such backends do not pile up.
+    pub(crate) async fn end_backend(&self, over: &Arc<Connection>, backend: Backend) {
+        let Backend { pid, since, server_since } = backend;
+        // The role may lack the permission. The new connection works all the same.
+        if over.is_direct()
+            && let Err(fault) = over.query(&self.statements.end_backend, &[&pid, &since, &server_since]).await
+        {
+            let code = fault.code().map(SqlState::code);
+            tracing::warn!(store = %self.config.address(), pid, code, "could not end a session that does not answer");
+        }
     }
 
     async fn open(
@@ -181,7 +177,7 @@ impl Server {
     /// Opens a connection for notifications.
     pub(crate) async fn listen(self: &Arc<Self>) -> Result<Listening, Fault> {
         let (tell, notifications) = mpsc::channel(BACKLOG);
-        let connection = self.connect(None, Some(tell)).await?;
+        let connection = self.connect(Some(tell)).await?;
         let is_session = connection.is_direct() || self.is_one_session(&connection).await?;
         if !is_session {
             // The warning is one of the store's findings.
@@ -195,7 +191,7 @@ impl Server {
         if self.lends_sessions.load(Ordering::Relaxed) {
             return Ok(false);
         }
-        let other = self.connect(None, None).await?;
+        let other = self.connect(None).await?;
         let within = self.limits.response().min(LONGEST_CHECK);
         let check = is_one_session(ours.client(), ours.backend().pid, other.client(), within);
         // Each wait for a session has its own limit. This one is for a server that does not answer at all.

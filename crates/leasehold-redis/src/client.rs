@@ -34,7 +34,12 @@ use futures_util::future::{FutureExt, Shared as SharedFuture, join, join_all};
 use leasehold_core::{
     AttemptId, BootClock, BoxFuture, Clock, StoreErrorKind,
     backoff::{Retry, until},
-    driver::{DriverError, ServerClock, address::Host, link::Batcher, or_doubt},
+    driver::{
+        DriverError, ServerClock,
+        address::Host,
+        link::{Batcher, either_ok, is_renewal},
+        or_doubt,
+    },
     sync::lock,
 };
 use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
@@ -73,6 +78,8 @@ struct Inner {
 /// The connection that all requests share.
 struct State {
     connection: Option<Connection>,
+    /// Whether an answer on it is late. It then serves only renewals, until it answers or is replaced.
+    is_doubted: bool,
     /// The secrets with which it was opened. The files may have changed since.
     secrets: Vec<Arc<str>>,
     /// Counts the connections, so that the failure of an old one does not close a new one.
@@ -117,6 +124,7 @@ impl State {
         let home = tasks.spawn_on(std::future::pending(), &runtime);
         Self {
             connection: None,
+            is_doubted: false,
             secrets: Vec::new(),
             number: 0,
             attempt: None,
@@ -215,16 +223,41 @@ impl Client {
     /// connection had ended, because servers close idle connections, which shows only at the next request, and once if
     /// the sentinels have replaced the server that answered.
     async fn ask_alone(&self, request: Arc<Request>) -> Result<Answer, DriverError> {
+        let Some(doubted) = self.doubted_for_renewal() else { return self.ask_over(None, &request).await };
+        // A slow server answers on the old connection long before a new one is open.
+        let answer =
+            Box::pin(either_ok(self.ask_over(None, &request), self.ask_over(Some(doubted), &request))).await;
+        answer.map(|answer| Answer { is_repeated: true, ..answer }).map_err(|error| error.with_unknown(true))
+    }
+
+    /// The shared connection and its number, if it is doubted and the caller is a renewal.
+    fn doubted_for_renewal(&self) -> Option<(Connection, u64)> {
+        if !is_renewal() {
+            return None;
+        }
+        let state = self.lock_on_live_runtime();
+        if state.is_doubted { Some((state.connection.clone()?, state.number)) } else { None }
+    }
+
+    /// Begins with the connection `first`, if there is one.
+    async fn ask_over(
+        &self,
+        mut first: Option<(Connection, u64)>,
+        request: &Arc<Request>,
+    ) -> Result<Answer, DriverError> {
         // The connection of a Cluster leads to all its nodes. One silent node must not affect the leases on the others.
         let patience = request.patience.filter(|_| !self.is_to_a_cluster());
         let mut tries = Tries::default();
         loop {
-            let connected = self.connection().await;
+            let connected = match first.take() {
+                Some(connection) => Ok(connection),
+                None => self.connection().await,
+            };
             let (connection, number) = connected.map_err(|error| error.with_unknown(tries.is_repeated))?;
             let server = connection.sentinel_host().filter(|_| request.is_script());
             let answer = self.send(connection, number, request.clone());
-            let answer = or_doubt(patience, answer, || self.abandon_connection(number, true)).await;
-            if let Some(value) = self.resolve_answer(&request, server, answer, &mut tries).await? {
+            let answer = or_doubt(patience, answer, || self.doubt_connection(number)).await;
+            if let Some(value) = self.resolve_answer(request, server, answer, &mut tries).await? {
                 return Ok(Answer { value, is_repeated: tries.is_repeated });
             }
         }
@@ -257,12 +290,19 @@ impl Client {
     fn send(&self, mut connection: Connection, number: u64, request: Arc<Request>) -> PendingRequest {
         let client = self.clone();
         connection.apply_limits(&self.config().limits);
+        // One silent shard would keep back the renewals on all others, which are answered together.
+        if !self.is_sharded() {
+            connection.apply_caller_limit(&self.config().limits);
+        }
         let answer = async move {
             let answer = connection.ask(&request).await;
-            if let Err(error) = &answer
-                && is_lost(error)
-            {
-                client.abandon_connection(number, error.is_timeout() || error.kind() == ErrorKind::Parse);
+            match &answer {
+                Ok(_) => client.on_answer(number),
+                Err(error) if error.is_timeout() => client.doubt_connection(number),
+                Err(error) if is_lost(error) => {
+                    client.abandon_connection(number, error.kind() == ErrorKind::Parse)
+                }
+                Err(_) => {}
             }
             answer
         };
@@ -274,7 +314,9 @@ impl Client {
     async fn connection(&self) -> ConnectResult {
         let attempt = {
             let mut state = self.lock_on_live_runtime();
-            if let Some(connection) = &state.connection {
+            if let Some(connection) = &state.connection
+                && !state.is_doubted
+            {
                 return Ok((connection.clone(), state.number));
             }
             let attempt = state.attempt.clone();
@@ -308,6 +350,7 @@ impl Client {
                 Ok(connection) => {
                     (state.retry, state.number) = (Retry::new(), state.number + 1);
                     (state.connection, state.secrets) = (Some(connection.clone()), secrets);
+                    state.is_doubted = false;
                     Ok((connection, state.number))
                 }
                 Err(error) => {
@@ -348,7 +391,22 @@ impl Client {
         Ok(connection)
     }
 
-    /// Later requests use another connection, because this one failed, or takes too long for a lease.
+    /// An answer is late, so the next request opens another connection.
+    fn doubt_connection(&self, number: u64) {
+        if self.is_to_a_cluster() {
+            return self.abandon_connection(number, true);
+        }
+        let mut state = self.lock();
+        state.is_doubted |= state.number == number;
+    }
+
+    /// A doubted connection that answers was only slow, and stays in use.
+    fn on_answer(&self, number: u64) {
+        let mut state = self.lock();
+        state.is_doubted &= state.number != number;
+    }
+
+    /// Later requests use another connection, because this one failed.
     fn abandon_connection(&self, number: u64, is_silent: bool) {
         let mut state = self.lock();
         if state.number != number {

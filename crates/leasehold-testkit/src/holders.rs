@@ -1,13 +1,23 @@
 //! Holders that renew in real time, as a node does, while their server is in trouble.
 
-use crate::{outages::retry, steps::request};
-use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use crate::{
+    Proxy,
+    faults::Direction,
+    outages::retry,
+    steps::{eventually, keep, request, win},
+};
+use futures_util::{
+    StreamExt,
+    future::{join_all, select_all},
+    stream::FuturesUnordered,
+};
 use leasehold_core::{
     Acquire, AcquireRequest, BootClock, Claim, Clock, LeaseStore, LostCause, Moment, Renew, Renewal, Timing,
+    driver::link::as_renewal,
     store::ShareMode,
     tenure::{Action, Answer, Event, Tenure},
 };
-use std::time::Duration;
+use std::{sync::mpsc, time::Duration};
 use tokio::time::sleep;
 
 /// The default ttl of a node.
@@ -63,7 +73,7 @@ impl Holder {
 
     async fn renew(&self, store: &impl LeaseStore, sent: Moment) -> Event {
         let renewal = [Renewal { claim: self.claim.clone(), ttl: TTL }];
-        let answer = match store.renew(&renewal).await.remove(0) {
+        let answer = match as_renewal(store.renew(&renewal)).await.remove(0) {
             Renew::Renewed { remaining } => Answer::Renewed { remaining },
             Renew::NotHolder(answer) => Answer::NotHolder(answer),
             Renew::Refused(error) | Renew::Unknown(error) => Answer::Failed(error),
@@ -116,4 +126,58 @@ async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
     while !matches!(rival.acquire(&request).await, Acquire::Granted(_)) {
         sleep(TTL / 10).await;
     }
+}
+
+/// Each answer of a server that was quick takes a quarter of the ttl, for three ttls. Then the open
+/// connections fall silent. The store must connect through the proxy, and have the default time limits.
+///
+/// # Panics
+/// If a term is lost.
+pub async fn slow_answers(proxy: &Proxy, store: &impl LeaseStore, is_shared: bool) {
+    let acquire = async |name| Holder::acquire(store, &format!("{name}-{is_shared}"), is_shared).await;
+    let holders = join_all(["slow-a", "slow-b", "slow-c"].map(acquire)).await;
+    let begun = BootClock.now();
+    let trouble = async {
+        proxy.latency(Direction::Down, TTL / 4);
+        sleep(TTL * 3).await;
+        proxy.heal();
+        sleep(TTL / 2).await;
+        proxy.forget();
+        sleep(TTL).await;
+    };
+    // Other requests share the connections, and reach their shorter limits.
+    let reads = async {
+        loop {
+            store.inspect(&holders[0].claim.name).await.ok();
+            sleep(TTL / 10).await;
+        }
+    };
+    tokio::select! {
+        () = trouble => {}
+        () = reads => {}
+        (cause, ..) = select_all(holders.iter().map(|holder| Box::pin(holder.run(store)))) => {
+            panic!("lost after {:?}: {cause:?}", BootClock.now().since(begun));
+        }
+    }
+}
+
+/// The connections are reset while the application occupies each blocking thread of the runtime. The store
+/// must connect through the proxy, by the name `localhost`.
+///
+/// # Panics
+/// If the store does not connect again.
+pub async fn full_blocking_pool(proxy: &Proxy, store: &impl LeaseStore) {
+    /// Tokio's default limit.
+    const BLOCKING_THREADS: usize = 512;
+    let claim = win(store, "full-pool").await.claim;
+    let occupy = |_| {
+        let (guard, dropped) = mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || dropped.recv());
+        guard
+    };
+    let _guards: Vec<_> = (0..BLOCKING_THREADS).map(occupy).collect();
+    let before = proxy.broken();
+    proxy.reset();
+    eventually("a connection is reset", async || proxy.broken() > before).await;
+    keep(store, &claim).await;
 }

@@ -1,7 +1,7 @@
 //! A change of an entry, as operations that ZooKeeper carries out together or not at all.
 //!
 //! Each operation names the version of its node that was read. Any write since then, including a renewal, makes all of
-//! them fail.
+//! them fail. Only the renewals of one claim do not fail each other.
 
 use crate::{entry::StoredEntry, entry::write_time, link::Link, nodes};
 use leasehold_core::driver::{Attachment, Collection, Swap, Write};
@@ -61,6 +61,11 @@ async fn commit(
     if swap.write != Write::Delete || key.collection == Collection::Gate {
         let ttl = write_time(swap.ttl);
         match stored.and_then(|stored| stored.time) {
+            // On a slow server, the attempts of a renewal overlap. Each end of a claim writes its value,
+            // which is checked above.
+            Some(_) if swap.write == Write::Extend && key.collection == Collection::Lease => {
+                writer.add_set_data(&time, ttl.as_bytes(), None)?;
+            }
             Some(stat) => writer.add_set_data(&time, ttl.as_bytes(), Some(stat.version))?,
             None if swap.ttl.is_some() => writer.add_create(&time, ttl.as_bytes(), &options)?,
             None => {}

@@ -303,7 +303,7 @@ impl Link {
         let answer = or_doubt(Some(limits.patience()), limits.timed(answer), || self.doubt(answers));
         tokio::select! {
             biased;
-            answer = timeout(limits.request(), answer) => {
+            answer = timeout(limits.for_caller(limits.request()), answer) => {
                 let Ok(answer) = answer else {
                     self.doubt(answers);
                     return Err(Error::Timeout);

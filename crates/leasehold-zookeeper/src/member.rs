@@ -6,7 +6,6 @@ use leasehold_net::TlsClient;
 use std::{io, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
     time::timeout,
 };
 
@@ -15,7 +14,7 @@ pub(crate) async fn status(member: &Host, tls: Option<&TlsClient>, limit: Durati
     let ask = async {
         match tls {
             Some(tls) => Box::pin(async { ask(tunnel::connect(member, tls).await?, limit).await }).await,
-            None => ask(TcpStream::connect((&*member.name, member.port)).await?, limit).await,
+            None => ask(tunnel::dial(member).await?, limit).await,
         }
     };
     timeout(limit, ask).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))

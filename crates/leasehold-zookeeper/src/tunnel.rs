@@ -3,7 +3,7 @@
 //! The client's own TLS brings a second provider of cryptography, with which other users of rustls in the same program panic. It
 //! takes no stream of ours either. So it connects to ports on the loopback address, from which this process forwards.
 
-use leasehold_core::driver::address::Host;
+use leasehold_core::driver::{address::Host, link::lookup};
 use leasehold_net::TlsClient;
 use std::{
     fs, io,
@@ -11,12 +11,14 @@ use std::{
     path::Path,
     process::{self, Command, Stdio},
     sync::Arc,
+    thread,
     time::Duration,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy},
     net::{TcpListener, TcpStream, tcp::ReadHalf},
-    task::{JoinSet, spawn_blocking},
+    sync::oneshot,
+    task::JoinSet,
     time::{sleep, timeout},
 };
 use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
@@ -68,8 +70,8 @@ pub(crate) async fn connect(member: &Host, tls: &TlsClient) -> io::Result<TlsStr
     connector.connect(name, dial(member).await?).await
 }
 
-async fn dial(member: &Host) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((&*member.name, member.port)).await?;
+pub(crate) async fn dial(member: &Host) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(&*lookup(&member.name, member.port).await?).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
@@ -81,7 +83,7 @@ fn has_certificate(tls: Option<&TlsClient>) -> bool {
 async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io::Result<()> {
     let ends = [client.peer_addr()?, client.local_addr()?];
     // Any process of this host can reach the port, and must not get to use our certificate.
-    if has_certificate(tls.as_ref()) && !spawn_blocking(move || is_ours(ends)).await?? {
+    if has_certificate(tls.as_ref()) && !is_ours_in_a_thread(ends).await? {
         return Ok(());
     }
     client.set_nodelay(true)?;
@@ -128,6 +130,13 @@ async fn forward_requests(
 const SOCKETS: &str = "/proc/self/net/tcp";
 /// Part of macOS, which has no `/proc`. It is not looked up in `PATH`, because its answer guards the certificate.
 const LSOF: &str = "/usr/sbin/lsof";
+
+/// Tokio's blocking pool is not used, because the application may fill it.
+async fn is_ours_in_a_thread(ends: [SocketAddr; 2]) -> io::Result<bool> {
+    let (tell, told) = oneshot::channel();
+    thread::Builder::new().spawn(move || tell.send(is_ours(ends)))?;
+    told.await.map_err(io::Error::other)?
+}
 
 /// Whether this process has the socket with these ends, its own one first.
 fn is_ours(ends: [SocketAddr; 2]) -> io::Result<bool> {

@@ -10,6 +10,7 @@ use leasehold_core::{Acquire, LeaseStore};
 use leasehold_testkit::{
     Proxy,
     conformance::lease,
+    holders::slow_answers,
     outages::{lost_answers, lost_connections, retry, standstill},
     run_cases,
     s3::S3,
@@ -50,4 +51,14 @@ pub(crate) async fn a_single_error_of_the_server_costs_nothing(server: &S3) {
         let claim = win(&store, "feed").await.claim;
         assert_eq!(store.inspect(&claim.name).await.unwrap().claim(), Some(&claim));
     }
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    let server = S3::start().await.unwrap();
+    skip_races(&server, "slow");
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let address = address("slow", proxy.addr());
+    let store = retry(async || BucketStore::open(&address).await).await;
+    slow_answers(&proxy, &store, false).await;
 }

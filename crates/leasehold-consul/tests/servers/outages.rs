@@ -9,7 +9,7 @@ use leasehold_core::{LeaseStore, Renew, Scope};
 use leasehold_testkit::{
     Proxy,
     consul::{Consul, ConsulCluster},
-    holders::frozen_leader,
+    holders::{frozen_leader, full_blocking_pool, slow_answers},
     outages::{lost_answers, lost_connections, restart, standstill},
     run_cases,
     steps::{poll, until},
@@ -75,4 +75,30 @@ async fn extended_a_frozen_leader_ends_no_trusted_term() {
         lasted.push(frozen_leader(&store, &rival, &prefix, || leader.pause(), || leader.resume()).await);
     }
     println!("terms that lasted: {lasted:?}");
+}
+
+async fn with_slow_answers(is_shared: bool) {
+    let server = Consul::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let address = format!("consul://{}", proxy.addr());
+    let store = retry(async || ConsulStore::open(&address).await).await;
+    slow_answers(&proxy, &store, is_shared).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    with_slow_answers(false).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_shared_lease_before_its_real_deadline() {
+    with_slow_answers(true).await;
+}
+
+#[tokio::test]
+async fn a_store_connects_again_although_the_blocking_pool_is_full() {
+    let server = Consul::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let address = format!("consul://localhost:{}", proxy.addr().port());
+    full_blocking_pool(&proxy, &open(&address).await).await;
 }

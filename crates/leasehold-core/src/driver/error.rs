@@ -1,5 +1,6 @@
 //! Why a driver's request failed, and what is known of its outcome.
 
+use super::lookup::slow_lookup;
 use crate::{LeaseName, StoreError, StoreErrorKind, Verb, error::chain};
 use std::{error::Error, sync::Arc};
 
@@ -69,7 +70,13 @@ impl DriverError {
 
     /// The error that the store returns to its callers.
     #[must_use]
-    pub fn into_store_error(self, verb: Verb, store: &str, lease: Option<&LeaseName>) -> StoreError {
+    pub fn into_store_error(mut self, verb: Verb, store: &str, lease: Option<&LeaseName>) -> StoreError {
+        // A driver sees only that connecting took too long, and would blame the server.
+        if matches!(self.kind, StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable)
+            && let Some(lookup) = slow_lookup(store)
+        {
+            self = self.because(lookup);
+        }
         let mut error =
             StoreError::new(self.kind, verb, store).with_unknown(self.is_unknown && verb.writes());
         if let Some(source) = self.source {

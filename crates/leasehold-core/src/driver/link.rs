@@ -1,4 +1,5 @@
-//! What the drivers of servers share: time limits, batches, hedged requests, pools of connections, and credentials.
+//! What the drivers of servers share: time limits, batches, hedged requests, pools of connections,
+//! lookups of names, and credentials.
 //!
 //! Not part of the stable API.
 
@@ -7,14 +8,17 @@ mod credentials;
 mod hedge;
 mod limits;
 mod pool;
+mod renewal;
 #[cfg(test)]
 mod tests;
 
+pub use super::lookup::{SlowLookup, lookup, slow_lookup};
 pub use batch::{Batch, Batcher, Caller};
 pub use credentials::{Credentials, LOGIN};
-pub use hedge::first_ok;
+pub use hedge::{either_ok, first_ok};
 pub use limits::Limits;
 pub use pool::{Pool, Reply, is_refusal};
+pub use renewal::{as_renewal, inherit_renewal, is_renewal};
 
 use crate::{AttemptId, backoff::Backoff};
 use std::time::Duration;

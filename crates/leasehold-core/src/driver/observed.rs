@@ -13,12 +13,15 @@ pub use subscription::ObservedSubscription;
 
 use super::{
     Attachment, Collection, Condition, Connect, Content, Document, Documents, Driver, DriverError, Entry,
-    Found, Key, Listed, Pages, Selection, Swap, Swapped, Version, Write, link::Limits,
+    Found, Key, Listed, Pages, Selection, Swap, Swapped, Version, Write,
+    link::{Limits, is_renewal},
+    renewal_patience,
 };
 use crate::{AttemptId, BootClock, Capabilities, Clock, Finding, StoreErrorKind};
 use futures_util::{StreamExt, stream};
 use observations::Observations;
 use std::{fmt, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// How many requests of one batch are in flight at once.
 const MAX_IN_FLIGHT: usize = 64;
@@ -134,10 +137,14 @@ impl<D: Documents> Shared<D> {
                 return Ok(Swapped::Conflict(None));
             }
             let kept = read.as_ref().filter(|_| entry.is_some());
+            let sent = Instant::now();
             match self.change(swap, read.as_ref(), kept, &ours, &mut tried).await {
                 Ok(true) => {
                     let version = kept.filter(|_| swap.write == Write::Extend);
                     return Ok(Swapped::Done(version.map_or(ours, |kept| kept.entry.version.clone())));
+                }
+                Ok(false) if self.is_superseded(swap, read.as_ref(), sent) => {
+                    return Err(DriverError::unknown(StoreErrorKind::TimedOut(sent.elapsed())));
                 }
                 Ok(false) => {}
                 Err(error) if error.is_unknown() && lost.is_none() => lost = Some(error),
@@ -146,6 +153,14 @@ impl<D: Documents> Shared<D> {
             was_tried = true;
         }
         Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(lost.is_some()))
+    }
+
+    /// Whether a slow renewal has lost against another write of this process, such as the holder's previous
+    /// attempt. A retry could make the holder's next attempt fail, which would have given it more trust.
+    fn is_superseded(&self, swap: &Swap, read: Option<&DocumentEntry>, sent: Instant) -> bool {
+        let is_slow = swap.ttl.is_some_and(|ttl| sent.elapsed() > renewal_patience(ttl));
+        let is_other = |own: Document| read.is_some_and(|read| read.document.revision != own.revision);
+        is_renewal() && is_slow && self.observations.cached_document(&swap.key).is_some_and(is_other)
     }
 
     /// The expected present state, which saves a read before each renewal: what this process last wrote, or a message that it has read; for

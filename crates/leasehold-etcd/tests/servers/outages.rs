@@ -10,6 +10,7 @@ use leasehold_testkit::{
     Proxy,
     etcd::{Etcd, EtcdCluster, EtcdServer},
     faults::Direction,
+    holders::{full_blocking_pool, slow_answers},
     outages::{lost_connections, restart, standstill},
     run_cases,
     server::free_port,
@@ -145,4 +146,22 @@ async fn an_encrypted_address_works_though_its_first_member_stands_still() {
     let address = server.url().replace("etcds://localhost", &members);
     let store = within(EtcdStore::open(&address)).await.unwrap();
     round(&store, "feed").await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    let server = Etcd::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    // With several members, a new connection costs a round trip.
+    let address = format!("etcd://{0},{0}", proxy.addr());
+    let store = retry(async || EtcdStore::open(&address).await).await;
+    slow_answers(&proxy, &store, false).await;
+}
+
+#[tokio::test]
+async fn a_store_connects_again_although_the_blocking_pool_is_full() {
+    let server = Etcd::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let address = format!("etcd://localhost:{}", proxy.addr().port());
+    full_blocking_pool(&proxy, &open(&address).await).await;
 }

@@ -4,7 +4,10 @@ use super::{Answer, Client};
 use crate::script::Request;
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, link::Batch},
+    driver::{
+        DriverError,
+        link::{Batch, inherit_renewal, is_renewal},
+    },
 };
 use redis::Value;
 use std::sync::Arc;
@@ -18,7 +21,7 @@ impl Client {
         let request = Arc::new(request.into());
         let caller = (request.fits_a_batch() && !self.is_sharded()).then(|| self.0.batcher.enter());
         if let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) {
-            let spawn = |batch| drop(self.spawn(self.clone().send_batch(batch)));
+            let spawn = |batch| drop(self.spawn(inherit_renewal(self.clone().send_batch(batch))));
             if let Some(answer) = caller.join(request.clone(), spawn).await? {
                 return answer;
             }
@@ -34,7 +37,8 @@ impl Client {
 
     async fn send_batch(self, mut batch: Batch<Arc<Request>, Outcome>) {
         batch.gather().await;
-        let connected = self.connection().await.map(drop);
+        // A renewal can use a doubted connection, and so does not wait for a new one.
+        let connected = if is_renewal() { Ok(()) } else { self.connection().await.map(drop) };
         let send = async |requests: Vec<Arc<Request>>| match (connected, &requests[..]) {
             (Err(error), _) => vec![Some(Err(error.with_unknown(false))); requests.len()],
             (Ok(()), [request]) => vec![Some(self.ask_alone(request.clone()).await)],

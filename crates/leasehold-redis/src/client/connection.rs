@@ -41,6 +41,13 @@ impl Connection {
         }
     }
 
+    /// Gives a renewal its longer limit.
+    pub(super) fn apply_caller_limit(&mut self, limits: &Limits) {
+        if let Self::Server(connection, _) = self {
+            connection.set_response_timeout(limits.for_caller(limits.response()));
+        }
+    }
+
     /// Sends a request. If the server does not have the script, sends it again with its text.
     pub(crate) async fn ask(&mut self, request: &Request) -> Result<Value, RedisError> {
         match self.send(&request.cmd).await {

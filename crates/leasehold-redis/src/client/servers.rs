@@ -7,17 +7,21 @@ use crate::{
 };
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, address::Host},
+    driver::{
+        DriverError,
+        address::Host,
+        link::{first_ok, lookup},
+    },
     sync::lock,
 };
 use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, FromRedisValue,
-    IntoConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates, TlsMode, Value,
+    IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisFuture, TlsCertificates, TlsMode, Value,
     aio::PubSub,
     cluster::{ClusterClient, ClusterConfig},
-    io::tcp::TcpSettings,
+    io::{AsyncDNSResolver, tcp::TcpSettings},
 };
-use std::{sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// The number of slots of a Cluster.
@@ -118,6 +122,7 @@ impl Servers {
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
         let limits = AsyncConnectionConfig::new()
+            .set_dns_resolver(Resolver)
             .set_connection_timeout(self.config.limits.connect_timeout)
             .set_response_timeout(Some(response_timeout));
         // The client's own limit does not include the TLS handshake with a server that accepts the connection, but then
@@ -130,7 +135,7 @@ impl Servers {
 
     /// A connection for messages from a server.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
-        self.with_connect_timeout(self.handshake(), || server.get_async_pubsub()).await
+        self.with_connect_timeout(self.handshake(), || open_pubsub(server)).await
     }
 
     /// The server of an address that names only one.
@@ -219,6 +224,33 @@ impl Discovery {
     }
 }
 
+/// Gives the client the drivers' own lookup.
+struct Resolver;
+
+impl AsyncDNSResolver for Resolver {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        host: &'b str,
+        port: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        Box::pin(async move { Ok(Box::new(lookup(host, port).await?.into_iter()) as _) })
+    }
+}
+
+/// The client takes no resolver for such a connection, so it gets IP addresses. With TLS, it needs the name.
+async fn open_pubsub(server: &Client) -> Result<PubSub, RedisError> {
+    let info = server.get_connection_info();
+    let ConnectionAddr::Tcp(host, port) = info.addr() else { return server.get_async_pubsub().await };
+    let mut attempts = Vec::new();
+    for address in lookup(host, *port).await? {
+        let client =
+            Client::open(info.clone().set_addr(ConnectionAddr::Tcp(address.ip().to_string(), *port)))?;
+        attempts.push(async move { client.get_async_pubsub().await });
+    }
+    let opened = first_ok(Duration::ZERO, attempts, |error| !error.is_io_error()).await;
+    opened.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into()))
+}
+
 fn address(node: &Host, config: &Config) -> ConnectionAddr {
     let (host, port) = (node.name.clone(), node.port);
     match &config.tls {
@@ -271,6 +303,7 @@ fn cluster(nodes: &[Host], config: &Config) -> Result<ClusterClient, RedisError>
     let mut builder = ClusterClient::builder(nodes)
         // See `super::cluster`.
         .retries(0)
+        .async_dns_resolver(Resolver)
         .tcp_settings(tcp());
     if let Some(certificates) = certificates(config) {
         builder = builder.tls(tls_mode(config)).certs(certificates);

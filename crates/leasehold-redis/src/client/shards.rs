@@ -14,14 +14,14 @@ use crate::{
 use futures_util::future::{FutureExt, Shared};
 use leasehold_core::{
     AttemptId, StoreErrorKind,
-    driver::{DriverError, or_doubt},
+    driver::{DriverError, link::is_renewal, or_doubt},
 };
 use redis::{Pipeline, RedisError, Value, aio::MultiplexedConnection};
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::timeout};
 
 /// How many random keys are tried. With two equal servers, all of them are on one with a probability of 2^-64.
 const PROBES: usize = 64;
@@ -61,15 +61,22 @@ impl Client {
     }
 
     /// Probes the present connection, unless that was done. After `patience`, later requests use another connection.
+    ///
+    /// A renewal does not wait for a late probe, and goes by what is known so far.
     pub(crate) async fn probe_shards(&self, patience: Option<Duration>) -> Result<(), DriverError> {
-        if self.has_slots() || self.has_sentinels() {
+        if self.has_slots() || self.has_sentinels() || self.doubted_for_renewal().is_some() {
             return Ok(());
         }
         let mut is_repeated = false;
         loop {
             let (connection, number) = self.connection().await.map_err(|error| error.with_unknown(false))?;
             let probe = self.probe_of(connection, number);
-            match or_doubt(patience, probe, || self.abandon_connection(number, true)).await {
+            let limit = patience.unwrap_or_else(|| self.config().limits.renewal_patience());
+            if is_renewal() && timeout(limit, probe.clone()).await.is_err() {
+                self.doubt_connection(number);
+                return Ok(());
+            }
+            match or_doubt(patience, probe, || self.doubt_connection(number)).await {
                 // Servers close idle connections, which shows only at the next request.
                 Ok(Err(error)) if is_dropped(&error) && !is_repeated => is_repeated = true,
                 Ok(probed) => return probed.map_err(|error| failure(&error).with_unknown(false)),
@@ -88,8 +95,14 @@ impl Client {
         connection.apply_limits(&self.config().limits);
         state.spawn(async move {
             let probed = client.run_probe(connection).await;
-            if probed.is_err() {
-                client.abandon_connection(number, true);
+            match &probed {
+                Ok(()) => {}
+                Err(error) if error.is_timeout() => {
+                    client.doubt_connection(number);
+                    // The connection may come back into use, and is then probed again.
+                    client.lock().probe.take_if(|(probed, _)| *probed == number);
+                }
+                Err(_) => client.abandon_connection(number, true),
             }
             tell.send(probed).ok();
         });

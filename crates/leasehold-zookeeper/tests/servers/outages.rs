@@ -7,7 +7,7 @@ use crate::{
 use leasehold_core::{LeaseStore, Scope};
 use leasehold_testkit::{
     Proxy,
-    holders::frozen_leader,
+    holders::{frozen_leader, full_blocking_pool, slow_answers},
     outages::{lost_answers, lost_connections, restart, standstill},
     run_cases,
     steps::{poll, until},
@@ -121,4 +121,21 @@ async fn extended_a_frozen_leader_ends_no_trusted_term() {
         lasted.push(frozen_leader(&store, &rival, &prefix, || leader.pause(), || leader.resume()).await);
     }
     println!("terms that lasted: {lasted:?}");
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    let server = ZooKeeper::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let address = format!("zookeeper://{}", proxy.addr());
+    let store = retry(async || ZooKeeperStore::open(&address).await).await;
+    slow_answers(&proxy, &store, false).await;
+}
+
+#[tokio::test]
+async fn a_store_connects_again_although_the_blocking_pool_is_full() {
+    let server = ZooKeeper::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let address = format!("zookeeper://localhost:{}", proxy.addr().port());
+    full_blocking_pool(&proxy, &open(&address).await).await;
 }

@@ -4,8 +4,10 @@
 //! the answers to earlier batches. With few callers there is no batch at all.
 //!
 //! A driver uses this for one round trip that waits for nothing at the server. Whatever else an entry needs, such as a wait for a
-//! locked row, its caller does afterwards, so it delays nobody else. Renewals are never passed through here.
+//! locked row, its caller does afterwards, so it delays nobody else. Renewals have batches of their own, because
+//! they have a longer limit.
 
+use super::renewal::is_renewal;
 use crate::{StoreErrorKind, driver::DriverError, sync::lock};
 use std::{
     sync::{
@@ -35,12 +37,18 @@ pub struct Batcher<R, A> {
     callers: AtomicUsize,
     /// Leads to the latest batch, which may be full or gone.
     open: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
+    open_renewals: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
     capacity: Option<Arc<Semaphore>>,
 }
 
 impl<R, A> Default for Batcher<R, A> {
     fn default() -> Self {
-        Self { callers: AtomicUsize::new(0), open: Mutex::default(), capacity: None }
+        Self {
+            callers: AtomicUsize::new(0),
+            open: Mutex::default(),
+            open_renewals: Mutex::default(),
+            capacity: None,
+        }
     }
 }
 
@@ -92,7 +100,7 @@ impl<R, A> Caller<'_, R, A> {
 
     /// Returns a new batch if the request is its first.
     fn add(&self, request: Request<R, A>) -> Option<mpsc::Receiver<Request<R, A>>> {
-        let mut open = lock(&self.batcher.open);
+        let mut open = lock(if is_renewal() { &self.batcher.open_renewals } else { &self.batcher.open });
         let request = match &*open {
             Some(batch) => batch.try_send(request).err()?.into_inner(),
             None => request,

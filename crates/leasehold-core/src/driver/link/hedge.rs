@@ -1,6 +1,10 @@
 //! Attempts that run beside each other: a later one never cancels an earlier one.
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt,
+    future::{Either, select},
+    stream::FuturesUnordered,
+};
 use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -35,6 +39,21 @@ pub(super) async fn run_hedged<T, E, F: Future<Output = Result<T, E>>>(
         }
     }
     failure.map(Err)
+}
+
+/// Runs two attempts at once. Returns the first success, or else the failure of `main`.
+///
+/// # Errors
+/// If both fail.
+pub async fn either_ok<T, E, Ignored>(
+    main: impl Future<Output = Result<T, E>>,
+    fallback: impl Future<Output = Result<T, Ignored>>,
+) -> Result<T, E> {
+    match select(Box::pin(main), Box::pin(fallback)).await {
+        Either::Left((Ok(answer), _)) | Either::Right((Ok(answer), _)) => Ok(answer),
+        Either::Left((Err(error), fallback)) => fallback.await.map_err(|_| error),
+        Either::Right((Err(_), main)) => main.await,
+    }
 }
 
 /// Tries servers in order: the next one starts when one has failed, or has had its head start. Returns the first success, or else

@@ -3,7 +3,7 @@
 //! A slow server and a dead connection look alike. So after a short *patience* another connection is tried, while the request
 //! goes on until its *limit*.
 
-use super::hedge::run_hedged;
+use super::{hedge::run_hedged, renewal::is_renewal};
 use crate::{
     BootClock, Clock, StoreErrorKind,
     driver::{
@@ -90,6 +90,13 @@ impl Limits {
         self.response_timeout.unwrap_or_else(|| self.round_trip() * 2)
     }
 
+    /// The limit for the caller's answer: `usual`, or about a ttl for a [renewal](super::as_renewal), unless
+    /// the address sets one.
+    #[must_use]
+    pub fn for_caller(&self, usual: Duration) -> Duration {
+        if is_renewal() && self.response_timeout.is_none() { self.operation() } else { usual }
+    }
+
     /// The limit for an operation of several requests.
     #[must_use]
     pub fn operation(&self) -> Duration {
@@ -134,14 +141,14 @@ impl Limits {
     }
 
     /// Sends a request. If it is repeatable and its answer is late, sends it again beside the first. `None` after
-    /// [`request`](Self::request).
+    /// [`request`](Self::request), or the [limit of a renewal](Self::for_caller).
     pub async fn send<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         is_repeatable: bool,
         mut attempt: impl FnMut() -> F,
     ) -> Option<Result<T, E>> {
         let patience = if is_repeatable { self.patience() } else { Duration::MAX };
-        run_hedged(patience, self.request(), || self.timed(attempt())).await
+        run_hedged(patience, self.for_caller(self.request()), || self.timed(attempt())).await
     }
 
     /// Opens a connection. An attempt that began during an outage may never end, so others start beside it. `None` after

@@ -102,3 +102,10 @@ async fn credentials_that_are_always_refused_are_loaded_less_and_less_often_and_
     }
     assert!((10..30).contains(&loads.get()), "{loads:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_renewal_awaits_its_answer_for_a_ttl() {
+    assert_eq!(send(false, &[(29, 200, None)]).await, (None, 10, 1, 1));
+    assert_eq!(as_renewal(send(false, &[(29, 200, None)])).await, (Some(200), 29, 1, 1));
+    assert_eq!(as_renewal(send(false, &[(99, 200, None)])).await, (None, 30, 1, 1));
+}

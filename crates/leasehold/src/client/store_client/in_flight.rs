@@ -236,7 +236,8 @@ impl InFlight {
                 let within = batch.iter().map(|due| due.within).max().unwrap_or_default();
                 let (sent, renewals): (Vec<_>, Vec<_>) =
                     batch.into_iter().map(|due| ((due.id, due.sent), due.renewal)).unzip();
-                let answers = sent.into_iter().zip(store.renew(&renewals, within).await);
+                let answers = leasehold_core::driver::link::as_renewal(store.renew(&renewals, within)).await;
+                let answers = sent.into_iter().zip(answers);
                 let answered = answers.map(|((id, sent), answer)| (id, sent, answer));
                 urgent.send(Urgent::Renewed(answered.collect()));
             }

@@ -1,0 +1,195 @@
+//! Looks up the names of servers.
+//!
+//! A lookup has a thread of its own, because the application may fill tokio's blocking pool. It outlives an
+//! attempt to connect, and the next attempt uses its answer. Otherwise a lookup that takes longer than the
+//! limit for connecting would prevent every connection.
+
+use crate::{BootClock, Clock, Moment, sync::lock};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddr, ToSocketAddrs},
+    sync::{Arc, Mutex},
+    thread,
+    time::Duration,
+};
+use tokio::sync::watch;
+
+/// Half of the shortest limit for connecting. A quicker answer is not kept, so a name that moves in a
+/// failover is followed at once.
+const SLOW: Duration = Duration::from_millis(500);
+/// How long a slow answer is used, unless a later one replaces it. This outlasts the pauses between attempts.
+const KEPT_FOR: Duration = Duration::from_secs(60);
+/// A lookup may wait for a lost packet, so a later attempt starts another one beside it, up to this number.
+const MAX_THREADS_PER_NAME: usize = 4;
+
+/// The names whose lookup is running, or was slow. Like the system's resolver, all stores share them.
+static NAMES: Mutex<BTreeMap<String, Name>> = Mutex::new(BTreeMap::new());
+
+type Answer = Result<Vec<SocketAddr>, Arc<io::Error>>;
+
+#[derive(Default)]
+struct Name {
+    running: Option<Running>,
+    kept: Option<SlowAnswer>,
+}
+
+struct Running {
+    since: Moment,
+    /// When its latest thread was started.
+    asked: Moment,
+    /// Each thread has a clone, and the first answer counts.
+    answer: watch::Sender<Option<Answer>>,
+}
+
+struct SlowAnswer {
+    addresses: Vec<SocketAddr>,
+    until: Moment,
+}
+
+/// A lookup for which connections are waiting.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error(
+    "the lookup of the name {host} has had no answer for {waited:.1?}; check the DNS servers of this host"
+)]
+pub struct SlowLookup {
+    host: String,
+    waited: Duration,
+}
+
+/// The addresses of a host, which may be an IP address itself.
+///
+/// # Errors
+/// That of the system's resolver, or if no thread can be started.
+pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let mut addresses = lookup_with(host, |host| Ok((host, 0).to_socket_addrs()?.collect())).await?;
+    for address in &mut addresses {
+        address.set_port(port);
+    }
+    Ok(addresses)
+}
+
+/// A slow lookup that keeps a store from connecting to one of the hosts in its address.
+#[must_use]
+pub fn slow_lookup(address: &str) -> Option<SlowLookup> {
+    lock(&NAMES).iter().find_map(|(host, name)| {
+        let waited = BootClock.now().since(name.running.as_ref()?.since);
+        let is_named = address.split(['/', ',', ':', '@']).skip(1).any(|part| part == host);
+        (is_named && waited >= SLOW && name.kept.is_none()).then(|| SlowLookup { host: host.clone(), waited })
+    })
+}
+
+async fn lookup_with(
+    host: &str,
+    resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
+) -> io::Result<Vec<SocketAddr>> {
+    let mut answer = {
+        let mut names = lock(&NAMES);
+        names.retain(|_, name| {
+            name.kept.take_if(|kept| kept.until <= BootClock.now());
+            name.running.is_some() || name.kept.is_some()
+        });
+        let name = names.entry(host.to_owned()).or_default();
+        let now = BootClock.now();
+        let answer = match &mut name.running {
+            Some(running) => {
+                if now.since(running.asked) >= SLOW
+                    && running.answer.sender_count() <= MAX_THREADS_PER_NAME
+                    && start(host.to_owned(), running.answer.clone(), resolve).is_ok()
+                {
+                    running.asked = now;
+                }
+                running.answer.subscribe()
+            }
+            None => {
+                let answer = watch::Sender::new(None);
+                start(host.to_owned(), answer.clone(), resolve)?;
+                name.running.insert(Running { since: now, asked: now, answer }).answer.subscribe()
+            }
+        };
+        if let Some(kept) = &name.kept {
+            return Ok(kept.addresses.clone());
+        }
+        answer
+    };
+    let answer = answer.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+    answer.transpose().map(Option::unwrap_or_default).map_err(|error| io::Error::new(error.kind(), error))
+}
+
+fn start(
+    host: String,
+    tell: watch::Sender<Option<Answer>>,
+    resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
+) -> io::Result<()> {
+    let since = BootClock.now();
+    thread::Builder::new().name("leasehold-dns".to_owned()).spawn(move || {
+        let answer = resolve(&host).map_err(Arc::new);
+        let now = BootClock.now();
+        let kept = match &answer {
+            Ok(addresses) if now.since(since) >= SLOW => {
+                Some(SlowAnswer { addresses: addresses.clone(), until: now.after(KEPT_FOR) })
+            }
+            _ => None,
+        };
+        let mut names = lock(&NAMES);
+        if tell.borrow().is_none() {
+            names.insert(host, Name { running: None, kept });
+            tell.send_replace(Some(answer));
+        }
+    })?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{StoreErrorKind, Verb, driver::DriverError};
+    use futures_util::FutureExt;
+    use std::sync::mpsc;
+    use tokio::time::sleep;
+
+    const HOST: &str = "slow.invalid";
+
+    async fn wait_for_the_lookup() {
+        while lock(&NAMES).get(HOST).is_some_and(|name| name.running.is_some()) {
+            sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lookup_that_hangs_does_not_keep_back_a_later_attempt() {
+        let (_answer, asked) = mpsc::channel();
+        let mut first =
+            Box::pin(lookup_with("hung.invalid", move |_| asked.recv().map_err(io::Error::other)));
+        assert!((&mut first).now_or_never().is_none());
+        sleep(SLOW).await;
+        lookup_with("hung.invalid", |_| Ok(Vec::new())).await.unwrap();
+        first.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_slow_lookup_is_named_and_serves_later_attempts_until_the_next_answer() {
+        let [old, new] = [1, 2].map(|last| vec![SocketAddr::from(([127, 0, 0, last], 0))]);
+        let (answer, asked) = mpsc::channel();
+        assert!(lookup_with(HOST, move |_| Ok(asked.recv().unwrap())).now_or_never().is_none());
+        sleep(SLOW).await;
+        let names_the_lookup = |store| {
+            let error = DriverError::refused(StoreErrorKind::TimedOut(SLOW));
+            let error = error.into_store_error(Verb::Renew, store, None);
+            crate::driver::root_cause(&error).contains("the lookup of the name slow.invalid")
+        };
+        assert!(names_the_lookup("etcd://a:2379,slow.invalid:2379"));
+        assert!(!names_the_lookup("etcd://not-slow.invalid:2379"));
+
+        answer.send(old.clone()).unwrap();
+        wait_for_the_lookup().await;
+        for expected in [&old, &new] {
+            let moved = new.clone();
+            assert_eq!(&lookup_with(HOST, |_| Ok(moved)).await.unwrap(), expected);
+            wait_for_the_lookup().await;
+        }
+    }
+}

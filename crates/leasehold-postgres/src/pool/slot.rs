@@ -1,0 +1,169 @@
+//! One connection of the pool, and its replacement.
+//!
+//! A slow server and a dead connection look alike. So a doubted connection is kept while the next one logs
+//! in, and stays in use if it answers first.
+
+use crate::{
+    connection::{Backend, Connection},
+    server::Server,
+};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared, ready},
+};
+use leasehold_core::{
+    StoreErrorKind,
+    backoff::Backoff,
+    driver::{
+        DriverError,
+        link::{backoff, is_renewal},
+    },
+    sync::lock,
+};
+use std::{
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+use tokio::time::sleep;
+
+/// The first and the longest pause between attempts to connect.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// How often a replaced connection is checked for the end of its last request.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+type ConnectResult = Result<Arc<Connection>, DriverError>;
+/// An attempt to connect, and its result. It continues even if no caller waits for it.
+type Connecting = Shared<BoxFuture<'static, ConnectResult>>;
+
+/// A slot for one connection.
+pub(crate) struct Slot {
+    // A std mutex, because it is never held across an await.
+    state: Arc<Mutex<State>>,
+    /// Each statement that may wait for a lock holds a clone.
+    pub(super) blocking: Arc<()>,
+}
+
+struct State {
+    connection: Option<Arc<Connection>>,
+    login: Option<Connecting>,
+    /// The pause before the next login, if the last one has failed.
+    pause: Option<Duration>,
+    backoff: Backoff,
+    /// The server process of a closed connection that did not answer. The next connection ends it.
+    stale_backend: Option<Backend>,
+}
+
+impl Slot {
+    pub(super) fn new() -> Self {
+        let backoff = backoff(PAUSES.0, PAUSES.1);
+        let state = State { connection: None, login: None, pause: None, backoff, stale_backend: None };
+        Self { state: Arc::new(state.into()), blocking: Arc::default() }
+    }
+
+    pub(super) fn may_be_blocked(&self) -> bool {
+        Arc::strong_count(&self.blocking) > 1
+    }
+
+    /// Its connection, whether or not that is usable.
+    pub(crate) fn current(&self) -> Option<Arc<Connection>> {
+        lock(&self.state).connection.clone()
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.current().is_some_and(|connection| connection.is_usable())
+    }
+
+    pub(super) fn pending_requests(&self) -> usize {
+        self.current().map_or(0, |connection| connection.pending_requests())
+    }
+
+    pub(super) fn doubt(&self) {
+        if let Some(connection) = self.current() {
+            connection.doubt();
+        }
+    }
+
+    /// Its connection, if that is doubted and the caller is a renewal.
+    pub(super) fn doubted_for_renewal(&self) -> Option<Arc<Connection>> {
+        if !is_renewal() {
+            return None;
+        }
+        self.current().filter(|connection| connection.may_answer() && !connection.is_usable())
+    }
+
+    /// Returns its connection, and opens one if that is not usable.
+    pub(crate) fn connection(&self, server: &Arc<Server>) -> impl Future<Output = ConnectResult> + use<> {
+        let mut state = lock(&self.state);
+        match &state.connection {
+            Some(connection) if connection.is_usable() => return ready(Ok(connection.clone())).left_future(),
+            Some(connection) if !connection.may_answer() => state.close(),
+            _ => {}
+        }
+        let pause = state.pause;
+        let login = state.login.get_or_insert_with(|| {
+            let task = server.runtime.spawn(replace(Arc::downgrade(&self.state), server.clone(), pause));
+            async { task.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into())) }.boxed().shared()
+        });
+        login.clone().right_future()
+    }
+}
+
+impl State {
+    fn close(&mut self) {
+        if let Some(connection) = self.connection.take()
+            && connection.is_silent()
+        {
+            self.stale_backend = Some(connection.backend());
+        }
+    }
+
+    /// Closes a doubted connection on which no answer is awaited.
+    fn close_if_unused(&mut self) {
+        if self.connection.as_ref().is_some_and(|old| !old.is_usable() && old.pending_requests() == 0) {
+            self.close();
+        }
+    }
+}
+
+/// Logs in, and puts the new connection into the slot.
+async fn replace(slot: Weak<Mutex<State>>, server: Arc<Server>, pause: Option<Duration>) -> ConnectResult {
+    if let Some(pause) = pause {
+        sleep(pause).await;
+    }
+    let connected = server.connect(None).await.map_err(DriverError::from);
+    let Some(slot) = slot.upgrade() else { return connected };
+    // Also after a failure, because the old connection may occupy the last session that the server allows.
+    lock(&slot).close_if_unused();
+    if let Ok(connection) = &connected {
+        let stale_backend = lock(&slot).stale_backend.take();
+        if let Some(backend) = stale_backend {
+            server.end_backend(connection, backend).await;
+        }
+    }
+    let mut state = lock(&slot);
+    state.login = None;
+    match &connected {
+        Ok(connection) => {
+            state.pause = None;
+            state.backoff.reset();
+            if let Some(old) = state.connection.replace(connection.clone()) {
+                server.runtime.spawn(drain(old, Arc::downgrade(&slot), server.clone()));
+            }
+        }
+        Err(_) => state.pause = Some(state.backoff.next_delay()),
+    }
+    connected
+}
+
+/// Waits for the requests of a replaced connection, and ends its backend if they got no answer.
+async fn drain(old: Arc<Connection>, slot: Weak<Mutex<State>>, server: Arc<Server>) {
+    while old.pending_requests() > 0 {
+        sleep(DRAIN_POLL_INTERVAL).await;
+    }
+    let current = slot.upgrade().and_then(|slot| lock(&slot).connection.clone());
+    if let Some(current) = current
+        && old.is_silent()
+    {
+        server.end_backend(&current, old.backend()).await;
+    }
+}
