@@ -27,6 +27,9 @@ use std::time::Duration;
 const SLOWEST_IN_TTL: u32 = 30;
 /// With a shorter ttl, any garbage collection, slow disk or busy host costs the lease, whatever was measured.
 const MIN_ADVISED_TTL: Duration = Duration::from_millis(500);
+/// An outage may begin just before a renewal, and work is asked to stop one grace before its trust ends.
+const OUTAGE_ADVICE: &str = "a ttl of 10s survives 5.7s without the store, or 3.7s with a grace of 2s; \
+    for a failover, use twice the sum of its duration and the grace";
 
 pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit> {
     let database = doctor.at.database.as_deref().filter(|url| !url.is_empty());
@@ -207,9 +210,10 @@ fn render_text(
         line("findings     none".to_owned());
     }
     if let Some(ttl) = ttl {
-        let is_remote = capabilities.reach == Reach::Network;
-        let failover = if is_remote { ", and longer than a failover of the store takes" } else { "" };
-        line(format!("advice       a ttl of {} or more{failover}", humantime::format_duration(ttl)));
+        line(format!("advice       a ttl of {} or more", humantime::format_duration(ttl)));
+    }
+    if capabilities.reach == Reach::Network {
+        line(format!("outages      {OUTAGE_ADVICE}"));
     }
     for (what, tool) in tools::tools(capabilities.kind) {
         line(format!("use          for {what}: {tool}"));
@@ -285,6 +289,13 @@ mod tests {
     fn the_cost_of_lag_is_estimated_only_from_stalls_that_come_near_it() {
         assert_eq!(loss_interval(&sample(1, 60)), None);
         assert!(loss_interval(&sample(1, 500)).is_some());
+    }
+
+    #[test]
+    fn the_advice_on_outages_follows_from_the_default_timing() {
+        let survived = Timing::new(Duration::from_secs(10)).unwrap().longest_stall().as_secs_f64();
+        let figures = format!("{survived:.1}s without the store, or {:.1}s", survived - 2.0);
+        assert!(OUTAGE_ADVICE.contains(&figures), "{figures}");
     }
 
     #[test]
