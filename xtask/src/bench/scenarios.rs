@@ -8,7 +8,7 @@ use anyhow::Result;
 use crate::compat::{self, Release};
 use crate::step;
 
-/// No figure depends on the speed of the code, and optimising each release takes longer than it saves.
+/// No figure depends on the speed of the code, so the build is not optimised.
 const BUILD: [&str; 3] = ["build", "-p", "leasehold-scenarios"];
 const PROGRAM: &str = "debug/leasehold-scenarios";
 

@@ -113,14 +113,14 @@ impl Record {
         let state = self.state();
         ensure!(!state.has_overlap, "I4: two workers of one lease have overlapped");
         let totals = &state.totals;
-        // In a group, a race can decide where a single shard goes.
+        // In a group, a race can decide where a single shard goes. After an outage, races place all of them.
         let tolerance = u32::from(state.leases > 1);
         Ok(vec![
             Figure::time("idle", totals.idle / state.leases),
             Figure::time("longest gap", totals.longest_gap),
             Figure::count("cold starts", totals.cold_starts, tolerance),
-            Figure::count("busiest", totals.busiest, tolerance),
-            Figure::count("busiest at end", state.busiest(), tolerance),
+            Figure::count("busiest", totals.busiest, 2 * tolerance),
+            Figure::count("busiest at end", state.busiest(), 2 * tolerance),
             Figure::count("moves", totals.moves, tolerance),
             Figure::count("warm-ups", totals.warm_ups, tolerance),
             Figure::count("lost flushes", totals.lost_flushes, tolerance),
