@@ -27,6 +27,14 @@ async fn candidate(rig: &Rig, id: &str) -> (Node, Election) {
     (node, election)
 }
 
+/// Starts the group `g` beside the pause of 30 s that a dead holder of `g/shard/1` has left.
+async fn group_with_paused_shard(node: &Node) -> leasehold::shards::Shards {
+    let mut pause = steps::candidacy("suspects~cd0aa9856147b6c5", &format!("1.bbc0c2f48cc7d0f8.1.{:032}", 0));
+    pause.priority = -30;
+    node.store().announce(&pause, 30 * SECOND).await.unwrap();
+    node.shards("g", 2).pause_after_crashes(true).lead(|_, _| pending::<()>()).await.unwrap()
+}
+
 #[tokio::test(start_paused = true)]
 async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let rig = Rig::with_page();
@@ -78,6 +86,7 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let _schedule = schedule.run(|_| async { Ok::<_, leasehold::BoxError>(()) }).await.unwrap();
     let _shards =
         node.shards("feeds", 1).weight(0).balance_by_load(true).lead(|_, _| async {}).await.unwrap();
+    let _paused = group_with_paused_shard(&node).await;
     let _sharer = tokio::spawn(node.lease("repo").shared().hold(|_| pending::<()>()));
     let service = leasehold::extension::Instruments::of(&node);
     service.call_ended(&lease, None, "ok", None, TTL);
@@ -285,11 +294,7 @@ async fn shards_are_counted_by_their_group() {
 async fn a_paused_shard_has_a_series_until_its_pause_ends() {
     let rig = Rig::with_page();
     let node = rig.node("a").await;
-    // What a dead holder of `g/shard/1` has left.
-    let mut pause = steps::candidacy("suspects~cd0aa9856147b6c5", &format!("1.bbc0c2f48cc7d0f8.1.{:032}", 0));
-    pause.priority = -30;
-    node.store().announce(&pause, 30 * SECOND).await.unwrap();
-    let _group = node.shards("g", 2).pause_after_crashes(true).lead(|_, _| pending::<()>()).await.unwrap();
+    let _group = group_with_paused_shard(&node).await;
     for (paused, led) in [(Some(1.0), 1.0), (None, 2.0)] {
         let text = rig.metrics_after(20 * SECOND).await;
         assert_eq!(value(&text, "leasehold_shards_paused", &[("lease", "g"), ("shard", "1")]), paused);
