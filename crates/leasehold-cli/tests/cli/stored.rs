@@ -1,5 +1,7 @@
 //! What the releases have stored opens whole. `tests/stored/write.sh` has made the fixtures with their programs.
 
+mod hints;
+mod pauses;
 mod postgres;
 mod redis;
 mod shards;
@@ -23,6 +25,8 @@ const WITH_CAUSES: &str = "dd4909c";
 const WITH_DRAINS: &str = "427325e";
 /// It adds shared terms, the loads of shards, and invitations.
 const WITH_SHARERS: &str = "cdfd798";
+/// It adds the records of seats, barriers, lulls, quiet traffic, and the strikes and pauses of shards.
+const WITH_BARRIERS: &str = "b141436";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -103,18 +107,16 @@ fn assert_whole(url: &str, release: &str, store: &str) {
             |at| output(&mut on(url, &["slot", "nightly", "--at", at, "--ttl=60s", "--", "echo", "ran"])).1;
         assert_eq!([slot("2020-03-01T02:00Z"), slot("2020-03-02T02:00Z")], ["", "ran\n"]);
     }
-    if [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS]
-        .contains(&release)
-    {
+    if ![LAYOUT_1, LAYOUT_2].contains(&release) {
         assert_group_and_semaphore_are_whole(url, &then);
     }
-    if [WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS].contains(&release) {
+    if ![LAYOUT_1, LAYOUT_2, WITH_GROUPS].contains(&release) {
         // The ledger is written again, and keeps what it had.
         done(url, &["slot", "failing", "--at=2020-03-02T02:00Z", "--attempts=2", "--ttl=60s", "--", "true"]);
         let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);
         assert_included(&now, &fixture(release, &format!("{store}.history.json")));
     }
-    if release == WITH_SHARERS {
+    if [WITH_SHARERS, WITH_BARRIERS].contains(&release) {
         for (name, end) in [("shared-released", "released"), ("shared-expired", "expired")] {
             let printed = next(name);
             let (token, predecessor) = printed.trim().split_once(' ').unwrap();

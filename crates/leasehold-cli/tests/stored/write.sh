@@ -11,6 +11,8 @@ has_history() { [[ $("$program" slot --help) == *--keep-stderr* ]]; }
 has_drains() { [[ $("$program" elect --help) == *--drain* ]]; }
 has_sharers() { [[ $("$program" run --help) == *--shared* ]]; }
 has_loads() { [[ $("$program" elect --help) == *--balance-by-load* ]]; }
+# Barriers, lulls and quiet traffic came with the same release as this flag.
+has_pauses() { [[ $("$program" elect --help) == *--pause-after-crashes* ]]; }
 has_console() { "$program" ui --help &>/dev/null; }
 
 # Waits until the status of a name has this text.
@@ -124,11 +126,17 @@ fi
 if has_loads; then
   export LEASEHOLD_STORE=sqlite:$dir/loads.db
   "$program" elect feeds --shards 2 --balance-by-load --replica member -- \
-    sh -c 'echo $((LEASEHOLD_SHARD * 20)).5 >"$LEASEHOLD_LOAD_OUT"; exec sleep 1000' &
+    sh -c 'echo $((LEASEHOLD_SHARD * 20)).5 >"$LEASEHOLD_LOAD_OUT"
+      until [ -e "$0" ]; do sleep 1; done; echo 0 >"$LEASEHOLD_LOAD_OUT"; exec sleep 1000' "$dir/quiet" &
   sleep 60
   await feeds '"loads":{"0":0.5,"1":20.5}'
   sqlite3 "$dir/loads.db" "SELECT collection, name, item, value FROM entry
     WHERE collection IN ('lease', 'candidate') AND until IS NOT NULL ORDER BY 1, 2, 4" >loads.txt
+  if has_pauses; then
+    touch "$dir/quiet"
+    until sqlite3 "$dir/loads.db" "SELECT collection, name, item, value FROM entry
+      WHERE name LIKE 'loads~%' AND value ->> 'replica' = 'quiet'" | grep . >quiet.txt; do sleep 1; done
+  fi
   kill $(jobs -p) && wait
 
   export LEASEHOLD_STORE=sqlite:$dir/invitation.db
@@ -144,6 +152,27 @@ if has_loads; then
   kill $leaving && wait $leaving
   sqlite3 "$dir/invitation.db" "SELECT line FROM sent WHERE line LIKE '%shards-offered%' LIMIT 1" | grep . >invitation.txt
   kill $(jobs -p) && wait
+fi
+
+# The barrier of a writer that has found only a dead seat. Then a shard that is paused, because three holders have died.
+if has_pauses; then
+  export LEASEHOLD_STORE=sqlite:$dir/barrier.db
+  "$program" run repo --shared --ttl 20s --replica dead -- sh -c 'kill -KILL $PPID' || true
+  # These visits keep the term alive until the seat is overdue.
+  for _ in {1..5}; do sleep 5 && "$program" run repo --shared --ttl 20s --replica visitor -- true; done
+  "$program" run repo --try --replica writer -- true || true
+  sqlite3 "$dir/barrier.db" "SELECT collection, name, item, value FROM entry
+    WHERE name = 'repo' AND until IS NOT NULL ORDER BY 1, 2, 4" >barrier.txt
+  grep -q ^candidate barrier.txt
+
+  export LEASEHOLD_STORE=sqlite:$dir/paused.db
+  for _ in 1 2 3; do
+    "$program" elect fatal --shards 1 --pause-after-crashes --crash-witness --ttl 5m --replica victim -- sh -c 'kill -KILL $PPID' || true
+  done
+  await fatal '"crashes":3'
+  "$program" status fatal --json >paused.status.json
+  sqlite3 "$dir/paused.db" "SELECT collection, name, item, value FROM entry
+    WHERE collection = 'lease' OR name LIKE 'suspects~%' ORDER BY 1, 2, 4" >paused.txt
 fi
 
 fill redis "$redis"
@@ -170,4 +199,20 @@ if has_console; then
   await polled '"replica":"waiter"'
   psql "$postgres" --no-align --tuples-only --command="SELECT item FROM leasehold.entry WHERE value LIKE '%\"waiter\"%'" >long-turn.txt
   kill $(jobs -p) && wait
+fi
+
+# The lull of a sharer that keeps losing its swaps. A trigger makes each write slow, and copies it, because a lull is soon withdrawn.
+if has_pauses; then
+  psql "$postgres" --quiet --command="CREATE TABLE public.written (line text);
+    CREATE FUNCTION public.copy_slowly() RETURNS trigger LANGUAGE plpgsql AS \$\$ BEGIN
+      INSERT INTO public.written VALUES (concat_ws('|', new.collection, new.name, new.item, new.value));
+      PERFORM pg_sleep(0.2);
+      RETURN NULL;
+    END \$\$;
+    CREATE TRIGGER copy AFTER INSERT OR UPDATE ON leasehold.entry FOR EACH ROW EXECUTE FUNCTION public.copy_slowly()"
+  lull="SELECT line FROM public.written WHERE line LIKE 'candidate|repo|' || encode('lull', 'hex') || '%' LIMIT 1"
+  until psql "$postgres" --no-align --tuples-only --command="$lull" | grep . >lull.txt; do
+    for _ in {1..10}; do "$program" run repo --shared --ttl 1m -- true & done
+    wait
+  done
 fi

@@ -23,6 +23,7 @@ fn the_schemas_of_all_releases_open_whole() {
         opens(WITH_CAUSES),
         opens(WITH_DRAINS),
         opens(WITH_SHARERS),
+        opens(WITH_BARRIERS),
         a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(&server),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),
         the_functions_of_fences_are_replaced_and_keep_their_marks(&server),

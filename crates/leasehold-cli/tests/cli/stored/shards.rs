@@ -1,13 +1,14 @@
 //! The loads and the invitations of a release.
 
 use super::{
-    LAYOUT_2, WITH_GROUPS, WITH_SHARERS, fixture, includes,
+    LAYOUT_2, WITH_BARRIERS, WITH_GROUPS, WITH_SHARERS, fixture, includes,
     sqlite::{insert_live, live_entries, stored},
 };
 use crate::launch::{Running, on, status};
-use leasehold_testkit::steps::blocking_eventually;
+use leasehold_testkit::steps::{PATIENCE, blocking_eventually, blocking_poll_within};
 use rusqlite::Connection;
 use serde_json::json;
+use std::time::Duration;
 
 /// Each of its workers prints `runs`.
 fn member(url: &str, options: &str) -> Running {
@@ -35,6 +36,7 @@ fn campaigns_for_both(db: &Connection, replica: &str) -> bool {
 fn the_loads_of_a_release_are_shown() {
     let (_dir, db, url) = stored(WITH_GROUPS);
     insert_live(&db, &fixture(WITH_SHARERS, "loads.txt"));
+    insert_live(&db, &fixture(WITH_BARRIERS, "quiet.txt"));
     let feeds = status(&url, "feeds");
     let shown = json!({
         "loads": {"0": 0.5, "1": 20.5},
@@ -63,6 +65,25 @@ fn the_loads_of_a_release_are_inherited_and_published_in_the_same_way() {
     let id = column(live_entries(&db, "feeds/members").last().unwrap(), 2);
     let flag = flag.replace(&column(flag, 2), &id);
     assert!(published().contains(&flag), "{flag} is not in {:?}", published());
+}
+
+#[test]
+#[ignore = "takes long"]
+fn extended_quiet_traffic_is_announced_as_a_release_did() {
+    let (_dir, db, url) = stored(LAYOUT_2);
+    let loads = fixture(WITH_BARRIERS, "loads.txt");
+    insert_live(&db, loads.lines().find(|line| line.contains("|loads~")).unwrap());
+    let script = r#"echo 0 >"$LEASEHOLD_LOAD_OUT"; exec sleep 1000"#;
+    let words = ["elect", "feeds", "--shards=2", "--ttl=60s", "--balance-by-load", "--", "sh", "-c", script];
+    let _member = Running::start(on(&url, &words));
+    let recorded = fixture(WITH_BARRIERS, "quiet.txt");
+    let [_, roster, _, value] = recorded.trim().split('|').collect::<Vec<_>>()[..] else {
+        panic!("{recorded}")
+    };
+    let find = || live_entries(&db, roster).into_iter().find(|line| line.ends_with(value));
+    // The first reports of a worker do not count.
+    let found = blocking_poll_within(Duration::from_mins(1) + PATIENCE, find);
+    assert!(found.is_some(), "{value} is not in {:?}", live_entries(&db, roster));
 }
 
 /// The members are those by which `write.sh` has made `invitation.txt`.

@@ -1,7 +1,7 @@
 //! The live shared terms of a release, and their waiters.
 
 use super::{
-    WITH_SHARERS, done, fixture, includes,
+    WITH_BARRIERS, WITH_SHARERS, done, fixture, includes,
     sqlite::{insert_live, live_entries, stored},
 };
 use crate::launch::{Running, exits, on, status};
@@ -9,7 +9,7 @@ use leasehold_testkit::steps::blocking_eventually;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-/// The value of an entry, without the fields that the release only carries along.
+/// The value of an entry, without the fields that release 0.1.8 only carries along.
 fn value_of(line: &str) -> Value {
     let mut value: Value = serde_json::from_str(line.rsplit('|').next().unwrap()).unwrap();
     if let Some(Value::Object(term)) = value.pointer_mut("/owner/holder/shared") {
@@ -34,26 +34,30 @@ fn join_and_leave(db: &Connection, url: &str, name: &str) {
 
 #[test]
 fn a_term_of_a_release_is_joined_unless_its_writer_waits() {
-    let (_dir, db, url) = stored(WITH_SHARERS);
-    insert_live(&db, &fixture(WITH_SHARERS, "sharers.txt"));
-    let repo = status(&url, "repo");
-    let shown = json!({
-        "state": "held",
-        "shared": {"seats": ["first", "second"], "more": false},
-        "candidates": [{"replica": "late", "shared": true}, {"replica": "writer", "shared": null}],
-    });
-    assert!(includes(&repo, &shown), "{repo}");
-    exits(&mut on(&url, &["run", "repo", "--shared", "--try", "--", "true"]), 75, "");
-    db.execute("DELETE FROM entry WHERE name = 'repo' AND value ->> 'replica' = 'writer'", ()).unwrap();
-    join_and_leave(&db, &url, "repo");
+    for release in [WITH_SHARERS, WITH_BARRIERS] {
+        let (_dir, db, url) = stored(release);
+        insert_live(&db, &fixture(release, "sharers.txt"));
+        let repo = status(&url, "repo");
+        let shown = json!({
+            "state": "held",
+            "shared": {"seats": ["first", "second"], "more": false},
+            "candidates": [{"replica": "late", "shared": true}, {"replica": "writer", "shared": null}],
+        });
+        assert!(includes(&repo, &shown), "{repo}");
+        exits(&mut on(&url, &["run", "repo", "--shared", "--try", "--", "true"]), 75, "");
+        db.execute("DELETE FROM entry WHERE name = 'repo' AND value ->> 'replica' = 'writer'", ()).unwrap();
+        join_and_leave(&db, &url, "repo");
+    }
 }
 
 #[test]
 fn a_term_of_a_release_keeps_its_sharers_without_a_seat() {
-    let (_dir, db, url) = stored(WITH_SHARERS);
-    insert_live(&db, &fixture(WITH_SHARERS, "crowded.txt"));
-    assert_eq!(status(&url, "crowded")["shared"]["more"], true);
-    join_and_leave(&db, &url, "crowded");
+    for release in [WITH_SHARERS, WITH_BARRIERS] {
+        let (_dir, db, url) = stored(release);
+        insert_live(&db, &fixture(release, "crowded.txt"));
+        assert_eq!(status(&url, "crowded")["shared"]["more"], true);
+        join_and_leave(&db, &url, "crowded");
+    }
 }
 
 /// An entry without what differs from run to run. Of a sharer's id, only the end is not random.
@@ -72,6 +76,15 @@ fn shape(line: &str) -> String {
     seats.sort();
     holder["shared"]["seats"] = seats.into();
     value.to_string()
+}
+
+/// The fields that [`value_of`] leaves out, without ids and times.
+fn seat_records(line: &str) -> Value {
+    let lease: Value = serde_json::from_str(line.rsplit('|').next().unwrap()).unwrap();
+    let term = &lease["owner"]["holder"]["shared"];
+    let record = |seat: &String| json!([term["own"][seat]["ttl"], term["own"][seat]["at"].is_u64()]);
+    let records: Vec<_> = term["seats"].as_object().unwrap().keys().map(record).collect();
+    json!([records, term["visits"], term["crowded"]])
 }
 
 /// The commands are those by which `write.sh` has made `sharers.txt`.
@@ -96,4 +109,8 @@ fn sharers_and_their_waiters_are_written_as_a_release_wrote_them() {
     waits("late");
     let written: Vec<_> = live_entries(&db, "repo").iter().map(|line| shape(line)).collect();
     assert_eq!(written, fixture(WITH_SHARERS, "sharers.txt").lines().map(shape).collect::<Vec<_>>());
+    assert_eq!(
+        seat_records(live_entries(&db, "repo").last().unwrap()),
+        seat_records(fixture(WITH_BARRIERS, "sharers.txt").lines().last().unwrap())
+    );
 }

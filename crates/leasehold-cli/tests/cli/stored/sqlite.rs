@@ -27,9 +27,16 @@ fn an_hour_from_now() -> (String, i64) {
 
 #[test]
 fn layout_2_opens_whole() {
-    for release in
-        [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS]
-    {
+    for release in [
+        LAYOUT_2,
+        WITH_GROUPS,
+        WITH_HISTORY,
+        WITH_JOB_VERSIONS,
+        WITH_CAUSES,
+        WITH_DRAINS,
+        WITH_SHARERS,
+        WITH_BARRIERS,
+    ] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
     }
