@@ -11,9 +11,12 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 pub(crate) use release::{LAST, Release};
-use release::{OLDEST_IN_A_FLEET, WITH_PACKS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS};
+use release::{
+    OLDEST_IN_A_FLEET, WITH_PACKS, WITHOUT_BARRIERS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS,
+};
 
 const LAST_VARIABLE: &str = "LEASEHOLD_RELEASED";
+const WITHOUT_BARRIERS_VARIABLE: &str = "LEASEHOLD_RELEASED_CDFD798";
 const WITHOUT_SHARERS_VARIABLE: &str = "LEASEHOLD_RELEASED_427325E";
 
 /// The step `api` of `check`, once the documentation is built.
@@ -35,6 +38,7 @@ pub(crate) fn semver() -> Result<&'static str> {
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     for (variable, release) in [
         (LAST_VARIABLE, LAST),
+        (WITHOUT_BARRIERS_VARIABLE, WITHOUT_BARRIERS),
         (WITHOUT_SHARERS_VARIABLE, WITHOUT_SHARERS),
         ("LEASEHOLD_RELEASED_DD4909C", WITH_PACKS),
         ("LEASEHOLD_RELEASED_7C64444", WITHOUT_HISTORIES),
@@ -60,9 +64,10 @@ pub(crate) fn released_benchmarks(release: &Release, build: &[&str]) -> Result<P
     Ok(products)
 }
 
-/// Like [`provide_releases`], but only `leasehold` of the last release, and of the last that knows no sharers.
+/// Like [`provide_releases`], but only `leasehold` of the last release, and of the last ones without barriers and sharers.
 pub(crate) fn provide_programs_for_chaos(tests: &mut Command) -> Result<()> {
     provide(tests, LAST_VARIABLE, &LAST.only_leasehold())?;
+    provide(tests, WITHOUT_BARRIERS_VARIABLE, &WITHOUT_BARRIERS)?;
     provide(tests, WITHOUT_SHARERS_VARIABLE, &WITHOUT_SHARERS.only_leasehold())
 }
 

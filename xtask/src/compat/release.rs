@@ -35,9 +35,15 @@ const CHANGES: (&str, &str) = (
 );
 
 pub(crate) const LAST: Release = Release {
-    commit: "cdfd79851e7488d351532fbaa75e90548fbbe763",
+    commit: "b1414364ad2c6c2a0a1dd6df295426dc4752b3c6",
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
+};
+/// Only its sharers keep no records of their seats, and heed neither barriers nor lulls.
+pub(super) const WITHOUT_BARRIERS: Release = Release {
+    commit: "cdfd79851e7488d351532fbaa75e90548fbbe763",
+    targets: "--bin=leasehold --example=lease",
+    added: &[],
 };
 /// The last release that knows no shared terms, loads or invitations, and whose groups do not try to reach one that replaces them.
 pub(super) const WITHOUT_SHARERS: Release = Release {

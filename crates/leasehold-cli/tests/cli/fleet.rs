@@ -369,6 +369,7 @@ macro_rules! on_each_store {
 
 mod extended {
     on_each_store!(with_the_last_release, "LEASEHOLD_RELEASED", SharedTerms);
+    on_each_store!(with_cdfd798, "LEASEHOLD_RELEASED_CDFD798", SharedTerms);
     on_each_store!(with_427325e, "LEASEHOLD_RELEASED_427325E", GroupsAndSemaphores);
     on_each_store!(with_393a635, "LEASEHOLD_RELEASED_393A635", Schedules);
 }

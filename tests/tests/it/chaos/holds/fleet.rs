@@ -21,11 +21,12 @@ use std::{
 };
 
 const HOLDERS: usize = 4;
-const PROGRAMS: [Program; 4] = [
+const PROGRAMS: [Program; 5] = [
     Program { release: Release::WithoutSharers, is_shared: false, name: 0 },
     Program { release: Release::Last, is_shared: true, name: 0 },
     Program { release: Release::Last, is_shared: false, name: 0 },
     Program { release: Release::Last, is_shared: true, name: 1 },
+    Program { release: Release::WithoutBarriers, is_shared: true, name: 0 },
 ];
 const PROCESSES: usize = PROGRAMS.len() + HOLDERS;
 /// It is raised to the store's minimum. Some holders ask for more.
@@ -182,8 +183,12 @@ impl<'a> Fleet<'a> {
 
 /// A shell that calls the program again and again.
 fn repeat(program: &Program, settings: &Settings) -> Command {
-    let variable =
-        if program.release == Release::Last { "LEASEHOLD_RELEASED" } else { "LEASEHOLD_RELEASED_427325E" };
+    let variable = match program.release {
+        Release::This => unreachable!("this release runs as a library"),
+        Release::Last => "LEASEHOLD_RELEASED",
+        Release::WithoutBarriers => "LEASEHOLD_RELEASED_CDFD798",
+        Release::WithoutSharers => "LEASEHOLD_RELEASED_427325E",
+    };
     let Some(path) = std::env::var_os(variable) else {
         eprintln!("\nunmet need: the program of a release; run `cargo xtask chaos` in a full git clone");
         panic!("{variable} is not set");

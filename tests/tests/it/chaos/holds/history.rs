@@ -13,6 +13,8 @@ pub(super) enum Release {
     #[default]
     This,
     Last,
+    /// Release 0.1.8.
+    WithoutBarriers,
     /// Release 0.1.7.
     WithoutSharers,
 }
