@@ -11,10 +11,12 @@
 //! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
 //! | `semaphore` | the same hold, with a choice of leases |
 //! | `several` | one work under several holds |
+//! | `deadline` | when a call gives up |
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
 
 mod admission;
+mod deadline;
 mod erased;
 mod handle;
 mod holding;
@@ -205,10 +207,11 @@ impl Lease {
 
     /// Waits at most this long for the lease. Default: no limit. Zero is [`try_once`](Self::try_once).
     ///
-    /// However short the wait is, it gets a lease that `try_once` would get: the store has 2 s for its first answer, and a server
-    /// up to half the ttl. A lease that is overdue at the end is watched for at most its ttl.
+    /// The store has 2 s for an answer, and a server up to half the ttl. If it is silent, the call ends after that
+    /// time or after the wait, whichever is longer. A shorter wait still gets a free lease from a store that answers
+    /// each request in that time. So does a [sharer](Self::shared) whose wait ends beside a term that it may join.
     ///
-    /// A [sharer](Self::shared) first awaits the joins that its node has under way, unless the store is silent for twice that time.
+    /// A lease that is overdue at the end is watched for at most its ttl.
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Wait::For(at_most);
         self
@@ -216,7 +219,7 @@ impl Lease {
 
     /// Asks for the lease once. If another replica holds it, [`hold`](Self::hold) returns [`HoldError::NotAcquired`]
     /// at once. It does not queue, so it can take a lease that was just released before those who wait. A [sharer](Self::shared)
-    /// first leaves a free lease to a waiting exclusive caller: usually for 100 ms, and at most for the time of a [first answer](Self::wait).
+    /// first leaves a free lease to a waiting exclusive caller: usually for 100 ms, and at most for the time of a [store's answer](Self::wait).
     ///
     /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) is watched for at most its ttl first. If the
     /// answer is lost, the request is repeated for at most 5 s, to learn its outcome.
@@ -392,7 +395,7 @@ impl Lease {
                 access: self.access,
                 priority: self.options.priority,
                 timing: settings.timing,
-                time_for_answer: waiting::time_for_answer(&inbox, &options),
+                time_for_answer: deadline::time_for_answer(ctx, &options),
                 wait: self.wait.limit(),
             };
             caller = Some(Caller { demand, on_news: inbox.callback(Msg::Queue) });

@@ -32,8 +32,10 @@ mod seats;
 mod ticket;
 mod window;
 
+pub(crate) use arbiter::Progress;
 pub(crate) use choice::{Access, Demand, LeaseChoice};
 pub(crate) use id::{is_attempt_of, is_exclusive_waiter, new_attempt};
-pub(crate) use runner::{Caller, Offer, QueueNews, Queues};
+pub(crate) use reads::STALE_AFTER;
+pub(crate) use runner::{Caller, Handover, Offer, QueueNews, Queues};
 pub(crate) use seats::Join;
 pub(crate) use ticket::Ticket;

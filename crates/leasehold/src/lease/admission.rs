@@ -1,9 +1,9 @@
 //! The time before a hold joins its queue, if the store is saturated.
 
 use super::{
+    deadline::time_for_answer,
     inbox::{Inbox, Msg},
     request::{Abandoned, next_unless_stopped},
-    waiting::time_for_answer,
 };
 use crate::{
     acquisition::AcquireOptions,
@@ -49,7 +49,7 @@ impl PendingAdmission {
         inbox: &mut Inbox,
         options: &AcquireOptions,
     ) -> Result<Option<Ticket>, Abandoned> {
-        let first_answer_by = options.begun.after(time_for_answer(inbox, options));
+        let first_answer_by = options.begun.after(time_for_answer(&inbox.ctx, options));
         let deadline = match options.patience {
             Patience::Forever => None,
             Patience::Try => Some(first_answer_by),

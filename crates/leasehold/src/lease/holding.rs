@@ -5,6 +5,7 @@ use super::{
     scoped::{ScopedRenewer, ScopedTerm},
 };
 use crate::{
+    context::Context,
     holding::{
         holder::{HeldTerm, HolderArgs, HolderMsg, TermNews, TermReport},
         renewer::{Order, RenewerMsg},
@@ -13,8 +14,8 @@ use crate::{
     support::alarm::Alarm,
     worker::WorkerFactory,
 };
-use leasehold_core::Moment;
-use std::{future::pending, sync::Arc, time::Duration};
+use leasehold_core::{Moment, Release, StoreError, StoreErrorKind, Verb};
+use std::{future::pending, ops::Range, sync::Arc, time::Duration};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 /// A shorter term is over before a watch of its lease could tell it anything.
@@ -51,6 +52,7 @@ pub(super) struct Holding {
     renewer: Renewer,
     holder: HeldTerm,
     watch_at: Option<Moment>,
+    is_release_answered: bool,
 }
 
 impl Holding {
@@ -59,7 +61,7 @@ impl Holding {
         let watch_at = (!args.term.is_shared()).then(|| inbox.ctx.now().after(WATCH_AFTER));
         let mut holder = HeldTerm::new(inbox.callback(Msg::ToHolder), Alarm::default(), args);
         holder.ticket = ticket;
-        Self { renewer: Renewer::None, holder, watch_at }
+        Self { renewer: Renewer::None, holder, watch_at, is_release_answered: false }
     }
 
     /// Starts the work, and returns after the release. `None` if the node has ended first.
@@ -75,13 +77,15 @@ impl Holding {
             },
         }
         loop {
-            let wake_at = earliest([self.watch_at, self.holder.alarm.at(), self.renewer.wake_at()]);
+            let check_until = self.check_time().map(|time| time.end);
+            let wake_at =
+                earliest([self.watch_at, check_until, self.holder.alarm.at(), self.renewer.wake_at()]);
             // What the renewer has reported comes before its end.
             tokio::select! {
                 biased;
                 msg = inbox.next(wake_at) => match msg? {
                     Msg::FromHolder(TermNews::Ended(report)) => return Some(report),
-                    Msg::Wake => self.on_wake(inbox.ctx.now()),
+                    Msg::Wake => self.on_wake(&inbox.ctx),
                     msg => self.on_message(msg),
                 },
                 () = self.renewer.join_actor() => {
@@ -103,6 +107,7 @@ impl Holding {
             Msg::Stop { within, by, reason } => {
                 self.holder.stop(within, by.into(), reason.into());
             }
+            Msg::ToHolder(HolderMsg::Released(answer)) => self.on_released(answer),
             Msg::ToHolder(msg) => self.holder.on(msg),
             Msg::ToRenewer(msg) => self.tell_renewer(msg),
             Msg::Order(Order::Recheck) => self.tell_renewer(RenewerMsg::Recheck),
@@ -114,7 +119,24 @@ impl Holding {
         }
     }
 
-    fn on_wake(&mut self, now: Moment) {
+    fn check_time(&self) -> Option<Range<Moment>> {
+        if self.is_release_answered { None } else { self.holder.ticket.as_ref()?.check_time.clone() }
+    }
+
+    /// The answer of a check may still come after its time.
+    fn on_released(&mut self, answer: Release) {
+        if !std::mem::replace(&mut self.is_release_answered, true) {
+            self.holder.on(HolderMsg::Released(answer));
+        }
+    }
+
+    fn on_wake(&mut self, ctx: &Context) {
+        let now = ctx.now();
+        if let Some(time) = self.check_time().filter(|time| time.end <= now) {
+            let kind = StoreErrorKind::TimedOut(time.end.since(time.start));
+            let error = StoreError::new(kind, Verb::Inspect, ctx.store.address());
+            self.on_released(Release::Unknown(error.with_unknown(true)));
+        }
         if self.watch_at.take_if(|at| *at <= now).is_some() {
             self.holder.watch();
         }

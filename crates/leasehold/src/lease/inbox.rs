@@ -2,16 +2,15 @@
 
 use super::shutdown::{Owner, ShutdownWatch};
 use crate::{
-    client::store_client::Acquired,
     context::Context,
     holding::{
         holder::{HolderMsg, TermNews},
         renewer::{Order, RenewerMsg},
     },
-    queue::QueueNews,
+    queue::{Handover, QueueNews},
     support::{
         mailbox::{Mailbox, Sender},
-        reply::{Callback, Reply},
+        reply::Callback,
     },
 };
 use leasehold_core::{Candidacy, Moment, store::Sharers};
@@ -31,14 +30,12 @@ pub(super) enum Msg {
     /// The hold has left the backlog of its node.
     Admitted,
 
-    // These four come while the hold waits.
+    // These come while the hold waits.
     Queue(QueueNews),
     /// `None` if the term is over, or could not be read.
     Sharers(Option<Box<Sharers>>),
     /// `None` if the roster could not be read.
     Roster(Option<Vec<Candidacy>>),
-    /// The store's answer. `None` says that the lease is not new.
-    Answer(Option<Box<Acquired>>),
 
     // The others come during the term.
     ToHolder(HolderMsg),
@@ -87,10 +84,13 @@ impl Inbox {
         Callback::new(move |value| sender.send(kind(value)))
     }
 
-    /// Takes the answer to an acquire request.
-    pub(super) fn reply(&self) -> Reply<Option<Acquired>> {
-        let sender = self.mailbox.sender();
-        Reply::new(move |answer: Option<Acquired>| sender.send(Msg::Answer(answer.map(Box::new))))
+    /// For a hold that was stopped: the request that it has inherited since. Other messages are dropped.
+    pub(super) fn take_handover(&mut self) -> Option<Handover> {
+        loop {
+            if let Msg::Queue(QueueNews::Inherited { request, .. }) = self.mailbox.try_recv()? {
+                return Some(request);
+            }
+        }
     }
 
     /// `None` if the node has ended. The task then ends like an actor that is killed with its parent. Cancel safe.

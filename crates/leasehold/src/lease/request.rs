@@ -1,22 +1,32 @@
 //! One request for a lease. It is repeated until the store grants the lease or names its holder, and never waits for that holder.
+//!
+//! A request can outlive its caller. Under overload, the first caller is always about to leave, and if each undid
+//! its request, nobody would be served.
 
-use super::inbox::{Inbox, Msg, earliest};
+use super::{
+    deadline::Deadline,
+    inbox::{Inbox, Msg, earliest},
+};
 use crate::{
     acquisition::{AcquireOptions, Acquisition, Win},
     client::store_client::{AcquireMode, Acquired},
-    queue::Ticket,
+    context::Context,
+    queue::{Handover, Progress, Ticket},
+    support::reply::Reply,
 };
 use leasehold_core::{
     Acquire, AttemptId, Fence, Held, Moment,
     campaign::{Action, Defeat, Event, Obstacle, Patience},
+    store::ShareMode,
 };
-use std::time::Duration;
+use std::future::pending;
+use tokio::sync::oneshot;
 
 pub(super) enum Answer {
     Granted(Box<Win>),
     Held(Held),
-    /// The answer to [`AcquireMode::IfNew`] for a free lease that was held before.
-    NotNew,
+    /// [`AcquireMode::IfNew`] has met a free lease that was held before, or an inherited request has given up.
+    AskAgain,
 }
 
 /// Why a hold has ended without a term to report.
@@ -28,76 +38,173 @@ pub(super) enum Abandoned {
     Blocked(Defeat, Box<str>),
 }
 
-pub(super) struct Request<'a> {
-    pub(super) options: AcquireOptions,
-    pub(super) mode: AcquireMode,
-    /// Set if the request follows an offer.
-    pub(super) ticket: Option<&'a Ticket>,
-    /// The time that the store has for its first answer, if that goes beyond the end of the wait.
-    pub(super) first_answer_within: Option<Duration>,
+/// Dropping it undoes an attempt whose outcome is open, wherever that happens (I7).
+pub(super) struct Request {
+    acquisition: Acquisition,
+    mode: AcquireMode,
+    /// The term whose release has gone with it.
+    released_term: Option<Fence>,
+    asked_at: Moment,
+    /// What the campaign wants done next.
+    actions: Vec<Action>,
+    /// Set while it is in flight. `None` as the answer says that the lease is not new.
+    answer: Option<oneshot::Receiver<Option<Acquired>>>,
+    is_inherited: bool,
 }
 
-impl Request<'_> {
-    pub(super) async fn send(mut self, inbox: &mut Inbox) -> Result<Answer, Abandoned> {
-        let end_of_wait = self.extend_patience(inbox.ctx.now());
-        let released_term = self.mode.released_term();
-        let id = self.ticket.map_or_else(AttemptId::random, |ticket| ticket.id);
-        let (mut acquisition, mut actions) = Acquisition::begin_request(inbox.ctx.clone(), self.options, id);
+/// Where the caller of a request stands.
+#[derive(Clone, Copy)]
+pub(super) enum Asker<'a> {
+    InQueue(&'a Ticket),
+    /// With the time of the store's last answer to it.
+    Outside(Option<Moment>),
+}
+
+impl Request {
+    /// Its attempts begin like `id`.
+    pub(super) fn new(ctx: &Context, mut options: AcquireOptions, mode: AcquireMode, id: AttemptId) -> Self {
+        if options.patience != Patience::Try {
+            // The deadline belongs to the caller.
+            options.patience = Patience::Forever;
+        }
+        let (acquisition, actions) = Acquisition::begin_request(ctx.clone(), options, id);
+        let released_term = mode.released_term();
+        Self {
+            acquisition,
+            mode,
+            released_term,
+            asked_at: ctx.now(),
+            actions,
+            answer: None,
+            is_inherited: false,
+        }
+    }
+
+    /// Goes on with the request of a caller that has left. That caller had the same timing.
+    pub(super) fn inherit(handover: Handover, options: AcquireOptions) -> Self {
+        let mut request = *handover.downcast::<Self>().expect("only requests are handed over");
+        let acquisition = &mut request.acquisition;
+        acquisition.options = options;
+        acquisition.campaign.reset_backoff(acquisition.ctx.now());
+        request.actions = acquisition.step(Event::Wake);
+        request.is_inherited = true;
+        request
+    }
+
+    /// The caller leaves. If the request may have been granted, the next caller can have it.
+    pub(super) fn hand_over(self, ticket: &Ticket) {
+        if self.acquisition.campaign.is_unsettled() {
+            ticket.hand_over(Box::new(self));
+        }
+    }
+
+    pub(super) const fn is_begin_only(&self) -> bool {
+        matches!(self.mode, AcquireMode::Shared(ShareMode::BeginOnly))
+    }
+
+    /// Without a `deadline`, only the campaign of a try gives up.
+    pub(super) async fn run(
+        &mut self,
+        inbox: &mut Inbox,
+        asker: Asker<'_>,
+        deadline: Option<Deadline>,
+    ) -> Result<Answer, Abandoned> {
         loop {
             let mut wake_at = None;
-            for action in actions {
+            for action in std::mem::take(&mut self.actions) {
                 match action {
-                    Action::Acquire { fresh, floor } => {
-                        let request =
-                            acquisition.request(fresh, floor, self.mode.take_for_request(), inbox.reply());
-                        let _ = inbox.ctx.store_client.cast(request);
-                    }
+                    Action::Acquire { fresh, floor } => self.send(fresh, floor),
                     Action::WakeAt(at) => wake_at = Some(at),
-                    Action::Undo => acquisition.undo(),
+                    Action::Undo => self.acquisition.undo(),
                     Action::Won { sent, granted } => {
-                        return Ok(Answer::Granted(Box::new(acquisition.win(sent, granted))));
+                        return Ok(Answer::Granted(Box::new(self.acquisition.win(sent, granted))));
                     }
                     Action::GiveUp(Defeat::Busy(held)) => return Ok(Answer::Held(held)),
+                    Action::GiveUp(_) if self.is_inherited => return Ok(Answer::AskAgain),
                     Action::GiveUp(defeat) => return Err(Abandoned::Defeat(defeat)),
                     // With these, a campaign waits for a holder.
                     Action::Enlist | Action::ReadRecord => {}
                 }
             }
-            match acquisition.campaign.obstacle().cloned() {
+            let now = inbox.ctx.now();
+            let mut end = deadline.and_then(|deadline| self.give_up_at(now, deadline, asker));
+            match self.acquisition.campaign.obstacle().cloned() {
                 Some(Obstacle::Held(held)) => return Ok(Answer::Held(held)),
                 Some(trouble) => {
-                    acquisition.log_obstacle();
-                    if let Some(ticket) = self.ticket {
+                    self.acquisition.log_obstacle();
+                    if let Asker::InQueue(ticket) = asker {
                         ticket.on_obstacle(trouble);
                     }
-                    // The store has had its first answer, so the wait ends when it should.
-                    if end_of_wait.is_some_and(|end| inbox.ctx.now() >= end) {
-                        return Err(Abandoned::Defeat(acquisition.campaign.timed_out()));
-                    }
-                    wake_at = earliest([wake_at, end_of_wait]);
+                    // The store has had its time for an answer, so the wait ends when it should.
+                    end = deadline.and_then(|deadline| deadline.end_of_wait()).or(end);
                 }
                 None => {}
             }
-            actions = match next_unless_stopped(inbox, wake_at).await? {
-                Msg::Answer(Some(mut acquired)) => {
-                    keep_in_doubt(&mut acquired, released_term, acquisition.campaign.obstacle());
-                    acquisition.on_answer(*acquired)
+            let answer = if end.is_some_and(|end| now >= end) {
+                let ready = self
+                    .answer
+                    .take_if(|answer| !answer.is_empty())
+                    .and_then(|mut answer| answer.try_recv().ok());
+                ready.ok_or_else(|| Abandoned::Defeat(self.acquisition.campaign.timed_out()))?
+            } else {
+                tokio::select! {
+                    biased;
+                    msg = next_unless_stopped(inbox, earliest([wake_at, end])) => {
+                        msg?;
+                        self.actions = self.acquisition.step(Event::Wake);
+                        continue;
+                    }
+                    answer = self.next_answer() => answer,
                 }
-                Msg::Answer(None) => {
-                    acquisition.forget_attempt();
-                    return Ok(Answer::NotNew);
-                }
-                _ => acquisition.step(Event::Wake),
             };
+            if !inbox.is_node_alive() {
+                return Err(Abandoned::Stopped);
+            }
+            let Some(mut acquired) = answer else {
+                self.acquisition.forget_attempt();
+                return Ok(Answer::AskAgain);
+            };
+            if self.is_inherited {
+                // The term does not belong in the trace of the caller that has left.
+                acquired.trace = self.acquisition.options.trace.clone();
+            }
+            keep_in_doubt(&mut acquired, self.released_term, self.acquisition.campaign.obstacle());
+            self.actions = self.acquisition.on_answer(acquired);
         }
     }
 
-    /// Gives the campaign the time for the first answer. Returns the end of the wait, if that is now earlier.
-    fn extend_patience(&mut self, now: Moment) -> Option<Moment> {
-        let within = self.first_answer_within?;
-        let Patience::Until(end) = self.options.patience else { return None };
-        self.options.patience = Patience::Until(now.after(within));
-        Some(end)
+    fn send(&mut self, is_fresh: bool, floor: Option<Fence>) {
+        let (sender, answer) = oneshot::channel();
+        self.answer = Some(answer);
+        let done = Reply::new(move |acquired| drop(sender.send(acquired)));
+        let request = self.acquisition.request(is_fresh, floor, self.mode.take_for_request(), done);
+        let _ = self.acquisition.ctx.store_client.cast(request);
+    }
+
+    /// Cancel safe.
+    async fn next_answer(&mut self) -> Option<Acquired> {
+        if let Some(receiver) = &mut self.answer {
+            let answer = receiver.await;
+            self.answer = None;
+            if let Ok(answer) = answer {
+                return answer;
+            }
+        }
+        pending().await
+    }
+
+    fn give_up_at(&self, now: Moment, deadline: Deadline, asker: Asker<'_>) -> Option<Moment> {
+        let end = deadline.at(now, || self.progress(asker))?;
+        let ends_itself = now >= end && !self.is_inherited && deadline.is_answered_try(self.progress(asker));
+        (!ends_itself).then_some(end)
+    }
+
+    fn progress(&self, asker: Asker<'_>) -> Progress {
+        let answered_at = match asker {
+            Asker::InQueue(ticket) => ticket.progress().answered_at,
+            Asker::Outside(answered_at) => answered_at,
+        };
+        Progress { answered_at, asked_at: Some(self.asked_at) }
     }
 }
 

@@ -1,9 +1,10 @@
 //! The first half of a hold: getting one of the wanted leases.
 
 use super::{
+    deadline::Deadline,
     inbox::{Inbox, Msg, earliest},
     long_wait::{self, LongWait},
-    request::{Abandoned, Answer, Request, next_unless_stopped},
+    request::{Abandoned, Answer, Asker, Request, next_unless_stopped},
     wait_span::WaitSpan,
 };
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{
-    Candidacy, Held, Moment,
+    AttemptId, Candidacy, Held, Moment,
     campaign::{Defeat, Obstacle, Patience},
     roster::Barrier,
     store::{ShareMode, Sharers},
@@ -22,10 +23,6 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// How often an overdue lease is requested, which shows whether its holder lives after all.
 const OVERDUE_EVERY: Duration = Duration::from_secs(2);
-/// The least time that the store has for its first answer about a lease, however short the wait is.
-const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A sharer needs the roster, and then the lease.
-const ANSWERS_OF_A_JOIN: u32 = 2;
 /// How long a writer whose wait is over still waits for the names of the sharers, and for its barrier.
 const EXAMINE_WITHIN: Duration = Duration::from_secs(1);
 
@@ -49,14 +46,13 @@ pub(super) struct Waiting<'a> {
     options: &'a AcquireOptions,
     access: Access,
     priority: i32,
-    /// The end of a limited wait.
-    end: Option<Moment>,
-    /// Set if the wait is too short for the store to answer. It must still get what a single try gets.
-    first_answer_within: Option<Duration>,
+    deadline: Deadline,
+    /// When the store has last answered, once the caller is outside of the queue.
+    answered_at: Option<Moment>,
     /// The places that this caller has asked for, with their holders.
     refusals: BTreeMap<usize, Held>,
-    /// Set once the wait of a sharer is over: until when the queue may still serve or dismiss it.
-    impatient_until: Option<Moment>,
+    /// Whether the wait of a sharer is over. The queue may still serve or dismiss it.
+    is_impatient: bool,
     span: Option<&'a mut WaitSpan>,
     long_wait: LongWait,
 }
@@ -71,20 +67,17 @@ impl<'a> Waiting<'a> {
         span: Option<&'a mut WaitSpan>,
         long_wait: LongWait,
     ) -> Self {
-        let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
-        let within = time_for_answer(inbox, options);
-        let is_short = end.is_some_and(|end| end.since(options.begun) < within);
+        let deadline = Deadline::new(&inbox.ctx, options);
         Self {
             inbox,
             wanted,
             options,
             access,
             priority,
-            end,
-            first_answer_within: is_short.then_some(within),
+            deadline,
+            answered_at: None,
             refusals: BTreeMap::new(),
-            impatient_until: (options.patience == Patience::Try)
-                .then(|| options.begun.after(within * ANSWERS_OF_A_JOIN)),
+            is_impatient: options.patience == Patience::Try,
             span,
             long_wait,
         }
@@ -107,6 +100,9 @@ impl<'a> Waiting<'a> {
             Ok(QueueEnd::Refused(obstacle)) => obstacle,
             Ok(QueueEnd::TimedOut) => None,
             Err(abandoned) => {
+                if let Some(request) = self.inbox.take_handover() {
+                    queued.hand_over(request);
+                }
                 if let Some(Obstacle::Held(held)) = queued.obstacle() {
                     self.examine_sharers(&held, Reply::new(drop));
                 }
@@ -131,12 +127,13 @@ impl<'a> Waiting<'a> {
         let mut unasked = Vec::new();
         if let Some(Obstacle::Held(held)) = refusal {
             self.refusals.insert(0, held);
-        } else if self.impatient_until.is_some() {
+        } else if self.is_impatient {
             if blockers.is_none() && self.refusals.is_empty() {
                 // It could have joined that term, but the store has not answered.
                 obstacle.take_if(|last| matches!(last, Obstacle::Held(held) if held.by.is_shared()));
             }
-        } else if self.first_answer_within.is_some() {
+        } else if self.deadline.awaits_answers {
+            self.answered_at = ticket.progress().answered_at;
             unasked = ticket.free_places();
             unasked.retain(|place| !self.refusals.contains_key(place));
         }
@@ -183,7 +180,7 @@ impl<'a> Waiting<'a> {
     /// Follows the news of the queue until the wait is over.
     async fn wait_in_queue(&mut self, ticket: &mut Ticket) -> Result<QueueEnd, Abandoned> {
         loop {
-            let end = self.impatient_until.or(self.end);
+            let end = self.end_in_queue(ticket);
             let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
             if let Some(span) = &mut self.span {
                 span.on_obstacle(ticket.obstacle().as_ref());
@@ -193,59 +190,79 @@ impl<'a> Waiting<'a> {
             {
                 return Ok(end);
             }
-            if end.is_some_and(|end| self.inbox.ctx.now() >= end) && !self.stay_impatient(ticket) {
+            let now = self.inbox.ctx.now();
+            if self.end_in_queue(ticket).is_some_and(|end| now >= end) && !self.become_impatient(ticket) {
                 return Ok(QueueEnd::TimedOut);
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.wanted.name, ticket);
         }
     }
 
+    fn end_in_queue(&self, ticket: &Ticket) -> Option<Moment> {
+        if self.is_impatient {
+            self.deadline.at(self.inbox.ctx.now(), || ticket.progress())
+        } else {
+            self.deadline.end_of_wait()
+        }
+    }
+
     /// Returns whether a sharer stays after its wait. It may have waited only for this node, or for a writer that has left unseen.
-    fn stay_impatient(&mut self, ticket: &Ticket) -> bool {
-        if !self.access.is_shared() {
+    fn become_impatient(&mut self, ticket: &Ticket) -> bool {
+        if !self.access.is_shared() || self.is_impatient {
             return false;
         }
-        let within = time_for_answer(self.inbox, self.options);
-        if self.impatient_until.is_some() {
-            // Only silence ends its stay, and not the joins of those before it.
-            let later = ticket.last_progress().map(|at| at.after(within * ANSWERS_OF_A_JOIN));
-            self.impatient_until = self.impatient_until.max(later);
-            return later > Some(self.inbox.ctx.now());
-        }
         let has_shared_term = matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared());
-        let has_chance = has_shared_term || self.first_answer_within.is_some();
-        if has_chance {
-            self.first_answer_within = Some(within);
-            self.impatient_until = Some(self.inbox.ctx.now().after(within * ANSWERS_OF_A_JOIN));
+        if has_shared_term || self.deadline.awaits_answers {
+            self.deadline.awaits_answers = true;
+            self.is_impatient = true;
             ticket.on_impatient();
         }
-        has_chance
+        self.is_impatient
     }
 
     async fn on_news(&mut self, news: QueueNews, ticket: &mut Ticket) -> Result<Option<QueueEnd>, Abandoned> {
-        Ok(Some(match news {
-            QueueNews::Offer(offer) => return self.accept(offer, ticket).await,
+        let (place, mut request) = match news {
+            QueueNews::Offer(Offer { place, mode }) => {
+                if let Some(span) = &mut self.span
+                    && let Some(fence) = mode.released_term()
+                {
+                    span.on_holder(&self.inbox.ctx.replica, fence);
+                }
+                (place, Request::new(&self.inbox.ctx, self.options_for(place), mode, ticket.id))
+            }
+            QueueNews::Inherited { place, request } => {
+                (place, Request::inherit(request, self.options_for(place)))
+            }
             QueueNews::Attached(join) => {
                 ticket.on_attached();
                 let trace = self.options.trace.clone();
                 let win = Win::new(&self.inbox.ctx, self.options, join.sent, join.granted.clone(), trace);
-                QueueEnd::Won(WonPlace { place: 0, win: Box::new(win) })
+                return Ok(Some(QueueEnd::Won(WonPlace { place: 0, win: Box::new(win) })));
             }
-            QueueNews::Dismissed(obstacle) => QueueEnd::Refused(obstacle.map(|obstacle| *obstacle)),
-        }))
+            QueueNews::Dismissed(obstacle) => {
+                return Ok(Some(QueueEnd::Refused(obstacle.map(|obstacle| *obstacle))));
+            }
+        };
+        let mut deadline = self.deadline;
+        // A caller that was refused has had what a try gets.
+        deadline.awaits_answers &= self.is_impatient || !self.refusals.contains_key(&place);
+        let answer = request.run(self.inbox, Asker::InQueue(ticket), Some(deadline)).await;
+        let is_begin_only = request.is_begin_only();
+        if answer.is_err() {
+            request.hand_over(ticket);
+        }
+        self.on_answer(place, answer, is_begin_only, ticket)
     }
 
-    /// Asks for a place that the queue offers. `None` if the caller waits on.
-    async fn accept(&mut self, offer: Offer, ticket: &mut Ticket) -> Result<Option<QueueEnd>, Abandoned> {
-        let Offer { place, mode } = offer;
-        if let Some(span) = &mut self.span
-            && let Some(fence) = mode.released_term()
-        {
-            span.on_holder(&self.inbox.ctx.replica, fence);
-        }
-        let is_begin_only = matches!(mode, AcquireMode::Shared(ShareMode::BeginOnly));
-        let request = Request { mode, ticket: Some(ticket), ..self.request(place) };
-        match request.send(self.inbox).await {
+    /// `None` if the caller waits on.
+    fn on_answer(
+        &mut self,
+        place: usize,
+        answer: Result<Answer, Abandoned>,
+        is_begin_only: bool,
+        ticket: &mut Ticket,
+    ) -> Result<Option<QueueEnd>, Abandoned> {
+        match answer {
             Ok(Answer::Granted(win)) => {
                 if self.access.is_shared() {
                     ticket.on_joined(win.to_join(self.options.timing));
@@ -259,11 +276,11 @@ impl<'a> Waiting<'a> {
                 ticket.on_refused(Some(held.clone()));
                 // A late read of the roster may still allow it to join.
                 let may_join_later = is_begin_only && held.by.is_shared();
-                if self.impatient_until.is_some() && !may_join_later {
+                if self.is_impatient && !may_join_later {
                     return Ok(Some(QueueEnd::Refused(Some(Obstacle::Held(held)))));
                 }
             }
-            Ok(Answer::NotNew) => ticket.on_refused(None),
+            Ok(Answer::AskAgain) => ticket.on_refused(None),
             Err(Abandoned::Defeat(Defeat::TimedOut { last: None })) => {
                 // The request is still unanswered, but the queue may know why.
                 let last = ticket.obstacle().map(Obstacle::unsettled);
@@ -280,14 +297,24 @@ impl<'a> Waiting<'a> {
         places: Vec<usize>,
         mut last: Option<Obstacle>,
     ) -> Result<WonPlace, Abandoned> {
+        let is_try = self.options.patience == Patience::Try;
+        let deadline = (!is_try).then_some(self.deadline);
         for place in places {
-            match self.request(place).send(self.inbox).await? {
+            let mut request = Request::new(
+                &self.inbox.ctx,
+                self.options_for(place),
+                AcquireMode::Plain,
+                AttemptId::random(),
+            );
+            let answer = request.run(self.inbox, Asker::Outside(self.answered_at), deadline).await?;
+            self.answered_at = Some(self.inbox.ctx.now());
+            match answer {
                 Answer::Granted(win) => return Ok(WonPlace { place, win }),
                 Answer::Held(held) => {
                     last = Some(Obstacle::Held(held.clone()));
                     self.refusals.insert(place, held);
                 }
-                Answer::NotNew => {}
+                Answer::AskAgain => {}
             }
         }
         for (place, held) in std::mem::take(&mut self.refusals) {
@@ -297,9 +324,9 @@ impl<'a> Waiting<'a> {
             }
         }
         Err(Abandoned::Defeat(match last {
-            Some(Obstacle::Held(held)) if self.end.is_none() => Defeat::Busy(held),
+            Some(Obstacle::Held(held)) if is_try => Defeat::Busy(held),
             // That was the request of another caller, so this one has left nothing in the store.
-            Some(Obstacle::Store(error)) if self.end.is_none() => Defeat::Store(error.with_unknown(false)),
+            Some(Obstacle::Store(error)) if is_try => Defeat::Store(error.with_unknown(false)),
             last => Defeat::TimedOut { last },
         }))
     }
@@ -316,13 +343,13 @@ impl<'a> Waiting<'a> {
                 next_unless_stopped(self.inbox, Some(again)).await?;
             }
             let mode = self.mode_outside_queue().await?;
-            let mut request = Request { mode, ..self.request(place) };
-            request.options.patience = Patience::Try;
-            match request.send(self.inbox).await? {
+            let options = AcquireOptions { patience: Patience::Try, ..self.options_for(place) };
+            let mut request = Request::new(&self.inbox.ctx, options, mode, AttemptId::random());
+            match request.run(self.inbox, Asker::Outside(None), None).await? {
                 Answer::Granted(win) => return Ok(Some(win)),
                 // With a wrong clock, a renewal looks overdue too, but it adds time.
                 Answer::Held(held) if held.remaining < remaining => remaining = held.remaining,
-                Answer::Held(_) | Answer::NotNew => break,
+                Answer::Held(_) | Answer::AskAgain => break,
             }
         }
         Ok(None)
@@ -341,7 +368,7 @@ impl<'a> Waiting<'a> {
             .ctx
             .messenger
             .cast(MessengerMsg::Candidates { name: self.wanted.roster.clone(), done });
-        let give_up_at = self.inbox.ctx.now().after(time_for_answer(self.inbox, self.options));
+        let give_up_at = self.inbox.ctx.now().after(self.deadline.time_for_answer);
         let is_ahead = |entry: &Candidacy| entry.priority >= self.priority && is_exclusive_waiter(entry);
         loop {
             match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
@@ -354,24 +381,11 @@ impl<'a> Waiting<'a> {
         }
     }
 
-    fn request(&self, place: usize) -> Request<'static> {
-        Request {
-            options: AcquireOptions { name: self.wanted.places[place].clone(), ..self.options.clone() },
-            mode: AcquireMode::Plain,
-            ticket: None,
-            first_answer_within: if self.refusals.contains_key(&place) && self.impatient_until.is_none() {
-                None
-            } else {
-                self.first_answer_within
-            },
-        }
+    fn options_for(&self, place: usize) -> AcquireOptions {
+        AcquireOptions { name: self.wanted.places[place].clone(), ..self.options.clone() }
     }
 }
 
 fn is_by_sharers(defeat: &Defeat) -> bool {
     matches!(defeat, Defeat::Busy(held) | Defeat::TimedOut { last: Some(Obstacle::Held(held)) } if held.by.is_shared())
-}
-
-pub(super) fn time_for_answer(inbox: &Inbox, options: &AcquireOptions) -> Duration {
-    FIRST_ANSWER_WITHIN.max(inbox.ctx.store.time_limit().min(options.timing.ttl()) / 2)
 }

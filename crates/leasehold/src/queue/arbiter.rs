@@ -92,6 +92,15 @@ pub(super) enum Action {
     WakeAt(Moment),
 }
 
+/// What tells a slow store from a silent one.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Progress {
+    /// When the store has last answered.
+    pub(crate) answered_at: Option<Moment>,
+    /// When the request for the lease began that is still unanswered.
+    pub(crate) asked_at: Option<Moment>,
+}
+
 /// What has become of the next waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
@@ -136,8 +145,8 @@ pub(super) struct Arbiter {
     /// The sharers whose wait is over, by their `impatient_from`.
     impatient: BTreeMap<u64, Key>,
     checks: Reads,
-    /// When a request for the lease was last answered, or a check while there was no such request.
-    pub(super) last_progress: Option<Moment>,
+    /// When the store has last answered a request of this queue.
+    answered_at: Option<Moment>,
     /// The highest token that the node knows. Only sharers need it.
     pub(super) floor: Option<Fence>,
     own_window: OwnWindow,
@@ -163,7 +172,7 @@ impl Arbiter {
             shared_entries: SharedEntries::default(),
             impatient: BTreeMap::new(),
             checks: Reads::default(),
-            last_progress: None,
+            answered_at: None,
             floor: None,
             own_window: OwnWindow::new(config.window()),
             novelty,
@@ -236,6 +245,7 @@ impl Arbiter {
 
     /// A waiter's request is over, and it keeps its position. `held` is the term that the store has named, if any.
     pub(super) fn on_answer(&mut self, now: Moment, key: Key, held: Option<Held>) {
+        self.answered_at = Some(now);
         if let Some(held) = &held
             && self.waiters.get(&key).is_some_and(|waiter| waiter.may_join)
         {
@@ -252,7 +262,7 @@ impl Arbiter {
             place.on_answer(now, held.as_ref());
         }
         if let Some(held) = held {
-            self.last_progress = Some(now);
+            self.answered_at = Some(now);
             self.obstacle = Some(Obstacle::Held(held));
         }
     }
@@ -352,6 +362,7 @@ impl Arbiter {
     pub(super) fn on_roster(&mut self, now: Moment, entries: Option<Vec<Candidacy>>) {
         self.reads.on_answer(now, entries.is_some());
         if let Some(mut entries) = entries {
+            self.answered_at = Some(now);
             self.hints.take_from(&mut entries);
             let own_waiters = self.waiters.values().map(|waiter| waiter.id).collect();
             self.roster.on_read(now, entries, &own_waiters);
@@ -389,8 +400,28 @@ impl Arbiter {
         if !freshness.counts() || !self.places[place].can_pass_on(fence) {
             return None;
         }
-        self.record_offer(key, place);
+        self.record_offer(now, key, place);
         Some(key)
+    }
+
+    /// A waiter is about to leave during its request. Returns the waiter that has its offer now, and the place.
+    pub(super) fn hand_over(&mut self, key: Key) -> Option<(Key, usize)> {
+        let leaving = *self.waiters.get(&key).filter(|waiter| waiter.has_offer)?;
+        let place = self.places.iter().position(|place| place.is_offered_to(leaving.id))?;
+        let heir = match leaving.access {
+            Access::Shared => self.heir_of_join(&leaving)?,
+            Access::Exclusive | Access::SharedAtOnce => return None,
+        };
+        self.waiters.get_mut(&key)?.has_offer = false;
+        let waiter = self.waiters.get_mut(&heir)?;
+        waiter.has_offer = true;
+        waiter.may_join = leaving.may_join;
+        self.places[place].move_offer_to(waiter.id);
+        Some((heir, place))
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress { answered_at: self.answered_at, asked_at: self.places[0].offered_at() }
     }
 
     /// The places that are not known to be taken, and are offered to no other waiter.
@@ -408,14 +439,14 @@ impl Arbiter {
             return self.serve_sharer(now, key);
         }
         let Some(place) = self.place_to_offer(now, key) else { return Turn::Blocked };
-        self.record_offer(key, place);
+        self.record_offer(now, key, place);
         self.actions.push(Action::Offer(key, place));
         Turn::Served
     }
 
     /// Nobody waits for a lease that was never held, so the roster is needed only if the lease exists.
     fn offer_if_new(&mut self, now: Moment, key: Key) {
-        self.record_offer(key, 0);
+        self.record_offer(now, key, 0);
         self.actions.push(Action::OfferIfNew(key));
         if self.novelty == Novelty::PossiblyNew {
             self.read_roster(now);
@@ -556,10 +587,10 @@ impl Arbiter {
         }
     }
 
-    fn record_offer(&mut self, key: Key, place: usize) {
+    fn record_offer(&mut self, now: Moment, key: Key, place: usize) {
         let Some(waiter) = self.waiters.get_mut(&key) else { return };
         waiter.has_offer = true;
-        self.places[place].offer_to(waiter.id);
+        self.places[place].offer_to(now, waiter.id);
         self.roster.on_offer();
         self.hints.forget_heeded();
     }

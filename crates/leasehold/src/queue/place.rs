@@ -50,6 +50,7 @@ pub(super) enum Source {
 #[derive(Debug, Clone, Copy)]
 struct OpenOffer {
     waiter: AttemptId,
+    at: Moment,
     /// What was known when it was made.
     version: Version,
 }
@@ -147,9 +148,19 @@ impl Place {
         self.has_own_term() && self.version == Version { term: self.own_term, stage: Stage::Held }
     }
 
-    pub(super) const fn offer_to(&mut self, waiter: AttemptId) {
+    pub(super) const fn offer_to(&mut self, now: Moment, waiter: AttemptId) {
         self.is_reserved_here = false;
-        self.offer = Some(OpenOffer { waiter, version: self.version });
+        self.offer = Some(OpenOffer { waiter, at: now, version: self.version });
+    }
+
+    pub(super) const fn move_offer_to(&mut self, waiter: AttemptId) {
+        if let Some(offer) = &mut self.offer {
+            offer.waiter = waiter;
+        }
+    }
+
+    pub(super) fn offered_at(&self) -> Option<Moment> {
+        self.offer.map(|offer| offer.at)
     }
 
     pub(super) fn is_offered_to(&self, waiter: AttemptId) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// How long a read is relied on. So a caller in a loop pays for one read in this time, and can only overtake waiters that have come
 /// since.
-pub(super) const STALE_AFTER: Duration = Duration::from_millis(50);
+pub(crate) const STALE_AFTER: Duration = Duration::from_millis(50);
 const AGING_AFTER: Duration = Duration::from_millis(25);
 
 /// How far a waiter can rely on the last read.

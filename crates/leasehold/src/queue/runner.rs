@@ -24,6 +24,7 @@ use crate::{
 };
 use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, campaign::Obstacle, sync::lock};
 use std::{
+    any::Any,
     collections::{BTreeSet, HashMap, HashSet},
     sync::{
         Arc, Mutex,
@@ -46,11 +47,19 @@ pub(crate) struct Caller {
 #[derive(Debug)]
 pub(crate) enum QueueNews {
     Offer(Offer),
+    /// An offer whose request another caller has begun.
+    Inherited {
+        place: usize,
+        request: Handover,
+    },
     /// The sharer holds the lease by this join of another hold.
     Attached(Arc<Join>),
     /// The sharer's wait is over, and this is in its way.
     Dismissed(Option<Box<Obstacle>>),
 }
+
+/// A request on its way from a caller that leaves to the next. The queue does not look into it.
+pub(crate) type Handover = Box<dyn Any + Send>;
 
 /// A caller may ask for the place with this index.
 #[derive(Debug)]
@@ -167,6 +176,12 @@ impl Queue {
         (key, id)
     }
 
+    /// A caller gives up.
+    pub(super) fn leave(&mut self, ctx: &Context, now: Moment, key: Key) {
+        self.arbiter.leave(now, key);
+        self.remove_caller(ctx, key);
+    }
+
     /// Cleans up after a caller that has left the arbiter.
     pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key) {
         let Some((_, id)) = self.waiting.callers.remove(&key) else { return };
@@ -185,7 +200,7 @@ impl Queue {
         self.tell(key, QueueNews::Offer(Offer { place, mode }));
     }
 
-    fn tell(&self, key: Key, news: QueueNews) {
+    pub(super) fn tell(&self, key: Key, news: QueueNews) {
         let (caller, _) = &self.waiting.callers[&key];
         caller.on_news.call(news);
     }

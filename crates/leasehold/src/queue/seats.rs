@@ -10,7 +10,13 @@ use leasehold_core::{Fence, Granted, Moment, NotHolder, Release, StoreError, Tim
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
+
+/// How long a hold that releases nothing waits for a check of its seat. Nobody else waits for that answer.
+const CHECK_WITHIN: Duration = Duration::from_secs(1);
+/// A slow store gets the time of so many joins, because a check may wait for another, and be repeated.
+const JOINS_IN_A_CHECK: u32 = 4;
 
 /// A join that the store has granted.
 #[derive(Debug)]
@@ -27,6 +33,7 @@ pub(super) struct SeatId(Key);
 #[derive(Debug)]
 struct Seat {
     join: Arc<Join>,
+    time_for_check: Duration,
     /// Until when holds may attach. `None` once it is closed.
     open_until: Option<Moment>,
     /// When an answer has last shown it in a live term. `None` if a later one has not.
@@ -75,6 +82,7 @@ impl Seats {
         let seat = Seat {
             // Those that have waited for a slow join are no worse off than its winner.
             open_until: Some(join.sent.after(join.timing.renew_every()).max(now)),
+            time_for_check: CHECK_WITHIN.max(now.since(join.sent) * JOINS_IN_A_CHECK),
             join: Arc::new(join),
             confirmed_at: Some(now),
             is_being_checked: false,
@@ -134,6 +142,12 @@ impl Seats {
             seat.unanswered.push(request.done);
         }
         None
+    }
+
+    /// How long a hold that has just detached waits for its answer. `None` if it has one, or was the last.
+    pub(super) fn time_for_check(&self, hold: Key) -> Option<Duration> {
+        let seat = &self.seats[self.of_hold.get(&hold)?];
+        (!seat.unanswered.is_empty()).then_some(seat.time_for_check)
     }
 
     /// A hold is over. Returns the token of its seat if no other hold uses that.

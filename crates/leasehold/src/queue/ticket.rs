@@ -1,10 +1,10 @@
 //! What a caller tells its queue.
 
 use super::{
-    arbiter::Blocker,
+    arbiter::{Blocker, Progress},
     choice::LeaseChoice,
     key::Key,
-    runner::{Caller, Queue, Queues, Runner},
+    runner::{Caller, Handover, Queue, QueueNews, Queues, Runner},
     seats::Join,
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{AttemptId, Fence, Held, Moment, ReleaseOptions, campaign::Obstacle};
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 use tokio::sync::oneshot;
 
 /// A caller's position in a queue, and then its place. Dropping it lets the next caller go on.
@@ -23,6 +23,8 @@ pub(crate) struct Ticket {
     /// The id of its roster entry.
     pub(crate) id: AttemptId,
     state: State,
+    /// Set for a sharer that has released nothing: the time in which it waits to hear whether its seat has lasted.
+    pub(crate) check_time: Option<Range<Moment>>,
     /// The caller that has taken the lease with the release gets its answer when this is dropped.
     successor: Option<oneshot::Sender<()>>,
 }
@@ -39,10 +41,10 @@ impl Ticket {
     pub(crate) fn take(ctx: &Context, queues: &Queues, wanted: &LeaseChoice, caller: Caller) -> Self {
         let runner = queues.runner(ctx, wanted);
         let (key, id) = runner.step(|queue, now| queue.join(now, caller));
-        Self { runner, key, id, state: State::Waiting, successor: None }
+        Self { runner, key, id, state: State::Waiting, check_time: None, successor: None }
     }
 
-    /// The place was held, or with `None`, it was not new. The caller keeps its position, and gets another offer.
+    /// The place was held, or with `None`, nothing is known of it. The caller keeps its position, and gets another offer.
     pub(crate) fn on_refused(&self, held: Option<Held>) {
         self.runner.step(|queue, now| {
             queue.record_first_answer(false);
@@ -73,6 +75,16 @@ impl Ticket {
         self.state = State::Sharing;
     }
 
+    /// The caller leaves during its request. That goes to a waiter which could have sent it, or else is dropped.
+    pub(crate) fn hand_over(&self, request: Handover) {
+        let _unwanted = self.runner.step(|queue, now| {
+            let Some((heir, place)) = queue.arbiter.hand_over(self.key) else { return Some(request) };
+            queue.tell(heir, QueueNews::Inherited { place, request });
+            queue.leave(&self.runner.ctx, now, self.key);
+            None
+        });
+    }
+
     /// The sharer's wait is over. It is still served if no term is in its way.
     pub(crate) fn on_impatient(&self) {
         self.runner.step(|queue, _| queue.arbiter.on_impatient(self.key));
@@ -82,7 +94,12 @@ impl Ticket {
     /// `is_lost`. A seat is released by the last of its holds.
     pub(crate) fn release(&mut self, request: ReleaseRequest, is_lost: bool) {
         if matches!(self.state, State::Sharing) {
-            return self.runner.step(|queue, now| self.detach(queue, now, request));
+            let within = request.within;
+            self.check_time = self.runner.step(|queue, now| {
+                self.detach(queue, now, request);
+                Some(now..now.after(queue.arbiter.seats.time_for_check(self.key)?.min(within)))
+            });
+            return;
         }
         let ctx = &self.runner.ctx;
         // If no waiter gets it, its drop sends it.
@@ -133,9 +150,8 @@ impl Ticket {
         self.runner.step(|queue, _| queue.arbiter.obstacle.clone())
     }
 
-    /// When the store has last given an answer about the lease that this queue was waiting for.
-    pub(crate) fn last_progress(&self) -> Option<Moment> {
-        self.runner.step(|queue, _| queue.arbiter.last_progress)
+    pub(crate) fn progress(&self) -> Progress {
+        self.runner.step(|queue, _| queue.arbiter.progress())
     }
 
     /// What keeps this caller out of a shared term, if it is a sharer.
@@ -148,8 +164,7 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         self.runner.step(|queue, now| match self.state {
             State::Waiting => {
-                queue.arbiter.leave(now, self.key);
-                queue.remove_caller(&self.runner.ctx, self.key);
+                queue.leave(&self.runner.ctx, now, self.key);
                 self.decline_seat(queue, now);
             }
             // This does not detach, because the work may still run.

@@ -4,6 +4,7 @@
 
 mod access;
 mod admission;
+mod arrivals;
 mod blocking;
 mod clockwork;
 mod descendants;

@@ -7,7 +7,7 @@
 //! roster and the lease show a term in its way, or the lease cannot be read. If it asked the store instead, it could take the lease
 //! that a writer has waited for, and thousands of such joins would keep each other from ever ending.
 
-use super::{Action, Arbiter, Turn};
+use super::{Action, Arbiter, Turn, Waiter};
 use crate::queue::{
     choice::{Access, Demand},
     key::Key,
@@ -76,8 +76,8 @@ impl Arbiter {
     pub(in crate::queue) fn on_checked(&mut self, now: Moment, read: Result<SharedRecord, StoreError>) {
         self.checks.on_answer(now, read.is_ok());
         self.seats.on_checked(now, read.as_ref());
-        if read.is_ok() && !self.places[0].is_offered() {
-            self.last_progress = Some(now);
+        if read.is_ok() {
+            self.answered_at = Some(now);
         }
         match read {
             // Nothing would keep this knowledge current.
@@ -128,7 +128,7 @@ impl Arbiter {
         let is_joinable = self.is_joinable(now);
         let is_reserved = self.places[0].is_reserved_here && self.places[0].available_since().is_some();
         if (is_joinable || is_reserved) && waiter.access == Access::SharedAtOnce {
-            return self.offer_shared(key, ShareMode::JoinOrBegin);
+            return self.offer_shared(now, key, ShareMode::JoinOrBegin);
         }
         // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for ever.
         let is_first = !self.reads.has_last_failed
@@ -153,7 +153,7 @@ impl Arbiter {
             };
             let is_futile = has_open_term && mode == ShareMode::BeginOnly;
             return if self.may_ask(now, key) && !is_futile {
-                self.offer_shared(key, mode)
+                self.offer_shared(now, key, mode)
             } else {
                 Turn::Delayed
             };
@@ -175,11 +175,27 @@ impl Arbiter {
         again.is_none_or(|again| self.is_due_or_wake(now, again))
     }
 
-    fn offer_shared(&mut self, key: Key, mode: ShareMode) -> Turn {
-        self.record_offer(key, 0);
+    fn offer_shared(&mut self, now: Moment, key: Key, mode: ShareMode) -> Turn {
+        self.record_offer(now, key, 0);
         self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode != ShareMode::BeginOnly);
         self.actions.push(Action::OfferShared(key, mode));
         Turn::Served
+    }
+
+    /// The first sharer that can use the request of one that leaves, and passes no writer by that.
+    pub(super) fn heir_of_join(&self, leaving: &Waiter) -> Option<Key> {
+        let mut sharers = self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared);
+        let (&key, heir) =
+            sharers.find(|(_, waiter)| !waiter.has_offer && waiter.timing == leaving.timing)?;
+        let own_before = self.listed_before(key);
+        let is_entitled = if leaving.may_join {
+            !self.reads.has_last_failed
+                && Freshness::of(heir.since, self.reads.last_at()).counts()
+                && !self.roster.has_exclusive_ahead(key.priority(), own_before)
+        } else {
+            self.roster.ahead(key.priority(), own_before, 1, true).waiters == 0
+        };
+        is_entitled.then_some(key)
     }
 
     /// The waiters can probably attach to the seat that is being asked for. After the grant, it may be too late to read the roster for them.

@@ -17,7 +17,7 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// Clones share the counts and the queue.
 #[derive(Debug, Clone)]
@@ -28,12 +28,15 @@ pub(super) struct Metered {
     busy_until: Option<Arc<Mutex<Instant>>>,
     /// Set if all requests cost the same.
     slow: Option<(Duration, Limits)>,
+    /// The time of each request, however many there are.
+    latency: Duration,
     has_digests: bool,
     /// Set if its subscriptions get no events.
     polling: Option<Capabilities>,
 }
 
 /// The number of entries, by verb and collection, such as `get lease`; and of the topics under `subscribe`.
+/// `request` counts whole requests.
 #[derive(Debug, Default)]
 pub(super) struct Counts(BTreeMap<String, usize>);
 
@@ -63,9 +66,14 @@ impl Metered {
             counts: Counter::default(),
             busy_until: None,
             slow: None,
+            latency: Duration::ZERO,
             has_digests: true,
             polling: None,
         }
+    }
+
+    pub(super) fn distant(self, latency: Duration) -> Self {
+        Self { latency, ..self }
     }
 
     /// Serves one request at a time, and takes its time for each.
@@ -107,6 +115,10 @@ impl Metered {
     }
 
     pub(super) async fn occupy(&self, cost: Duration) {
+        self.counts.add("request".into());
+        if !self.latency.is_zero() {
+            sleep(self.latency).await;
+        }
         let Some(busy_until) = &self.busy_until else { return };
         let until = {
             let mut until = busy_until.lock().unwrap();

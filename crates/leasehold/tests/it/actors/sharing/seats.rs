@@ -100,7 +100,8 @@ async fn holds_that_are_cancelled_at_any_moment_leave_no_seat() {
         let node = stage.node("a").await;
         let cancelled = |after: u32| timeout(after % 12 * MS, share(&node).hold(|_| sleep(3 * MS)));
         join_all((first..first + 6).map(cancelled)).await;
-        assert_eq!(node.shutdown(SECOND).await, Stopped::Clean);
+        // The last hold may have inherited a join, and have been cancelled during its work.
+        assert!(matches!(node.shutdown(SECOND).await, Stopped::Clean | Stopped::Interrupted));
         assert_eq!(stage.holder("l").await, None, "I7");
     }
 }
