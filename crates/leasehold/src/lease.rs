@@ -63,6 +63,7 @@ use tokio::sync::oneshot;
 /// A lease before it is acquired. Created by [`Node::lease`].
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on all replicas together.
+/// From 128 waiters on, a caller with `m` of its priority ahead waits for at most `m + m / 63` of their holds.
 ///
 /// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning at once. With
 /// [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`]. A task that the work has spawned is a caller of its
@@ -395,6 +396,7 @@ impl Lease {
                 access: self.access,
                 priority: self.options.priority,
                 timing: settings.timing,
+                crash_witness: self.options.crash_witness,
                 time_for_answer: deadline::time_for_answer(ctx, &options),
                 wait: self.wait.limit(),
             };

@@ -1,6 +1,6 @@
 //! The callers of one node that wait for a lease, or for any place of a semaphore.
 //!
-//! Each waiter has an entry in the *roster*, a list in the store that orders the waiters of all nodes. A waiter asks the store only
+//! Each waiter is listed in the *roster*, a list in the store that orders the waiters of all nodes. A waiter asks the store only
 //! when its queue *offers* it a place. The order grants nothing, so a wrong view of it costs fairness or time, never exclusion.
 //! Only `seats` bears on safety. `docs/contributing/holds.md` has the rules.
 //!
@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `ticket` | what a caller tells its queue |
 //! | `runner` | carries out what the arbiter decides |
-//! | `arbiter` | decides who may ask, from the next seven |
+//! | `arbiter` | decides who may ask, from the next eight |
 //! | `place` | what is known about one lease |
 //! | `roster` | who is ahead |
 //! | `reads` | how old that knowledge is |
@@ -16,6 +16,7 @@
 //! | `hints` | the barrier and the lulls in the roster |
 //! | `seats` | which shared holds use one seat, and when that is released |
 //! | `entries` | which sharers use one roster entry |
+//! | `turns` | the same for exclusive callers |
 //! | `id` | what the id of a roster entry says |
 
 mod arbiter;
@@ -30,6 +31,7 @@ mod roster;
 mod runner;
 mod seats;
 mod ticket;
+mod turns;
 mod window;
 
 pub(crate) use arbiter::Progress;

@@ -222,13 +222,13 @@ impl<'a> Waiting<'a> {
 
     async fn on_news(&mut self, news: QueueNews, ticket: &mut Ticket) -> Result<Option<QueueEnd>, Abandoned> {
         let (place, mut request) = match news {
-            QueueNews::Offer(Offer { place, mode }) => {
+            QueueNews::Offer(Offer { place, mode, id }) => {
                 if let Some(span) = &mut self.span
                     && let Some(fence) = mode.released_term()
                 {
                     span.on_holder(&self.inbox.ctx.replica, fence);
                 }
-                (place, Request::new(&self.inbox.ctx, self.options_for(place), mode, ticket.id))
+                (place, Request::new(&self.inbox.ctx, self.options_for(place), mode, id))
             }
             QueueNews::Inherited { place, request } => {
                 (place, Request::inherit(request, self.options_for(place)))

@@ -28,16 +28,22 @@ use super::{
     reads::{Freshness, Reads, STALE_AFTER},
     roster::{Ahead, Roster, SeenGrant},
     seats::Seats,
+    turns::{EntryName, LONG_QUEUE, Turns},
     window::{OwnWindow, SHORTEST_WINDOW},
 };
 use leasehold_core::{
     AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, Timing,
     campaign::Obstacle, roster::LULL_TTL, store::ShareMode,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 /// For how long a place stays free before the first nodes check whether those ahead still wait.
 const FIRST_RECHECK: Duration = Duration::from_millis(10);
+/// For so long after one of its callers has given up, a queue expects that of other nodes' callers too.
+const LEAVING_LASTS: Duration = Duration::from_secs(5);
 /// The least time to wait for the roster. After it, the lease matters more than the order.
 const ROSTER_WITHIN: Duration = Duration::from_secs(1);
 
@@ -117,18 +123,27 @@ struct Waiter {
     id: AttemptId,
     access: Access,
     timing: Timing,
+    crash_witness: bool,
     /// The longest time for which it leaves a free place to others.
     patience: Duration,
     since: Moment,
     /// Whether the first write of its roster entry is over.
     is_enlisted: bool,
     has_offer: bool,
+    /// The entry whose turn an exclusive waiter uses for its offer.
+    turn: Option<EntryName>,
     /// Whether its offer is one to join a shared term.
     may_join: bool,
     /// Whether the place of its last offer was held.
     was_refused: bool,
     /// The number of arrivals when this sharer became impatient.
     impatient_from: Option<u64>,
+}
+
+impl Waiter {
+    fn attempt_id(&self) -> AttemptId {
+        self.turn.map_or(self.id, |turn| turn.id)
+    }
 }
 
 #[derive(Debug)]
@@ -142,6 +157,11 @@ pub(super) struct Arbiter {
     hints: Hints,
     pub(super) seats: Seats,
     pub(super) shared_entries: SharedEntries,
+    pub(super) turns: Turns,
+    /// When an exclusive caller has last given up.
+    gave_up_at: Option<Moment>,
+    /// Whether an exclusive caller has left during its request, and no grant has come since.
+    has_wasted_request: bool,
     /// The sharers whose wait is over, by their `impatient_from`.
     impatient: BTreeMap<u64, Key>,
     checks: Reads,
@@ -170,6 +190,9 @@ impl Arbiter {
             hints: Hints::default(),
             seats: Seats::default(),
             shared_entries: SharedEntries::default(),
+            turns: Turns::default(),
+            gave_up_at: None,
+            has_wasted_request: false,
             impatient: BTreeMap::new(),
             checks: Reads::default(),
             answered_at: None,
@@ -182,9 +205,9 @@ impl Arbiter {
         }
     }
 
-    /// `id` is that of the waiter's roster entry.
+    /// `id` is that of the waiter's roster entry, if it gets one of its own.
     pub(super) fn join(&mut self, now: Moment, id: AttemptId, demand: Demand) -> Key {
-        let Demand { access, priority, timing, .. } = demand;
+        let Demand { access, priority, timing, crash_witness, .. } = demand;
         if access.is_shared() {
             self.novelty = Novelty::Known;
         }
@@ -193,16 +216,23 @@ impl Arbiter {
         }
         self.arrivals += 1;
         let key = Key::new(priority, self.arrivals);
+        if access.is_shared() {
+            self.turns.close_newest(priority);
+        } else {
+            self.turns.add(key, id);
+        }
         self.waiters.insert(
             key,
             Waiter {
                 id,
                 access,
                 timing,
+                crash_witness,
+                turn: None,
                 may_join: false,
                 patience: demand.patience(),
                 since: now,
-                is_enlisted: false,
+                is_enlisted: !access.is_shared() && !self.turns.has_entry(key),
                 has_offer: false,
                 was_refused: false,
                 impatient_from: None,
@@ -218,6 +248,7 @@ impl Arbiter {
     fn forget_other_nodes(&mut self, now: Moment) {
         self.own_window = OwnWindow::new(self.config.window());
         self.hints.forget_heeded();
+        self.has_wasted_request = false;
         for place in self.places.iter_mut().filter(|place| !place.has_own_term()) {
             *place = Place::unknown(now);
         }
@@ -226,21 +257,41 @@ impl Arbiter {
         }
     }
 
-    pub(super) fn leave(&mut self, now: Moment, key: Key) {
+    /// A waiter leaves without a grant. Returns the exclusive entry that is no longer needed.
+    ///
+    /// In a long queue, those behind it move up, and the node returns its last turn. So the head of the roster
+    /// stays true for all who have read it, however many give up.
+    pub(super) fn leave(&mut self, now: Moment, key: Key) -> Option<EntryName> {
+        if !self.waiters.get(&key)?.access.is_shared() {
+            self.gave_up_at = Some(now);
+        }
         self.end_offer(now, key, None);
-        if let Some(waiter) = self.waiters.remove(&key) {
+        let position = if self.moves_up() { Key::last(key.priority()) } else { key };
+        self.remove_waiter(key, position)
+    }
+
+    /// An exclusive waiter takes the turn at `position` with it.
+    fn remove_waiter(&mut self, key: Key, position: Key) -> Option<EntryName> {
+        let waiter = self.waiters.remove(&key)?;
+        let mut ended = None;
+        if waiter.access.is_shared() {
             self.shared_entries.on_left(waiter.id);
             if !self.shared_entries.is_used(waiter.id) {
                 self.roster.on_left(waiter.id);
             }
-            if let Some(from) = waiter.impatient_from {
-                self.impatient.remove(&from);
-            }
+        } else if let Some(entry) = self.turns.remove(position) {
+            self.roster.on_left(entry.id);
+            ended = Some(entry);
+        }
+        if let Some(from) = waiter.impatient_from {
+            self.impatient.remove(&from);
         }
         if self.waiters.is_empty() {
             // An emptied map keeps a kilobyte, for as long as the lease is held.
             self.waiters = BTreeMap::new();
+            self.turns = Turns::default();
         }
+        ended
     }
 
     /// A waiter's request is over, and it keeps its position. `held` is the term that the store has named, if any.
@@ -257,6 +308,9 @@ impl Arbiter {
     fn end_offer(&mut self, now: Moment, key: Key, held: Option<Held>) {
         let Some(waiter) = self.waiters.get_mut(&key).filter(|waiter| waiter.has_offer) else { return };
         waiter.has_offer = false;
+        if let Some(turn) = waiter.turn.take() {
+            self.turns.end_use(turn.key);
+        }
         waiter.was_refused = held.is_some();
         if let Some(place) = self.places.iter_mut().find(|place| place.is_offered_to(waiter.id)) {
             place.on_answer(now, held.as_ref());
@@ -267,7 +321,7 @@ impl Arbiter {
         }
     }
 
-    /// A waiter has got its place, and so leaves.
+    /// A waiter has got its place, and so leaves. Returns the exclusive entry that is no longer needed.
     pub(super) fn on_granted(
         &mut self,
         now: Moment,
@@ -275,9 +329,10 @@ impl Arbiter {
         place: usize,
         fence: Fence,
         remaining: Duration,
-    ) {
+    ) -> Option<EntryName> {
         let idle = self.places[place].idle_for(now);
-        let Waiter { id, access, .. } = self.waiters[&key];
+        let id = self.attempt_id(key);
+        let Waiter { access, turn, .. } = self.waiters[&key];
         let by = if access.is_shared() {
             ReplicaId::shared()
         } else {
@@ -286,8 +341,9 @@ impl Arbiter {
         };
         self.own_window.on_granted();
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
-        self.record_grant(now, id, idle, access.is_shared());
-        self.leave(now, key);
+        self.record_grant(now, id, idle, access.is_shared(), true);
+        self.has_wasted_request = false;
+        self.remove_waiter(key, turn.map_or(key, |turn| turn.key))
     }
 
     /// An exclusive term of this queue is over.
@@ -323,7 +379,7 @@ impl Arbiter {
                 self.actions.extend(longer.map(Action::Extend));
             }
             let was_first = self.first_in_line().is_some();
-            self.record_grant(now, claim.attempt, idle, is_shared);
+            self.record_grant(now, claim.attempt, idle, is_shared, known_term != record.counter);
             if !was_first && self.first_in_line().is_some() {
                 // If this term is short, the read still counts at its release.
                 self.read_roster(now);
@@ -334,10 +390,19 @@ impl Arbiter {
         }
     }
 
-    fn record_grant(&mut self, now: Moment, attempt: AttemptId, idle: Duration, is_shared: bool) {
+    fn record_grant(
+        &mut self,
+        now: Moment,
+        attempt: AttemptId,
+        idle: Duration,
+        is_shared: bool,
+        is_new: bool,
+    ) {
         let patience = self.waiters.values().next().map_or(Duration::MAX, |waiter| waiter.patience);
-        self.roster
-            .on_grant(now, &SeenGrant { attempt, is_shared, places: self.places.len(), idle, patience });
+        self.roster.on_grant(
+            now,
+            &SeenGrant { attempt, is_shared, is_new, places: self.places.len(), idle, patience },
+        );
     }
 
     pub(super) fn on_unreadable_record(&mut self, now: Moment, place: usize, error: StoreError) {
@@ -364,8 +429,12 @@ impl Arbiter {
         if let Some(mut entries) = entries {
             self.answered_at = Some(now);
             self.hints.take_from(&mut entries);
-            let own_waiters = self.waiters.values().map(|waiter| waiter.id).collect();
-            self.roster.on_read(now, entries, &own_waiters);
+            let mut own_entries: HashSet<_> = self.turns.ids().collect();
+            if self.has_sharers() {
+                let sharers = self.waiters.values().filter(|waiter| waiter.access.is_shared());
+                own_entries.extend(sharers.map(|waiter| waiter.id));
+            }
+            self.roster.on_read(now, entries, &own_entries);
         }
     }
 }
@@ -410,14 +479,43 @@ impl Arbiter {
         let place = self.places.iter().position(|place| place.is_offered_to(leaving.id))?;
         let heir = match leaving.access {
             Access::Shared => self.heir_of_join(&leaving)?,
-            Access::Exclusive | Access::SharedAtOnce => return None,
+            Access::Exclusive => self.heir_of_turn(key, &leaving)?,
+            Access::SharedAtOnce => return None,
         };
-        self.waiters.get_mut(&key)?.has_offer = false;
+        self.waiters.insert(key, Waiter { has_offer: false, turn: None, ..leaving });
         let waiter = self.waiters.get_mut(&heir)?;
         waiter.has_offer = true;
+        waiter.turn = leaving.turn;
         waiter.may_join = leaving.may_join;
         self.places[place].move_offer_to(waiter.id);
         Some((heir, place))
+    }
+
+    /// An exclusive heir may overtake the waiters of other nodes. So in a short queue, there is one only if the
+    /// request before was wasted too.
+    fn heir_of_turn(&mut self, key: Key, leaving: &Waiter) -> Option<Key> {
+        let is_repeated = std::mem::replace(&mut self.has_wasted_request, true);
+        let next = self.next_waiter()?;
+        let heir = &self.waiters[&next];
+        let is_alike = heir.access == Access::Exclusive
+            && next.priority() == key.priority()
+            && heir.timing == leaving.timing
+            && heir.crash_witness == leaving.crash_witness;
+        (is_alike && (is_repeated || self.moves_up())).then_some(next)
+    }
+
+    /// Whether the queue is long. No caller moves up past a sharer of its node.
+    fn moves_up(&self) -> bool {
+        self.roster.length.max(self.waiters.len()) >= LONG_QUEUE && !self.has_sharers()
+    }
+
+    fn has_sharers(&self) -> bool {
+        self.waiters.len() > self.turns.count()
+    }
+
+    /// The id with which the attempts for this waiter's offer begin.
+    pub(super) fn attempt_id(&self, key: Key) -> AttemptId {
+        self.waiters[&key].attempt_id()
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -503,9 +601,15 @@ impl Arbiter {
     }
 
     /// When to read the roster because a place stays free: the first two nodes at once, the others one by one, and ever more rarely.
+    /// While callers give up and nobody moves up, any node may be the first.
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
-        let first = free_since.after(FIRST_RECHECK + stride * ahead.nodes.saturating_sub(2));
+        let are_leaving = self.gave_up_at.is_some_and(|at| free_since.since(at) < LEAVING_LASTS);
+        let first = if are_leaving && !self.moves_up() {
+            free_since
+        } else {
+            free_since.after(FIRST_RECHECK + stride * ahead.nodes.saturating_sub(2))
+        };
         match self.reads.last_at() {
             Some(last) if last >= first => last.after(last.since(free_since).max(stride / 2)),
             _ => first,
@@ -590,6 +694,9 @@ impl Arbiter {
     fn record_offer(&mut self, now: Moment, key: Key, place: usize) {
         let Some(waiter) = self.waiters.get_mut(&key) else { return };
         waiter.has_offer = true;
+        if !waiter.access.is_shared() {
+            waiter.turn = Some(self.turns.begin_use(key.priority()));
+        }
         self.places[place].offer_to(now, waiter.id);
         self.roster.on_offer();
         self.hints.forget_heeded();
@@ -610,7 +717,7 @@ impl Arbiter {
         let own = self.waiters[&key].id;
         self.waiters
             .range(..key)
-            .filter(|(_, waiter)| waiter.id != own && self.roster.lists(waiter.id))
+            .filter(|(_, waiter)| waiter.id != own && self.roster.lists(waiter.attempt_id()))
             .count()
     }
 

@@ -47,6 +47,7 @@ pub(crate) struct Demand {
     pub(crate) access: Access,
     pub(crate) priority: i32,
     pub(crate) timing: Timing,
+    pub(crate) crash_witness: bool,
     /// Its time limit. Only a sharer queues without any time.
     pub(crate) wait: Duration,
     /// The time that the store has for an answer, however short the wait is.

@@ -5,6 +5,7 @@
 //! | waiter | its queue | 4 of its own |
 //! | waiter with a long window | its queue | 4 of its own, `trn`, 2 of milliseconds |
 //! | attempt | its queue | the 4 of its waiter |
+//! | attempt for an entry that has further turns | its queue | the 4 of that entry, inverted |
 //! | extension | its queue | `extend`, 2 of milliseconds |
 //!
 //! So every claim shows which waiter has left, and the others move up without a request. The entry and the attempts of a sharer
@@ -56,6 +57,15 @@ impl WaiterId {
 /// A fresh attempt of the waiter or candidate whose entry has this id.
 pub(crate) fn new_attempt(entry: AttemptId) -> AttemptId {
     overwrite(AttemptId::random(), 0, &WaiterId::of(entry).0)
+}
+
+/// The id for a turn that is not the last of its entry. Up to release 0.1.9, it matches no entry.
+pub(super) fn of_earlier_turn(entry: AttemptId) -> AttemptId {
+    let mut id = *entry.as_bytes();
+    for byte in &mut id[QUEUE_BYTES..WAITER_BYTES] {
+        *byte = !*byte;
+    }
+    AttemptId::from_bytes(id)
 }
 
 pub(crate) fn is_attempt_of(attempt: AttemptId, entry: AttemptId) -> bool {

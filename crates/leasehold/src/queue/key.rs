@@ -14,6 +14,11 @@ impl Key {
         Self { priority: Reverse(priority), arrival }
     }
 
+    /// The position behind all callers of this priority.
+    pub(super) const fn last(priority: i32) -> Self {
+        Self::new(priority, u64::MAX)
+    }
+
     pub(super) const fn priority(self) -> i32 {
         self.priority.0
     }

@@ -28,6 +28,8 @@ pub(super) struct Ahead {
 pub(super) struct SeenGrant {
     pub(super) attempt: AttemptId,
     pub(super) is_shared: bool,
+    /// Whether the queue has not known its term before.
+    pub(super) is_new: bool,
     /// How many places there are.
     pub(super) places: usize,
     /// For how long the place had been free.
@@ -84,6 +86,8 @@ pub(super) struct Roster {
     /// The waiters of other nodes that were served, and until when a read may still show them.
     served: HashMap<WaiterId, Moment>,
     is_contended: bool,
+    /// How many waiters' entries the last read has shown.
+    pub(super) length: usize,
     /// The longest window that any node has asked for, or zero.
     longest_extension: Duration,
     reads: u64,
@@ -100,6 +104,7 @@ impl Roster {
             listed: HashSet::new(),
             served: HashMap::new(),
             is_contended: false,
+            length: 0,
             longest_extension: Duration::ZERO,
             reads: 0,
             read_of_last_offer: 0,
@@ -157,6 +162,7 @@ impl Roster {
                 },
             });
         }
+        self.length = self.entries.len();
     }
 
     fn is_waiting(&self, entry: &Candidacy, own_waiters: &HashSet<AttemptId>) -> bool {
@@ -247,12 +253,19 @@ impl Roster {
             // A winner from behind this queue's own waiter did not keep the order, so it says nothing about the others.
             _ => 0,
         };
-        let Some(at) = self.entries.iter().position(|entry| WaiterId::of(entry.candidacy.id) == waiter)
-        else {
-            return;
-        };
-        // Further sharers of this queue may wait under the same entry.
-        if winner != self.me || !grant.is_shared {
+        let with_further_turns = WaiterId::of(id::of_earlier_turn(grant.attempt));
+        let is_used =
+            |entry: &Entry| [waiter, with_further_turns].contains(&WaiterId::of(entry.candidacy.id));
+        let Some(at) = self.entries.iter().position(is_used) else { return };
+        if WaiterId::of(self.entries[at].candidacy.id) == with_further_turns {
+            if !grant.is_new {
+                return;
+            }
+            // The entry stays, and its node is alive.
+            self.entries[at].times_overtaken = 0;
+            self.entries[at].ignored_until = None;
+        } else if winner != self.me || !grant.is_shared {
+            // Further sharers of this queue may wait under the same entry.
             self.entries.remove(at);
         }
         // A waiter that this queue has learned of during its own request was given no window.

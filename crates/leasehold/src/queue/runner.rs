@@ -9,6 +9,7 @@ use super::{
     key::Key,
     place::Source,
     seats::Join,
+    turns::EntryName,
 };
 use crate::{
     client::{
@@ -25,7 +26,7 @@ use crate::{
 use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, campaign::Obstacle, sync::lock};
 use std::{
     any::Any,
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -66,6 +67,8 @@ pub(crate) type Handover = Box<dyn Any + Send>;
 pub(crate) struct Offer {
     pub(crate) place: usize,
     pub(crate) mode: AcquireMode,
+    /// The id with which its attempts begin.
+    pub(crate) id: AttemptId,
 }
 
 /// The queues of a node.
@@ -141,10 +144,10 @@ pub(super) struct Queue {
 /// What a queue has only while somebody waits.
 #[derive(Debug, Default)]
 struct Waiting {
-    /// Each with the id of its roster entry.
+    /// Each with its id, which for a sharer is that of its roster entry.
     callers: HashMap<Key, (Caller, AttemptId)>,
-    /// The callers that may still need a roster entry.
-    unlisted: BTreeSet<Key>,
+    /// The roster entries that may not be written yet, each with the ttl of its caller's lease.
+    unlisted: BTreeMap<Key, (AttemptId, Duration)>,
     listed: HashSet<AttemptId>,
     /// The ttl of the caller that was listed last, which an extension gets too.
     last_ttl: Duration,
@@ -157,7 +160,7 @@ struct Waiting {
 }
 
 impl Queue {
-    /// Returns the caller's key, and the id of its roster entry.
+    /// Returns the caller's key, and its id.
     pub(super) fn join(&mut self, now: Moment, caller: Caller) -> (Key, AttemptId) {
         let config = &self.arbiter.config;
         let mut id = config.id.waiter(AttemptId::random(), config.window());
@@ -169,8 +172,13 @@ impl Queue {
         }
         let id = self.arbiter.assign_entry(now, id, &caller.demand);
         let key = self.arbiter.join(now, id, caller.demand);
-        if !caller.demand.is_try() {
-            self.waiting.unlisted.insert(key);
+        let needs_entry = if caller.demand.access.is_shared() {
+            !caller.demand.is_try()
+        } else {
+            self.arbiter.turns.has_entry(key)
+        };
+        if needs_entry {
+            self.waiting.unlisted.insert(key, (id, caller.demand.timing.ttl()));
         }
         self.waiting.callers.insert(key, (caller, id));
         (key, id)
@@ -178,16 +186,19 @@ impl Queue {
 
     /// A caller gives up.
     pub(super) fn leave(&mut self, ctx: &Context, now: Moment, key: Key) {
-        self.arbiter.leave(now, key);
-        self.remove_caller(ctx, key);
+        let ended = self.arbiter.leave(now, key);
+        self.remove_caller(ctx, key, ended);
     }
 
-    /// Cleans up after a caller that has left the arbiter.
-    pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key) {
-        let Some((_, id)) = self.waiting.callers.remove(&key) else { return };
-        self.waiting.unlisted.remove(&key);
-        if !self.arbiter.shared_entries.is_used(id) {
-            withdraw(ctx, self.waiting.listed.take(&id));
+    /// Cleans up after a caller that has left the arbiter. `ended` is the exclusive entry that has gone with it.
+    pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key, ended: Option<EntryName>) {
+        let Some((caller, id)) = self.waiting.callers.remove(&key) else { return };
+        let entry = if caller.demand.access.is_shared() { Some(EntryName { key, id }) } else { ended };
+        if let Some(EntryName { key, id }) = entry {
+            self.waiting.unlisted.remove(&key);
+            if !self.arbiter.shared_entries.is_used(id) {
+                withdraw(ctx, self.waiting.listed.take(&id));
+            }
         }
         if self.waiting.callers.is_empty() {
             withdraw(ctx, self.waiting.extension);
@@ -197,7 +208,7 @@ impl Queue {
     }
 
     pub(super) fn offer(&self, key: Key, place: usize, mode: AcquireMode) {
-        self.tell(key, QueueNews::Offer(Offer { place, mode }));
+        self.tell(key, QueueNews::Offer(Offer { place, mode, id: self.arbiter.attempt_id(key) }));
     }
 
     pub(super) fn tell(&self, key: Key, news: QueueNews) {
@@ -242,11 +253,11 @@ impl Runner {
                 Action::Attached(key) => {
                     let join = queue.arbiter.seats.join_of(key).expect("the sharer was just attached");
                     queue.tell(key, QueueNews::Attached(join));
-                    queue.remove_caller(&self.ctx, key);
+                    queue.remove_caller(&self.ctx, key, None);
                 }
                 Action::Dismissed(key) => {
                     queue.tell(key, QueueNews::Dismissed(queue.arbiter.obstacle.clone().map(Box::new)));
-                    queue.remove_caller(&self.ctx, key);
+                    queue.remove_caller(&self.ctx, key, None);
                 }
                 Action::Enlist => self.enlist(queue),
                 Action::Extend(window) => self.extend(queue, window),
@@ -262,10 +273,9 @@ impl Runner {
     }
 
     fn enlist(&self, queue: &mut Queue) {
-        for key in std::mem::take(&mut queue.waiting.unlisted) {
-            let (Caller { demand, .. }, id) = queue.waiting.callers[&key];
+        for (key, (id, ttl)) in std::mem::take(&mut queue.waiting.unlisted) {
             if queue.waiting.listed.insert(id) {
-                queue.waiting.last_ttl = demand.timing.ttl();
+                queue.waiting.last_ttl = ttl;
                 let done = self.handler(move |arbiter, now, ()| arbiter.on_enlisted(now, key));
                 self.add_entry(queue, id, key.priority(), Callback::new(done));
             }

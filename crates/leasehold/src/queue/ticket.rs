@@ -20,8 +20,7 @@ use tokio::sync::oneshot;
 pub(crate) struct Ticket {
     runner: Runner,
     key: Key,
-    /// The id of its roster entry.
-    pub(crate) id: AttemptId,
+    id: AttemptId,
     state: State,
     /// Set for a sharer that has released nothing: the time in which it waits to hear whether its seat has lasted.
     pub(crate) check_time: Option<Range<Moment>>,
@@ -56,8 +55,8 @@ impl Ticket {
         self.state = State::Holding { place, fence };
         self.runner.step(|queue, now| {
             queue.record_first_answer(true);
-            queue.arbiter.on_granted(now, self.key, place, fence, remaining);
-            queue.remove_caller(&self.runner.ctx, self.key);
+            let ended = queue.arbiter.on_granted(now, self.key, place, fence, remaining);
+            queue.remove_caller(&self.runner.ctx, self.key, ended);
         });
     }
 
@@ -66,7 +65,7 @@ impl Ticket {
         self.state = State::Sharing;
         self.runner.step(|queue, now| {
             queue.arbiter.on_joined(now, self.key, join);
-            queue.remove_caller(&self.runner.ctx, self.key);
+            queue.remove_caller(&self.runner.ctx, self.key, None);
         });
     }
 

@@ -1,6 +1,7 @@
 //! Open-loop load: callers that keep arriving, whatever has become of the earlier ones.
 
 mod deadlines;
+mod long_queues;
 mod readers;
 
 use super::{metered::Metered, stage::Stage};

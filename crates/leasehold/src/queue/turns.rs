@@ -1,0 +1,147 @@
+//! The roster entries of a queue's exclusive callers.
+//!
+//! Each caller adds a *turn* to an entry, and takes one away when it leaves. The callers use the turns in their
+//! order. An entry has one turn, unless the queue is long: every hold reads the roster, so that must stay short.
+
+use super::{id, key::Key};
+use leasehold_core::AttemptId;
+use std::collections::BTreeMap;
+
+/// An entry takes turns up to this part of its node's waiters. A caller is overtaken by at most a 63rd of those
+/// ahead of it, because only the newest entry of each node still grows.
+const PARTS: usize = 64;
+/// From so many waiters on, the order is no longer exact.
+pub(super) const LONG_QUEUE: usize = 2 * PARTS;
+
+/// An entry is named after the caller that has opened it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EntryName {
+    pub(super) key: Key,
+    pub(super) id: AttemptId,
+}
+
+#[derive(Debug)]
+struct Entry {
+    id: AttemptId,
+    turns: usize,
+    /// How many of its turns have a request under way.
+    in_use: usize,
+}
+
+/// The callers of one priority.
+#[derive(Debug, Default)]
+struct Line {
+    waiters: usize,
+    /// The only entry that may grow.
+    newest: Option<Key>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    entries: BTreeMap<Key, Entry>,
+    lines: BTreeMap<i32, Line>,
+    count: usize,
+}
+
+impl Turns {
+    /// Adds the turn of a new caller. If that opens an entry, it has the caller's key and id.
+    pub(super) fn add(&mut self, key: Key, id: AttemptId) {
+        self.count += 1;
+        let line = self.lines.entry(key.priority()).or_default();
+        line.waiters += 1;
+        match line.newest.and_then(|newest| self.entries.get_mut(&newest)) {
+            Some(entry) if entry.in_use == 0 && entry.turns < line.waiters / PARTS => entry.turns += 1,
+            _ => {
+                line.newest = Some(key);
+                self.entries.insert(key, Entry { id, turns: 1, in_use: 0 });
+            }
+        }
+    }
+
+    /// A sharer has come, and later callers are listed behind it.
+    pub(super) fn close_newest(&mut self, priority: i32) {
+        self.lines.entry(priority).and_modify(|line| line.newest = None);
+    }
+
+    pub(super) const fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(super) fn has_entry(&self, key: Key) -> bool {
+        self.entries.contains_key(&key)
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = AttemptId> {
+        self.entries.values().map(|entry| entry.id)
+    }
+
+    /// Uses the first free turn for a request. The result has the id for its attempts, which is that of the
+    /// entry only for the last turn, because other nodes then stop waiting for the entry.
+    pub(super) fn begin_use(&mut self, priority: i32) -> EntryName {
+        let key = self.first_free(priority);
+        let entry = self.entries.get_mut(&key).expect("the entry was just found");
+        entry.in_use += 1;
+        EntryName {
+            key,
+            id: if entry.in_use == entry.turns { entry.id } else { id::of_earlier_turn(entry.id) },
+        }
+    }
+
+    pub(super) fn end_use(&mut self, entry: Key) {
+        self.entries.entry(entry).and_modify(|entry| entry.in_use -= 1);
+    }
+
+    /// Removes the last free turn up to `position`, or else the first. Returns its entry if that has no other.
+    pub(super) fn remove(&mut self, position: Key) -> Option<EntryName> {
+        let priority = position.priority();
+        let found = self.free_up_to(position).next_back();
+        let key = found.unwrap_or_else(|| self.first_free(priority));
+        self.count -= 1;
+        let line = self.lines.get_mut(&priority).expect("each turn is counted in a line");
+        line.waiters -= 1;
+        if line.waiters == 0 {
+            self.lines.remove(&priority);
+        }
+        let entry = self.entries.get_mut(&key).expect("the entry was just found");
+        entry.turns -= 1;
+        if entry.turns > 0 {
+            return None;
+        }
+        self.entries.remove(&key).map(|entry| EntryName { key, id: entry.id })
+    }
+
+    fn first_free(&self, priority: i32) -> Key {
+        self.free_up_to(Key::last(priority)).next().expect("each waiter without a request has a free turn")
+    }
+
+    fn free_up_to(&self, position: Key) -> impl DoubleEndedIterator<Item = Key> {
+        let entries = self.entries.range(Key::new(position.priority(), 0)..=position);
+        entries.filter(|(_, entry)| entry.in_use < entry.turns).map(|(key, _)| *key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_steady_queue_of_twenty_thousand_has_no_more_entries_than_one_of_two_thousand() {
+        for waiters in [2_000, 20_000] {
+            let mut turns = Turns::default();
+            for arrival in 1..3 * waiters {
+                turns.add(Key::new(0, arrival), AttemptId::from_bytes([1; 16]));
+                if arrival > waiters {
+                    let used = turns.begin_use(0);
+                    turns.end_use(used.key);
+                    let has_ended = turns.remove(used.key).is_some();
+                    assert_eq!(
+                        used.id.as_bytes() == &[1; 16],
+                        has_ended,
+                        "only the last turn names its entry"
+                    );
+                }
+            }
+            assert!(turns.ids().count() <= 66, "{} entries for {waiters}", turns.ids().count());
+        }
+    }
+}
