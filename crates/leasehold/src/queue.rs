@@ -34,8 +34,8 @@ mod ticket;
 mod turns;
 mod window;
 
-pub(crate) use arbiter::Progress;
-pub(crate) use choice::{Access, Demand, LeaseChoice};
+pub(crate) use arbiter::{Progress, held_in};
+pub(crate) use choice::{Access, Demand, LeaseChoice, should_read_places};
 pub(crate) use id::{is_attempt_of, is_exclusive_waiter, new_attempt};
 pub(crate) use reads::STALE_AFTER;
 pub(crate) use runner::{Caller, Handover, Offer, QueueNews, Queues};

@@ -16,8 +16,8 @@ use crate::{
     support::reply::{Callback, Reply},
 };
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, Message, ReplicaId, Retry, handoff::request, store::Sharers,
-    sync::AbortOnDrop,
+    AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, Verb, handoff::request,
+    store::Sharers, sync::AbortOnDrop,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{
@@ -35,9 +35,12 @@ use tokio::{
 
 use barrier::Barriers;
 use candidacies::Candidacies;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use readers::Readers;
 use withdrawal::Withdrawal;
+
+/// The record of each place of a semaphore, or `None` for one that could not be read.
+pub(crate) type PlaceRecords = Arc<[Option<LeaseRecord>]>;
 
 #[derive(Debug)]
 pub(crate) enum MessengerMsg {
@@ -86,6 +89,15 @@ pub(crate) enum MessengerMsg {
         name: LeaseName,
         done: Reply<Option<Vec<Candidacy>>>,
     },
+    /// Read all places of a semaphore. Those who ask meanwhile share the request.
+    ReadPlaces {
+        places: Arc<[LeaseName]>,
+        done: Reply<PlaceRecords>,
+    },
+    PlacesRead {
+        places: Arc<[LeaseName]>,
+        records: PlaceRecords,
+    },
     /// A caller has given up on a shared term: set a barrier if its sharers seem dead. The reply comes after that.
     ExamineSharers {
         name: LeaseName,
@@ -116,6 +128,8 @@ pub(crate) struct Messaging {
     candidacies: Candidacies,
     barriers: Barriers,
     readers: Readers,
+    /// The callers that wait for each read of places.
+    reading_places: HashMap<Arc<[LeaseName]>, Vec<Reply<PlaceRecords>>>,
     calls: Calls,
     /// Reads messages, once there may be some. A replica that has only asked for a lease receives none.
     /// It also ends if the messenger is killed, as `calls` do (I11).
@@ -144,6 +158,7 @@ impl Actor for Messenger {
             replica: args.replica,
             barriers: Barriers::default(),
             readers: Readers::default(),
+            reading_places: HashMap::new(),
             calls: Calls::default(),
             reader: None,
             last_news: HashMap::new(),
@@ -186,6 +201,12 @@ impl Actor for Messenger {
             MessengerMsg::Received(message) => messaging.on_message(&message),
             MessengerMsg::Send { to, message } => messaging.send(to, message),
             MessengerMsg::Candidates { name, done } => messaging.candidates(name, done),
+            MessengerMsg::ReadPlaces { places, done } => messaging.read_places(places, done),
+            MessengerMsg::PlacesRead { places, records } => {
+                for done in messaging.reading_places.remove(&places).unwrap_or_default() {
+                    done.send(records.clone());
+                }
+            }
             MessengerMsg::ExamineSharers { name, done } => messaging.examine_sharers(name, done),
             MessengerMsg::Drained => messaging.on_drained(),
             MessengerMsg::Close { done } => messaging.close(done),
@@ -309,6 +330,23 @@ impl Messaging {
                     None
                 }
             });
+        });
+    }
+
+    fn read_places(&mut self, places: Arc<[LeaseName]>, done: Reply<PlaceRecords>) {
+        let waiting = self.reading_places.entry(places.clone()).or_default();
+        waiting.push(done);
+        if waiting.len() > 1 {
+            return;
+        }
+        let me = self.me.clone();
+        let store = self.store.clone();
+        self.calls.start(async move {
+            // A place without a record is asked for, and that request reports the failure.
+            let read = store.ask(Verb::Inspect, || store.shared().inspect_all(&places).map(Ok)).await;
+            let mut read = read.unwrap_or_default().into_iter();
+            let records = places.iter().map(|_| read.next()?.ok()).collect();
+            let _ = me.cast(MessengerMsg::PlacesRead { places, records });
         });
     }
 

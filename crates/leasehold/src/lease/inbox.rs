@@ -2,6 +2,7 @@
 
 use super::shutdown::{Owner, ShutdownWatch};
 use crate::{
+    client::messenger::PlaceRecords,
     context::Context,
     holding::{
         holder::{HolderMsg, TermNews},
@@ -32,6 +33,7 @@ pub(super) enum Msg {
 
     // These come while the hold waits.
     Queue(QueueNews),
+    Places(PlaceRecords),
     /// `None` if the term is over, or could not be read.
     Sharers(Option<Box<Sharers>>),
     /// `None` if the roster could not be read.

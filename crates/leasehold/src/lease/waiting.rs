@@ -10,8 +10,10 @@ use super::{
 use crate::{
     acquisition::{AcquireOptions, Win},
     client::{messenger::MessengerMsg, store_client::AcquireMode},
-    queue::{Access, LeaseChoice, Offer, QueueNews, Ticket, is_exclusive_waiter},
-    support::reply::Reply,
+    queue::{
+        Access, LeaseChoice, Offer, QueueNews, Ticket, held_in, is_exclusive_waiter, should_read_places,
+    },
+    support::{reply::Reply, seed},
 };
 use leasehold_core::{
     AttemptId, Candidacy, Held, Moment,
@@ -19,7 +21,10 @@ use leasehold_core::{
     roster::Barrier,
     store::{ShareMode, Sharers},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 /// How often an overdue lease is requested, which shows whether its holder lives after all.
 const OVERDUE_EVERY: Duration = Duration::from_secs(2);
@@ -299,7 +304,9 @@ impl<'a> Waiting<'a> {
     ) -> Result<WonPlace, Abandoned> {
         let is_try = self.options.patience == Patience::Try;
         let deadline = (!is_try).then_some(self.deadline);
-        for place in places {
+        let mut places = VecDeque::from(places);
+        let mut has_read = false;
+        while let Some(place) = places.pop_front() {
             let mut request = Request::new(
                 &self.inbox.ctx,
                 self.options_for(place),
@@ -316,6 +323,10 @@ impl<'a> Waiting<'a> {
                 }
                 Answer::AskAgain => {}
             }
+            if !has_read && should_read_places(self.refusals.len(), places.len()) {
+                has_read = true;
+                Box::pin(self.skip_held_places(&mut places)).await?;
+            }
         }
         for (place, held) in std::mem::take(&mut self.refusals) {
             // It is boxed, because it is rare, and each waiter would have room for it.
@@ -329,6 +340,31 @@ impl<'a> Waiting<'a> {
             Some(Obstacle::Store(error)) if is_try => Defeat::Store(error.with_unknown(false)),
             last => Defeat::TimedOut { last },
         }))
+    }
+
+    /// Reads all places, and counts those that are held as refusals.
+    async fn skip_held_places(&mut self, unasked: &mut VecDeque<usize>) -> Result<(), Abandoned> {
+        let done = self.inbox.callback(Msg::Places).reply(|records| records);
+        let places = self.wanted.places.clone();
+        let _ = self.inbox.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
+        let give_up_at = self.inbox.ctx.now().after(self.deadline.time_for_answer);
+        let records = loop {
+            match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
+                Msg::Places(records) => break records,
+                Msg::Wake => return Ok(()),
+                _ => {}
+            }
+        };
+        self.answered_at = Some(self.inbox.ctx.now());
+        for place in std::mem::take(unasked) {
+            match records[place].as_ref().and_then(held_in) {
+                Some(held) if !held.reserved => _ = self.refusals.insert(place, held),
+                _ => unasked.push_back(place),
+            }
+        }
+        // Callers that have shared the read would otherwise all ask for the same place.
+        unasked.rotate_left(seed::fresh() as usize % unasked.len().max(1));
+        Ok(())
     }
 
     /// Watches an overdue lease until it expires or is renewed. Otherwise a dead holder would keep out all who ask only once.

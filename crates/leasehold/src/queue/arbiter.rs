@@ -19,7 +19,7 @@ mod tests;
 pub(crate) use sharers::Blocker;
 
 use super::{
-    choice::{Access, Demand},
+    choice::{Access, Demand, should_read_places},
     entries::SharedEntries,
     hints::Hints,
     id::QueueId,
@@ -94,6 +94,8 @@ pub(super) enum Action {
     ReadRecord(usize),
     /// The same for sharers, by a request that begins only now.
     CheckLease,
+    /// Read the records of all places.
+    ReadPlaces,
     /// Call `advance` again by then.
     WakeAt(Moment),
 }
@@ -165,6 +167,11 @@ pub(super) struct Arbiter {
     /// The sharers whose wait is over, by their `impatient_from`.
     impatient: BTreeMap<u64, Key>,
     checks: Reads,
+    /// The refusals since the last grant, or the last read of all places.
+    refusals: usize,
+    /// When the read of all places began that is in flight.
+    reading_places_since: Option<Moment>,
+    is_watching: bool,
     /// When the store has last answered a request of this queue.
     answered_at: Option<Moment>,
     /// The highest token that the node knows. Only sharers need it.
@@ -195,6 +202,9 @@ impl Arbiter {
             has_wasted_request: false,
             impatient: BTreeMap::new(),
             checks: Reads::default(),
+            refusals: 0,
+            reading_places_since: None,
+            is_watching: false,
             answered_at: None,
             floor: None,
             own_window: OwnWindow::new(config.window()),
@@ -248,6 +258,7 @@ impl Arbiter {
     fn forget_other_nodes(&mut self, now: Moment) {
         self.own_window = OwnWindow::new(self.config.window());
         self.hints.forget_heeded();
+        self.is_watching = false;
         self.has_wasted_request = false;
         for place in self.places.iter_mut().filter(|place| !place.has_own_term()) {
             *place = Place::unknown(now);
@@ -302,6 +313,7 @@ impl Arbiter {
         {
             self.places[0].on_join_refused(now, held.fence);
         }
+        self.refusals += usize::from(held.is_some());
         self.end_offer(now, key, held);
     }
 
@@ -340,6 +352,7 @@ impl Arbiter {
             self.config.replica.clone()
         };
         self.own_window.on_granted();
+        self.refusals = 0;
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         self.record_grant(now, id, idle, access.is_shared(), true);
         self.has_wasted_request = false;
@@ -387,6 +400,24 @@ impl Arbiter {
         }
         if let Some(held) = held_in(record) {
             self.obstacle = Some(Obstacle::Held(held));
+        }
+    }
+
+    /// The answer to [`Action::ReadPlaces`].
+    pub(super) fn on_places(&mut self, now: Moment, records: &[Option<LeaseRecord>]) {
+        self.reading_places_since = None;
+        self.refusals = 0;
+        if self.waiters.is_empty() {
+            return;
+        }
+        for (place, record) in records.iter().enumerate() {
+            // A place that was never held may have been granted since, which would pass for a loss of data.
+            if let Some(record) = record
+                && (record.counter.is_some() || !self.places[place].is_known())
+            {
+                self.answered_at = Some(now);
+                self.on_record(now, place, record, Source::Read);
+            }
         }
     }
 
@@ -571,7 +602,21 @@ impl Arbiter {
             // To try the places one by one would take a slow node long.
             self.enlist_and_watch();
         }
-        self.may_ask(now, key).then_some(place)
+        (!self.awaits_places(now, available.len()) && self.may_ask(now, key)).then_some(place)
+    }
+
+    /// Reads all places if too many have only seemed free. Returns whether offers wait for that, which they do
+    /// for a window at most.
+    fn awaits_places(&mut self, now: Moment, available: usize) -> bool {
+        if self.reading_places_since.is_none()
+            && !self.is_watching
+            && should_read_places(self.refusals, available)
+        {
+            self.reading_places_since = Some(now);
+            self.actions.push(Action::ReadPlaces);
+        }
+        self.reading_places_since
+            .is_some_and(|since| !self.is_due_or_wake(now, since.after(self.config.window())))
     }
 
     /// The free places without an offer, in the order in which all nodes share them out.
@@ -687,6 +732,7 @@ impl Arbiter {
     fn enlist_and_watch(&mut self) {
         self.actions.push(Action::Enlist);
         if self.impatient.len() < self.waiters.len() && !self.places.iter().all(Place::is_local) {
+            self.is_watching = true;
             self.actions.push(Action::Watch);
         }
     }
@@ -745,7 +791,7 @@ impl Arbiter {
 }
 
 /// Who has the lease according to a record.
-fn held_in(record: &LeaseRecord) -> Option<Held> {
+pub(crate) fn held_in(record: &LeaseRecord) -> Option<Held> {
     let by = match &record.state {
         LeaseState::Held { claim, .. } => claim.replica.clone(),
         LeaseState::Reserved { successor, .. } => successor.clone(),

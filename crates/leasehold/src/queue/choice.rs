@@ -26,6 +26,12 @@ impl From<LeaseName> for LeaseChoice {
     }
 }
 
+/// Whether to read all places, after so many refusals and with so many places left to ask for. A read and the
+/// request after it cost two round trips, and a read of many places is large.
+pub(crate) const fn should_read_places(refusals: usize, left: usize) -> bool {
+    refusals >= 2 && left > 2
+}
+
 /// How a caller wants its lease. Only a plain lease can be shared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     client::{
-        messenger::{AfterAnnounce, EntryLife, MessengerMsg},
+        messenger::{AfterAnnounce, EntryLife, MessengerMsg, PlaceRecords},
         store_client::{AcquireMode, READ_WITHIN, StoreClientMsg},
         watcher::Following,
     },
@@ -264,6 +264,7 @@ impl Runner {
                 Action::Watch => self.watch(queue),
                 Action::ReadRoster => self.read_roster(queue),
                 Action::ReadRecord(place) => self.read_record(queue, place),
+                Action::ReadPlaces => self.read_places(queue),
                 Action::CheckLease => self.check_lease(queue),
                 Action::WakeAt(at) => self.wake_by(queue, at),
             }
@@ -340,6 +341,13 @@ impl Runner {
             Err(error) => arbiter.on_unreadable_record(now, place, error),
         }));
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within: READ_WITHIN, done });
+    }
+
+    fn read_places(&self, queue: &Queue) {
+        let places = queue.wanted.places.clone();
+        let done =
+            Reply::new(self.handler(|arbiter, now, records: PlaceRecords| arbiter.on_places(now, &records)));
+        let _ = self.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
     }
 
     fn check_lease(&self, queue: &Queue) {

@@ -3,6 +3,7 @@
 mod deadlines;
 mod long_queues;
 mod readers;
+mod semaphores;
 
 use super::{metered::Metered, stage::Stage};
 use futures_util::future::try_join_all;

@@ -158,6 +158,11 @@ impl World {
                 Action::Attached(_) | Action::Dismissed(_) | Action::CheckLease => {
                     unreachable!("each sharer waits for a seat of its own")
                 }
+                Action::ReadPlaces => self.send(node, move |world| {
+                    let records =
+                        Vec::from_iter((0..world.leases.len()).map(|place| Some(world.record(place))));
+                    world.answer(node, move |arbiter, now| arbiter.on_places(now, &records));
+                }),
                 Action::Enlist => self.enlist(node),
                 Action::Extend(window) => self.replace_extension(node, Some(extension(node, window))),
                 Action::Watch => self.watch(node),
