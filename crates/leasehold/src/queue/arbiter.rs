@@ -158,6 +158,8 @@ pub(super) struct Arbiter {
     reads: Reads,
     hints: Hints,
     pub(super) seats: Seats,
+    /// The timing of a seat that was won since the last `advance`.
+    new_seat: Option<Timing>,
     pub(super) shared_entries: SharedEntries,
     pub(super) turns: Turns,
     /// When an exclusive caller has last given up.
@@ -196,6 +198,7 @@ impl Arbiter {
             reads: Reads::default(),
             hints: Hints::default(),
             seats: Seats::default(),
+            new_seat: None,
             shared_entries: SharedEntries::default(),
             turns: Turns::default(),
             gave_up_at: None,
@@ -479,6 +482,9 @@ impl Arbiter {
             if turn != Turn::Served && !self.dismiss_impatient(now, turn) {
                 break;
             }
+        }
+        if let Some(timing) = self.new_seat.take() {
+            self.fill_seat(now, timing);
         }
         if self.seats.awaits_check() {
             self.check_lease(now);

@@ -16,11 +16,11 @@ use crate::queue::{
     seats::{Join, SeatId},
 };
 use leasehold_core::{
-    AttemptId, Moment, ReplicaId, StoreError,
+    AttemptId, Moment, ReplicaId, StoreError, Timing,
     campaign::Obstacle,
     store::{ShareMode, SharedRecord},
 };
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 /// How often a sharer beside a shared term checks whether it may join by now.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,6 +62,7 @@ impl Arbiter {
     /// A sharer has won a seat, and so leaves.
     pub(in crate::queue) fn on_joined(&mut self, now: Moment, key: Key, join: Join) {
         self.on_granted(now, key, 0, join.granted.claim.fence, join.granted.remaining);
+        self.new_seat = Some(join.timing);
         self.seats.add(now, key, join);
     }
 
@@ -185,13 +186,10 @@ impl Arbiter {
     /// The first sharer that can use the request of one that leaves, and passes no writer by that.
     pub(super) fn heir_of_join(&self, leaving: &Waiter) -> Option<Key> {
         let mut sharers = self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared);
-        let (&key, heir) =
-            sharers.find(|(_, waiter)| !waiter.has_offer && waiter.timing == leaving.timing)?;
+        let (&key, _) = sharers.find(|(_, waiter)| !waiter.has_offer && waiter.timing == leaving.timing)?;
         let own_before = self.listed_before(key);
         let is_entitled = if leaving.may_join {
-            !self.reads.has_last_failed
-                && Freshness::of(heir.since, self.reads.last_at()).counts()
-                && !self.roster.has_exclusive_ahead(key.priority(), own_before)
+            self.is_clear_of_writers(key, own_before)
         } else {
             self.roster.ahead(key.priority(), own_before, 1, true).waiters == 0
         };
@@ -223,6 +221,36 @@ impl Arbiter {
         self.leave(now, key);
         self.actions.push(Action::Attached(key));
         Turn::Served
+    }
+
+    /// Gives a new seat also to those behind a sharer with another timing. If two timings alternate, each join
+    /// would otherwise serve one sharer.
+    pub(super) fn fill_seat(&mut self, now: Moment, timing: Timing) {
+        let Some((seat, of_lease)) = self.seats.find_open(now, timing, self.floor) else { return };
+        let mut entries = HashSet::new();
+        let mut entitled = Vec::new();
+        for (key, waiter) in self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared) {
+            let own_before = entries.len() - usize::from(entries.contains(&waiter.id));
+            if !self.is_clear_of_writers(*key, own_before) {
+                break;
+            }
+            if self.roster.lists(waiter.id) {
+                entries.insert(waiter.id);
+            }
+            if !waiter.has_offer && waiter.timing == timing {
+                entitled.push(*key);
+            }
+        }
+        for key in entitled {
+            self.attach(now, key, seat, of_lease);
+        }
+    }
+
+    /// Whether the roster shows who was there when this sharer came, and no writer of another node before it.
+    fn is_clear_of_writers(&self, key: Key, own_before: usize) -> bool {
+        !self.reads.has_last_failed
+            && Freshness::of(self.waiters[&key].since, self.reads.last_at()).counts()
+            && !self.roster.has_exclusive_ahead(key.priority(), own_before)
     }
 
     /// No watch reports that an exclusive waiter has left. Behind a single one, the pauses begin short, and double.

@@ -57,9 +57,7 @@ async fn forty_distant_nodes_that_try_together_all_join() {
     let stage = Stage::new();
     let nodes = start_nodes(&stage, &Metered::new(&stage).distant(60 * MS), 40).await;
     let read = |node: &Node| Limit::Wait(Duration::ZERO).hold(node.lease("l").shared(), SECOND);
-    let begun = Instant::now();
     let reads = join_all(nodes.iter().map(read)).await;
-    eprintln!("MEASURE forty {:?}", reads.iter().flatten().max().map(|at| *at - begun));
     assert_eq!(reads.iter().flatten().count(), 40, "I19");
 }
 
