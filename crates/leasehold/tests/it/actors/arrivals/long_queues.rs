@@ -25,7 +25,6 @@ async fn check_goodput(work: Duration, latency: Duration, load: u32) {
         ends.sort();
         assert!(ends.windows(2).all(|two| two[1] - two[0] >= work), "I3");
         let percent = 100 * ends.iter().filter(|end| late.contains(end)).count() as u32 / (3 * capacity);
-        eprintln!("MEASURE {work:?} {load} {limit:?} {percent}%");
         assert!(percent >= 80, "{percent}% of the capacity with {limit:?}");
         assert!(arrive(&nodes, capacity / 2, SECOND, call).await.iter().all(Option::is_some), "I20");
         sleep(SECOND).await;
@@ -41,7 +40,7 @@ async fn a_name_keeps_its_goodput_at_twice_its_capacity() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn a_name_keeps_its_goodput_at_ten_times_its_capacity() {
+async fn extended_a_name_keeps_its_goodput_at_ten_times_its_capacity() {
     check_goodput(20 * MS, MS, 10).await;
 }
 

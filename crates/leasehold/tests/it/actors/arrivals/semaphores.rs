@@ -24,7 +24,6 @@ async fn a_free_place_or_a_refusal_takes_a_few_requests_however_many_places_are_
         let call = |node: &Node| node.semaphore("s", 80).wait(wait).hold(|_, _| sleep(50 * MS));
         let calls = arrive(&nodes, 20, 2 * SECOND, call).await;
         let requests = store.take_counts().of("request") / calls.len();
-        eprintln!("MEASURE {held} {wait:?} {requests}");
         assert!(requests <= 8, "{requests} requests for a call: {held} held, {wait:?}");
         for call in calls {
             match held {
