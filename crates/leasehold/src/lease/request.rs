@@ -98,8 +98,11 @@ impl Request {
         }
     }
 
-    pub(super) const fn is_begin_only(&self) -> bool {
-        matches!(self.mode, AcquireMode::Shared(ShareMode::BeginOnly))
+    /// Whether this refusal says nothing about its caller's chances. An inherited one may be older than the call,
+    /// and a late read of the roster may still allow a join.
+    pub(super) fn is_inconclusive(&self, held: &Held) -> bool {
+        self.is_inherited
+            || (held.by.is_shared() && matches!(self.mode, AcquireMode::Shared(ShareMode::BeginOnly)))
     }
 
     /// Without a `deadline`, only the campaign of a try gives up.

@@ -252,11 +252,11 @@ impl<'a> Waiting<'a> {
         // A caller that was refused has had what a try gets.
         deadline.awaits_answers &= self.is_impatient || !self.refusals.contains_key(&place);
         let answer = request.run(self.inbox, Asker::InQueue(ticket), Some(deadline)).await;
-        let is_begin_only = request.is_begin_only();
+        let is_inconclusive = matches!(&answer, Ok(Answer::Held(held)) if request.is_inconclusive(held));
         if answer.is_err() {
             request.hand_over(ticket);
         }
-        self.on_answer(place, answer, is_begin_only, ticket)
+        self.on_answer(place, answer, is_inconclusive, ticket)
     }
 
     /// `None` if the caller waits on.
@@ -264,7 +264,7 @@ impl<'a> Waiting<'a> {
         &mut self,
         place: usize,
         answer: Result<Answer, Abandoned>,
-        is_begin_only: bool,
+        is_inconclusive: bool,
         ticket: &mut Ticket,
     ) -> Result<Option<QueueEnd>, Abandoned> {
         match answer {
@@ -279,9 +279,7 @@ impl<'a> Waiting<'a> {
             Ok(Answer::Held(held)) => {
                 self.refusals.insert(place, held.clone());
                 ticket.on_refused(Some(held.clone()));
-                // A late read of the roster may still allow it to join.
-                let may_join_later = is_begin_only && held.by.is_shared();
-                if self.is_impatient && !may_join_later {
+                if self.is_impatient && !is_inconclusive {
                     return Ok(Some(QueueEnd::Refused(Some(Obstacle::Held(held)))));
                 }
             }

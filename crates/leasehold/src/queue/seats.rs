@@ -6,10 +6,12 @@
 
 use super::{key::Key, reads::Freshness};
 use crate::{client::store_client::ReleaseRequest, support::reply::Reply};
-use leasehold_core::{Fence, Granted, Moment, NotHolder, Release, StoreError, Timing, store::SharedRecord};
+use leasehold_core::{
+    Fence, Granted, Moment, NotHolder, Release, StoreError, Timing, store::SharedRecord, sync::lock,
+};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -45,7 +47,8 @@ struct Seat {
     /// How many holds exist, with those that have detached.
     holds: usize,
     /// The holds that have detached, and wait to hear whether the term has outlived their work.
-    unanswered: Vec<Reply<Release>>,
+    /// A check or the release of the seat answers them, whichever comes first.
+    unanswered: Arc<Mutex<Vec<Reply<Release>>>>,
 }
 
 impl Seat {
@@ -55,6 +58,11 @@ impl Seat {
 
     fn freshness(&self, now: Moment) -> Freshness {
         Freshness::of(now, self.confirmed_at)
+    }
+
+    /// Once its release is sent, a missing seat proves nothing.
+    fn can_be_checked(&self) -> bool {
+        !self.working.is_empty() || self.confirmed_at.is_some()
     }
 
     /// What the store would have answered to a release. The token alone proves nothing, because a failover can
@@ -88,7 +96,7 @@ impl Seats {
             is_being_checked: false,
             working: HashSet::new(),
             holds: 0,
-            unanswered: Vec::new(),
+            unanswered: Arc::default(),
         };
         self.seats.insert(SeatId(winner), seat);
         self.attach(SeatId(winner), winner);
@@ -129,17 +137,18 @@ impl Seats {
         seat.working.remove(&hold);
         if seat.working.is_empty() {
             seat.open_until = None;
-            let mut replies = std::mem::take(&mut seat.unanswered);
-            replies.push(request.done);
-            return Some(ReleaseRequest {
-                done: Reply::new(move |answer| answer_all(replies, &answer)),
-                ..request
+            let unanswered = seat.unanswered.clone();
+            let last = request.done;
+            let done = Reply::new(move |answer| {
+                answer_all(&unanswered, &answer);
+                last.send(answer);
             });
+            return Some(ReleaseRequest { done, ..request });
         }
         if seat.freshness(now).counts() {
             request.done.send(Release::Released);
         } else {
-            seat.unanswered.push(request.done);
+            lock(&seat.unanswered).push(request.done);
         }
         None
     }
@@ -147,7 +156,7 @@ impl Seats {
     /// How long a hold that has just detached waits for its answer. `None` if it has one, or was the last.
     pub(super) fn time_for_check(&self, hold: Key) -> Option<Duration> {
         let seat = &self.seats[self.of_hold.get(&hold)?];
-        (!seat.unanswered.is_empty()).then_some(seat.time_for_check)
+        (!seat.working.is_empty() && !lock(&seat.unanswered).is_empty()).then_some(seat.time_for_check)
     }
 
     /// A hold is over. Returns the token of its seat if no other hold uses that.
@@ -165,7 +174,7 @@ impl Seats {
     }
 
     pub(super) fn awaits_check(&self) -> bool {
-        self.seats.values().any(|seat| !seat.unanswered.is_empty())
+        self.seats.values().any(|seat| seat.can_be_checked() && !lock(&seat.unanswered).is_empty())
     }
 
     pub(super) fn begin_check(&mut self) {
@@ -189,14 +198,15 @@ impl Seats {
                 seat.confirmed_at = None;
                 seat.open_until = None;
             }
-            if is_final {
-                answer_all(std::mem::take(&mut seat.unanswered), &answer);
+            if is_final && seat.can_be_checked() {
+                answer_all(&seat.unanswered, &answer);
             }
         }
     }
 }
 
-fn answer_all(replies: Vec<Reply<Release>>, answer: &Release) {
+fn answer_all(unanswered: &Mutex<Vec<Reply<Release>>>, answer: &Release) {
+    let replies = std::mem::take(&mut *lock(unanswered));
     for reply in replies {
         reply.send(answer.clone());
     }
