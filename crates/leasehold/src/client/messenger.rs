@@ -89,14 +89,14 @@ pub(crate) enum MessengerMsg {
         name: LeaseName,
         done: Reply<Option<Vec<Candidacy>>>,
     },
-    /// Read all places of a semaphore. Those who ask meanwhile share the request.
+    /// Read all places of a semaphore. Those who ask meanwhile share the next request, because this one may miss a
+    /// release from before their call.
     ReadPlaces {
         places: Arc<[LeaseName]>,
         done: Reply<PlaceRecords>,
     },
     PlacesRead {
         places: Arc<[LeaseName]>,
-        records: PlaceRecords,
     },
     /// A caller has given up on a shared term: set a barrier if its sharers seem dead. The reply comes after that.
     ExamineSharers {
@@ -128,7 +128,7 @@ pub(crate) struct Messaging {
     candidacies: Candidacies,
     barriers: Barriers,
     readers: Readers,
-    /// The callers that wait for each read of places.
+    /// For each read of places that is under way, the callers that wait for the next.
     reading_places: HashMap<Arc<[LeaseName]>, Vec<Reply<PlaceRecords>>>,
     calls: Calls,
     /// Reads messages, once there may be some. A replica that has only asked for a lease receives none.
@@ -202,11 +202,7 @@ impl Actor for Messenger {
             MessengerMsg::Send { to, message } => messaging.send(to, message),
             MessengerMsg::Candidates { name, done } => messaging.candidates(name, done),
             MessengerMsg::ReadPlaces { places, done } => messaging.read_places(places, done),
-            MessengerMsg::PlacesRead { places, records } => {
-                for done in messaging.reading_places.remove(&places).unwrap_or_default() {
-                    done.send(records.clone());
-                }
-            }
+            MessengerMsg::PlacesRead { places } => messaging.on_places_read(places),
             MessengerMsg::ExamineSharers { name, done } => messaging.examine_sharers(name, done),
             MessengerMsg::Drained => messaging.on_drained(),
             MessengerMsg::Close { done } => messaging.close(done),
@@ -334,19 +330,32 @@ impl Messaging {
     }
 
     fn read_places(&mut self, places: Arc<[LeaseName]>, done: Reply<PlaceRecords>) {
-        let waiting = self.reading_places.entry(places.clone()).or_default();
-        waiting.push(done);
-        if waiting.len() > 1 {
-            return;
+        match self.reading_places.get_mut(&places) {
+            Some(waiting) => waiting.push(done),
+            None => self.start_reading_places(places, vec![done]),
         }
+    }
+
+    fn on_places_read(&mut self, places: Arc<[LeaseName]>) {
+        let waiting = self.reading_places.remove(&places).unwrap_or_default();
+        if !waiting.is_empty() {
+            self.start_reading_places(places, waiting);
+        }
+    }
+
+    fn start_reading_places(&mut self, places: Arc<[LeaseName]>, callers: Vec<Reply<PlaceRecords>>) {
+        self.reading_places.insert(places.clone(), Vec::new());
         let me = self.me.clone();
         let store = self.store.clone();
         self.calls.start(async move {
             // A place without a record is asked for, and that request reports the failure.
             let read = store.ask(Verb::Inspect, || store.shared().inspect_all(&places).map(Ok)).await;
             let mut read = read.unwrap_or_default().into_iter();
-            let records = places.iter().map(|_| read.next()?.ok()).collect();
-            let _ = me.cast(MessengerMsg::PlacesRead { places, records });
+            let records: PlaceRecords = places.iter().map(|_| read.next()?.ok()).collect();
+            let _ = me.cast(MessengerMsg::PlacesRead { places });
+            for done in callers {
+                done.send(records.clone());
+            }
         });
     }
 

@@ -4,7 +4,7 @@
 //! its request, nobody would be served.
 
 use super::{
-    deadline::Deadline,
+    deadline::{Deadline, time_for_answer},
     inbox::{Inbox, Msg, earliest},
 };
 use crate::{
@@ -45,6 +45,8 @@ pub(super) struct Request {
     /// The term whose release has gone with it.
     released_term: Option<Fence>,
     asked_at: Moment,
+    /// When it was last sent or repeated.
+    sent_at: Moment,
     /// What the campaign wants done next.
     actions: Vec<Action>,
     /// Set while it is in flight. `None` as the answer says that the lease is not new.
@@ -74,6 +76,7 @@ impl Request {
             mode,
             released_term,
             asked_at: ctx.now(),
+            sent_at: ctx.now(),
             actions,
             answer: None,
             is_inherited: false,
@@ -91,9 +94,13 @@ impl Request {
         request
     }
 
-    /// The caller leaves. If the request may have been granted, the next caller can have it.
+    /// The caller leaves. If the request may have been granted, the next caller can have it. One that hangs is
+    /// undone, because all its heirs would fail.
     pub(super) fn hand_over(self, ticket: &Ticket) {
-        if self.acquisition.campaign.is_unsettled() {
+        let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
+        let is_unanswered = self.answer.as_ref().is_some_and(oneshot::Receiver::is_empty);
+        let hangs = is_unanswered && ctx.now().since(self.sent_at) > time_for_answer(ctx, options);
+        if campaign.is_unsettled() && !hangs {
             ticket.hand_over(Box::new(self));
         }
     }
@@ -179,6 +186,7 @@ impl Request {
     fn send(&mut self, is_fresh: bool, floor: Option<Fence>) {
         let (sender, answer) = oneshot::channel();
         self.answer = Some(answer);
+        self.sent_at = self.acquisition.ctx.now();
         let done = Reply::new(move |acquired| drop(sender.send(acquired)));
         let request = self.acquisition.request(is_fresh, floor, self.mode.take_for_request(), done);
         let _ = self.acquisition.ctx.store_client.cast(request);

@@ -63,3 +63,13 @@ async fn a_reader_behind_a_writer_does_not_inherit_a_join() {
     leaving.abort();
     assert!(writer.await.unwrap().0 < reader.await.unwrap().0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_join_that_hangs_is_inherited_only_for_the_time_of_an_answer() {
+    let stage = Stage::new();
+    let nodes = [stage.node("a").await];
+    stage.faults.next(Verb::Acquire, [Fault::Hang]);
+    let read = |node: &Node| Limit::Cancel(SECOND).hold(node.lease("l").shared(), 10 * MS);
+    let reads = arrive(&nodes, 20, 6 * SECOND, read).await;
+    assert!(reads[60..].iter().all(Option::is_some), "I20");
+}
