@@ -16,6 +16,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Members that are equally quick still report at slightly different times.
 const TOLERANCE: Duration = Duration::from_millis(100);
+/// Hedges get the time of so many warm-ups, because they compete with each other.
+const RESERVED_WARM_UPS: u32 = 3;
+/// They also get this time for their invitations and messages.
+const RESERVED_TIME: Duration = Duration::from_secs(2);
+/// A generous limit must not lengthen a stop beside a member that hangs beyond this.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 /// The elections of a group share this while their replica leaves.
 #[derive(Debug, Clone)]
@@ -71,17 +77,25 @@ impl Hedging {
         self.has_hedge_won.store(true, Relaxed);
     }
 
-    /// Whether some member has warmed up for its whole share in less time than a proposal has `waited`.
-    pub(crate) fn is_late(&self, waited: Duration) -> bool {
-        let is_quicker =
-            |member: &Member| member.slowest_warm_up.is_some_and(|took| took + TOLERANCE < waited);
-        lock(&self.members).values().any(|member| !member.is_busy() && is_quicker(member))
+    /// The least time in which some member has warmed up for its whole share, if a proposal has `waited` longer.
+    fn quicker_than(&self, waited: Duration) -> Option<Duration> {
+        let members = lock(&self.members);
+        let times =
+            members.values().filter(|member| !member.is_busy()).filter_map(|member| member.slowest_warm_up);
+        times.min().filter(|took| *took + TOLERANCE < waited)
+    }
+
+    /// Whether a proposal needs a hedge by now, with so much of the search `left`. The planned member gets the time
+    /// that a quicker one does not need, because a new process is often slower than those with full caches.
+    pub(crate) fn is_due(&self, waited: Duration, left: Duration) -> bool {
+        let is_urgent = |took| left <= took * RESERVED_WARM_UPS + RESERVED_TIME || waited >= LONGEST_WAIT;
+        self.quicker_than(waited).is_some_and(is_urgent)
     }
 
     /// Whether the member is late, and has not warmed up for any shard. If that is true of most members, the quick
     /// ones have probably had small shards, unless a hedge has won.
     pub(crate) fn may_hang(&self, member: &ReplicaId, waited: Duration) -> bool {
-        let is_late = self.is_late(waited);
+        let is_late = self.quicker_than(waited).is_some();
         let members = lock(&self.members);
         let proven = members.values().filter(|member| member.was_ready()).count();
         let unproven = members.len() - proven;
@@ -90,8 +104,11 @@ impl Hedging {
         is_late && is_outlier && !known.is_some_and(Member::was_ready)
     }
 
-    /// The right to hedge without evidence, unless another shard has it.
+    /// The right to hedge without evidence, unless another shard has it, or has already brought the evidence.
     pub(crate) fn try_guess(&self) -> Option<OwnedSemaphorePermit> {
+        if self.has_hedge_won.load(Relaxed) {
+            return None;
+        }
         self.guess.clone().try_acquire_owned().ok()
     }
 }

@@ -84,6 +84,7 @@ impl HeldTerm {
         }
         if let Some(proposals) = &mut self.proposals {
             proposals.successors = successors;
+            proposals.search_until = plan.search_until;
         }
         self.start_trust_check(plan.work_until);
         let actions = self.end.depart(self.ctx.now(), id, ask, limits);

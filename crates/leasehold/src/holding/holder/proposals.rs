@@ -33,6 +33,8 @@ pub(super) struct Proposals {
     holder: Callback<HolderMsg>,
     lease: LeaseName,
     pub(super) successors: Successors,
+    /// The end of the search of a departure.
+    pub(super) search_until: Instant,
     /// Set for a service, whose successor must be reachable.
     probes: Option<Arc<Probes>>,
     check_pause: Duration,
@@ -70,6 +72,7 @@ impl Proposals {
             holder,
             lease,
             successors: Successors::Candidates,
+            search_until: Instant::now(),
             probes,
             check_pause: FIRST_CHECK.max(noticed_within),
             first_check_at: None,
@@ -92,7 +95,8 @@ impl Proposals {
             Successors::Undecided => return None,
             Successors::Named(members, inviter) => (members, &inviter.hedging),
         };
-        if live.last().is_none_or(|latest| hedging.is_late(self.waited_for(latest))) {
+        let left = self.search_until - Instant::now();
+        if live.last().is_none_or(|latest| hedging.is_due(self.waited_for(latest), left)) {
             self.guess = None;
         } else if live.len() > 1 {
             return Some(Vec::new());

@@ -122,3 +122,10 @@ async fn one_small_shard_does_not_draw_the_others_to_its_member() {
     sleep(SECOND).await;
     assert_eq!(members.iter().map(|member| member.leading().len()).collect::<Vec<_>>(), [5; 4]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_is_waited_for_although_the_old_ones_are_warm_at_once() {
+    let replacement = replace_one(Duration::ZERO, 6 * SECOND).await;
+    assert_eq!(replacement.cold_starts, 0, "I31: {replacement:?}");
+    assert_eq!(replacement.shares[3], SHARE - 1, "{replacement:?}");
+}
