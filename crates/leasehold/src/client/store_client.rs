@@ -24,6 +24,7 @@ pub(crate) use tenure_id::TenureId;
 use crate::{
     client::{floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
     observe::{event::Events, measurement::Meters, spans::Traces},
+    stopped::WorstEnd,
     support::reply::Reply,
 };
 use in_flight::InFlight;
@@ -32,10 +33,7 @@ use leasehold_core::{
 };
 use leftovers::Leftovers;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
-use std::{
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// The least timeout of a waiter for reading a lease.
@@ -98,7 +96,7 @@ pub(crate) enum StoreClientMsg {
     Drained,
     /// Accept no more requests, and reply when the last one has ended. Undone attempts are checked a last time, at least 250
     /// ms after they were given up. Overdue releases are repeated at once, and then for as long as that can help. The reply
-    /// says whether the store has confirmed every release.
+    /// says whether every acquire request has ended.
     Close {
         done: Reply<bool>,
     },
@@ -116,6 +114,7 @@ pub(crate) struct StoreClientArgs {
     pub(crate) meters: Meters,
     pub(crate) is_metered: bool,
     pub(crate) traces: Traces,
+    pub(crate) worst_end: WorstEnd,
 }
 
 /// What the tasks of all requests share.
@@ -131,8 +130,8 @@ struct Shared {
     leftover_claims: Leftovers,
     /// These have their own room, because each call during an outage can add one.
     leftover_attempts: Leftovers,
-    /// Set if a release was still unconfirmed after closing had begun.
-    unconfirmed: AtomicBool,
+    /// The result of the node's shutdown. A release can run out of time in it, long before closing begins.
+    worst_end: WorstEnd,
     /// Set when closing begins: searches are cut short, and overdue releases are repeated at once.
     is_closing: watch::Sender<bool>,
 }

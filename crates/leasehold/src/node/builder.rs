@@ -165,7 +165,9 @@ impl NodeBuilder {
         let events =
             Events::new(replica.clone(), self.observers, store.incidents().clone()).with_probe(probe.clone());
         let children = Children::default();
+        let worst_end = WorstEnd::default();
         let client = StoreClientArgs {
+            worst_end: worst_end.clone(),
             store: store.clone(),
             clock: clock.clone(),
             events: events.clone(),
@@ -207,7 +209,7 @@ impl NodeBuilder {
             shutdown_hooks: Default::default(),
             shutdown_trigger: OnceLock::new(),
             origins: Origins::default(),
-            worst_end: WorstEnd::default(),
+            worst_end,
             failures: tokio::sync::watch::Sender::default(),
             root: root.get_cell(),
             stop_holds: tokio::sync::watch::Sender::default(),

@@ -77,7 +77,7 @@ async fn stop_in_order(parts: &Parts, plan: StopPlan) {
 }
 
 /// Lets the store client finish its requests until `end`. It is worth repeating a release that the store has not accepted yet,
-/// because other replicas would have to wait for the ttl. Returns whether the store has confirmed every release.
+/// because other replicas would have to wait for the ttl. Returns whether all requests have ended.
 async fn finish_requests(parts: &Parts, end: Instant) -> bool {
     let store_client = &parts.ctx.store_client;
     let closed = timeout_at(end, request(|done| store_client.cast(StoreClientMsg::Close { done }).is_ok()));

@@ -20,10 +20,7 @@ use leasehold_core::{
 use ractor::ActorRef;
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 use tokio::sync::{mpsc::UnboundedReceiver, oneshot, watch};
@@ -85,7 +82,7 @@ impl InFlight {
             traces: args.traces,
             leftover_claims: Leftovers::new(),
             leftover_attempts: Leftovers::new(),
-            unconfirmed: AtomicBool::new(false),
+            worst_end: args.worst_end,
             is_closing: watch::Sender::new(false),
         };
         Self {
@@ -306,7 +303,7 @@ impl InFlight {
         let me = self.me.clone();
         if self.calls.drain(move || drop(me.cast(StoreClientMsg::Drained))) {
             // An acquire is left only if its task has panicked.
-            let settled = self.acquiring.is_empty() && !self.shared.unconfirmed.load(Ordering::Relaxed);
+            let settled = self.acquiring.is_empty();
             self.closing.drain(..).for_each(|done| done.send(settled));
         }
     }

@@ -5,12 +5,14 @@ use super::{
     overdue::{OverdueOutcome, OverdueRelease},
     settle,
 };
-use crate::{client::handle::StoreHandle, observe::failure::Failure, support::reply::Reply};
+use crate::{
+    client::handle::StoreHandle, observe::failure::Failure, stopped::Stopped, support::reply::Reply,
+};
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, Retry, StoreError, StoreErrorKind, Verb,
 };
 use ractor::ActorRef;
-use std::{sync::atomic::Ordering, time::Duration};
+use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
@@ -144,7 +146,7 @@ impl<'a> ReleaseTask<'a> {
             let outcome =
                 Box::pin(overdue.settle(store, &shared.events, shared.is_closing.subscribe())).await;
             if outcome != OverdueOutcome::Over {
-                shared.unconfirmed.fetch_or(*shared.is_closing.borrow(), Ordering::Relaxed);
+                shared.worst_end.add(Stopped::Unconfirmed);
                 if overdue.error.retry() == Retry::Soon {
                     let release = || overdue.repeat_after_ttl(store);
                     Box::pin(shared.leftover_claims.repeat(store, shared.is_closing.subscribe(), release))

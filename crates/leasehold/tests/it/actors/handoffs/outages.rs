@@ -1,7 +1,7 @@
 //! The store fails as a shutdown begins.
 
 use super::player::{join, player};
-use crate::actors::stage::{MS, SECOND, Stage};
+use crate::actors::stage::{MS, SECOND, Stage, obeys};
 use leasehold::{Stopped, Term};
 use leasehold_core::{StoreErrorKind, Verb};
 use leasehold_testkit::Fault;
@@ -31,7 +31,7 @@ async fn workers_flush_before_their_trust_ends() {
             }
             sleep(10 * SECOND + phase * 830 * MS).await;
             stage.faults.everything(&fault);
-            let _ = replicas[0].0.shutdown(20 * SECOND).await;
+            assert_ne!(replicas[0].0.shutdown(20 * SECOND).await, Stopped::Clean);
             assert_eq!(flushes.len(), 3, "{fault:?} in phase {phase}");
         }
     }
@@ -48,4 +48,18 @@ async fn one_failed_renewal_does_not_end_the_search() {
         assert_eq!(first.stop(20 * SECOND).await, Stopped::Clean);
         assert_eq!(a.steps()[..4], ["asked", "proposed b", "ready b", "quiescing"], "I31");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_runs_out_of_time_early_in_a_shutdown_is_unconfirmed() {
+    let stage = Stage::new();
+    let a = player(&stage, "a").await;
+    let _quick = a.node.election("quick").lead(obeys).await.unwrap();
+    let _slow = join(&a.node, Some(MS), 20 * SECOND).await;
+    a.faults.always(Verb::Release, Fault::Error(StoreErrorKind::Unreachable));
+    let (stopped, ()) = tokio::join!(a.node.shutdown(60 * SECOND), async {
+        sleep(15 * SECOND).await;
+        a.faults.heal();
+    });
+    assert_eq!(stopped, Stopped::Unconfirmed);
 }
