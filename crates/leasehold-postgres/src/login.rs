@@ -103,7 +103,7 @@ async fn configs(client: &Config) -> io::Result<Vec<Config>> {
             (host, Some(address)) => configs.push(config(client, host, Some(*address), port)),
             (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
                 Ok(found) => {
-                    configs.extend(found.iter().map(|address| config(client, host, ip_of(address), port)))
+                    configs.extend(found.iter().map(|address| config(client, host, ip_of(address), port)));
                 }
                 Err(error) => failure = Some(error),
             },

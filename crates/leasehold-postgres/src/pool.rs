@@ -19,7 +19,7 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{
         DriverError,
-        link::{Batch, Batcher, Caller, either_ok, inherit_renewal},
+        link::{Batch, Batcher, Caller, either_ok, inherit_renewal, is_renewal},
     },
     sync::lock,
 };
@@ -237,6 +237,8 @@ impl Pool {
         values: Values<'_>,
         patience: Option<Duration>,
     ) -> Result<Answer, DriverError> {
+        // A sharer's renewal may begin with a read.
+        let patience = patience.or_else(|| is_renewal().then(|| self.server.limits.renewal_patience()));
         if patience.is_some() {
             self.renews.store(true, Ordering::Relaxed);
         }
@@ -281,8 +283,11 @@ impl Pool {
             // no time for a second one.
             let may_again = fault.ends_connection() && !matches!(fault, Fault::Silence(_)) && !is_second;
             if matches!(fault, Fault::Silence(_)) {
-                // A firewall that has forgotten one idle connection has forgotten the others too.
-                self.doubt_all();
+                // A firewall that has forgotten one idle connection has forgotten the others too. Renewals
+                // test their own, which must not be given up while the server may refuse a new one.
+                let spared = usize::from(self.renews.load(Ordering::Relaxed));
+                self.slots.iter().skip(spared).for_each(Slot::doubt);
+                slot.doubt();
             } else if fault.ends_connection() {
                 // The slot may have another one by now, which must stay.
                 connection.retire();

@@ -245,8 +245,11 @@ impl Client {
         mut first: Option<(Connection, u64)>,
         request: &Arc<Request>,
     ) -> Result<Answer, DriverError> {
+        // A sharer's renewal may begin with a read.
+        let patience =
+            request.patience.or_else(|| is_renewal().then(|| self.config().limits.renewal_patience()));
         // The connection of a Cluster leads to all its nodes. One silent node must not affect the leases on the others.
-        let patience = request.patience.filter(|_| !self.is_to_a_cluster());
+        let patience = patience.filter(|_| !self.is_to_a_cluster());
         let mut tries = Tries::default();
         loop {
             let connected = match first.take() {
@@ -300,7 +303,7 @@ impl Client {
                 Ok(_) => client.on_answer(number),
                 Err(error) if error.is_timeout() => client.doubt_connection(number),
                 Err(error) if is_lost(error) => {
-                    client.abandon_connection(number, error.kind() == ErrorKind::Parse)
+                    client.abandon_connection(number, error.kind() == ErrorKind::Parse);
                 }
                 Err(_) => {}
             }
