@@ -77,25 +77,25 @@ impl Hedging {
         self.has_hedge_won.store(true, Relaxed);
     }
 
-    /// The least time in which some member has warmed up for its whole share, if a proposal has `waited` longer.
-    fn quicker_than(&self, waited: Duration) -> Option<Duration> {
-        let members = lock(&self.members);
-        let times =
-            members.values().filter(|member| !member.is_busy()).filter_map(|member| member.slowest_warm_up);
-        times.min().filter(|took| *took + TOLERANCE < waited)
+    /// Whether some member has warmed up for its whole share in less time than a proposal has `waited`.
+    fn is_late(&self, waited: Duration) -> bool {
+        let is_quicker =
+            |member: &Member| member.slowest_warm_up.is_some_and(|took| took + TOLERANCE < waited);
+        lock(&self.members).values().any(|member| !member.is_busy() && is_quicker(member))
     }
 
     /// Whether a proposal needs a hedge by now, with so much of the search `left`. The planned member gets the time
     /// that a quicker one does not need, because a new process is often slower than those with full caches.
     pub(crate) fn is_due(&self, waited: Duration, left: Duration) -> bool {
         let is_urgent = |took| left <= took * RESERVED_WARM_UPS + RESERVED_TIME || waited >= LONGEST_WAIT;
-        self.quicker_than(waited).is_some_and(is_urgent)
+        let slowest = lock(&self.members).values().filter_map(|member| member.slowest_warm_up).max();
+        self.is_late(waited) && slowest.is_some_and(is_urgent)
     }
 
     /// Whether the member is late, and has not warmed up for any shard. If that is true of most members, the quick
     /// ones have probably had small shards, unless a hedge has won.
     pub(crate) fn may_hang(&self, member: &ReplicaId, waited: Duration) -> bool {
-        let is_late = self.quicker_than(waited).is_some();
+        let is_late = self.is_late(waited);
         let members = lock(&self.members);
         let proven = members.values().filter(|member| member.was_ready()).count();
         let unproven = members.len() - proven;
