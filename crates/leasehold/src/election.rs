@@ -346,7 +346,8 @@ impl Electing {
     /// A takeover by a replica that leaves costs a second start and stop of the worker. It is worth that only if it
     /// gives another replica the time to warm up.
     fn avoid_needless_takeover(&mut self, me: &ActorRef<ElectionMsg>) {
-        if self.involvement() != Involvement::Ready {
+        // After the release, it is too late to decline. An undone grant would look like a lost leader to subscribers.
+        if self.involvement() != Involvement::Ready || self.succession.is_acquiring {
             return;
         }
         if self.args.warm_up.is_none() {
@@ -453,6 +454,7 @@ impl Electing {
 
     /// The lease is probably reserved for this replica.
     async fn accept_invitation(&mut self, me: &ActorRef<ElectionMsg>) -> Result<(), ActorProcessingErr> {
+        self.roster_check = None;
         let trace = self.succession.takeover_trace();
         match &self.phase {
             Phase::Campaigning(_) => self.on_campaign_msg(me, CampaignMsg::Invited(trace)).await?,

@@ -97,6 +97,8 @@ pub(super) struct Succession {
     assuming: Option<PendingSpan>,
     /// Whether the campaign still has the trace of a takeover that was given up.
     pub(super) is_trace_outdated: bool,
+    /// Whether the campaign was told to ask for the lease since the last proposal.
+    pub(super) is_acquiring: bool,
 }
 
 /// Whether the campaign should ask for the lease at once.
@@ -123,6 +125,7 @@ impl Succession {
             trace: TraceContext::NONE,
             assuming: None,
             is_trace_outdated: false,
+            is_acquiring: false,
         }
     }
 
@@ -267,6 +270,7 @@ impl Succession {
                     Action::WarmUp { handoff, trace, .. } => {
                         // Only of a proposal that counts, because only that has an end, which closes its spans.
                         self.trace = trace;
+                        self.is_acquiring = false;
                         if let Some(why) = self.health.refusal() {
                             more.extend(self.machine.step(self.ctx.now(), Event::Unfit { handoff, why }));
                             continue;
@@ -282,7 +286,10 @@ impl Succession {
                         self.is_trace_outdated |= self.assuming.take().is_some();
                         self.emit(handoff, Step::StoodDown);
                     }
-                    Action::Acquire => request = true,
+                    Action::Acquire => {
+                        self.is_acquiring = true;
+                        request = true;
+                    }
                     Action::Stay { at_least } => self.stay = at_least,
                     Action::Send { to, message } => self.send(to, message),
                     Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
