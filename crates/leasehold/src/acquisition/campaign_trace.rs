@@ -87,6 +87,6 @@ impl CampaignTrace {
             lost_in: own_loss.as_ref().map(|loss| &loss.trace),
         };
         ctx.traces.record_takeover(&takeover);
-        ctx.store.incidents().on_elected(&takeover);
+        ctx.store.incidents().on_elected(takeover.granted, takeover.ttl, takeover.store_error);
     }
 }

@@ -1,6 +1,6 @@
 //! Keeps the log of a node to one warning for each incident, however many shards, keys or messages it concerns.
 
-use super::{cause::error_pattern, spans::Takeover, subscriber::catch_subscriber_panic};
+use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
 use leasehold_core::{
     Claim, Granted, LeaseName, Predecessor, ReplicaId, StoreError,
     sync::{AbortOnDrop, lock, spawn_on},
@@ -84,19 +84,18 @@ impl Incidents {
     }
 
     /// The failure of the store that may have ended the previous term.
-    fn outage_before(&self, takeover: &Takeover<'_>) -> Option<StoreError> {
-        if takeover.store_error.is_some() || !matches!(takeover.granted.predecessor, Predecessor::Expired(_))
-        {
-            return takeover.store_error.cloned();
+    fn outage_before(&self, predecessor: &Predecessor, ttl: Duration) -> Option<StoreError> {
+        if !matches!(predecessor, Predecessor::Expired(_)) {
+            return None;
         }
         let (at, error) = lock(&self.store_failure).clone()?;
         // Some stores count the ttl anew when they are back.
-        (at.elapsed() < 2 * takeover.ttl).then_some(error)
+        (at.elapsed() < 2 * ttl).then_some(error)
     }
 
     /// Says why the term before a new one was not released: an outage, or a holder that has vanished. Its other leases add no line.
-    pub(crate) fn on_elected(&self, takeover: &Takeover<'_>) {
-        let Granted { claim: Claim { name: lease, replica, .. }, predecessor, .. } = takeover.granted;
+    pub(crate) fn on_elected(&self, granted: &Granted, ttl: Duration, store_error: Option<&StoreError>) {
+        let Granted { claim: Claim { name: lease, replica, .. }, predecessor, .. } = granted;
         let (ended, message) = match predecessor {
             Predecessor::Crashed(ended) => (ended, "a replica has crashed; its leases are taken over"),
             Predecessor::Expired(ended) => {
@@ -104,7 +103,7 @@ impl Incidents {
             }
             _ => return,
         };
-        if let Some(error) = self.outage_before(takeover) {
+        if let Some(error) = store_error.cloned().or_else(|| self.outage_before(predecessor, ttl)) {
             let mut named_at = lock(&self.outage_named_at);
             if named_at.is_none_or(|at| at.elapsed() >= PERIOD) {
                 *named_at = Some(Instant::now());

@@ -9,7 +9,6 @@ use super::{
     forest::Root,
     pacer::Pacer,
     panic::{panic_message, panic_text},
-    work::WorkState,
 };
 use crate::{
     observe::{event::WorkerOutcome, spans::Origin},
@@ -27,6 +26,15 @@ use std::{
 
 type Outcome<T = ()> = Result<T, ActorProcessingErr>;
 
+/// Keeps how the work of a term has ended.
+pub(crate) trait EndRecord: Send + Sync {
+    /// Records that the end is unknown, unless the work has said how it ended.
+    fn doubt_end(&self);
+
+    /// Whether the work has said how it ended.
+    fn has_end(&self) -> bool;
+}
+
 /// A user's actor, with the same messages and state.
 pub(crate) struct Supervised<A> {
     actor: A,
@@ -41,7 +49,7 @@ pub(crate) struct Supervised<A> {
     cause: Mutex<Option<ChildEnd>>,
     on_failure: Option<Callback<Arc<str>>>,
     /// Set if the actor is the worker.
-    work: Option<Arc<WorkState>>,
+    work: Option<Arc<dyn EndRecord>>,
 }
 
 impl<A> Supervised<A> {
@@ -65,7 +73,7 @@ impl<A> Supervised<A> {
     }
 
     /// Makes the end of the actor that of `work`.
-    pub(crate) fn for_work(self, work: Arc<WorkState>) -> Self {
+    pub(crate) fn for_work(self, work: Arc<dyn EndRecord>) -> Self {
         Self { work: Some(work), ..self }
     }
 

@@ -6,6 +6,7 @@ use super::{
     leadership::Leadership,
     liveness::Liveness,
     quiesce::Quiesce,
+    supervised::EndRecord,
 };
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
@@ -76,16 +77,6 @@ impl WorkState {
         *lock(&self.end) = Some(how);
     }
 
-    /// The work may not have finished, unless it has said how it ended.
-    pub(super) fn doubt_end(&self) {
-        lock(&self.end).get_or_insert(WorkEnd::Unknown);
-    }
-
-    /// Whether the work has said how it ended.
-    pub(super) fn has_end(&self) -> bool {
-        lock(&self.end).is_some()
-    }
-
     /// How work has ended that has returned without an error.
     pub(crate) fn end(&self) -> WorkEnd {
         lock(&self.end).unwrap_or_default()
@@ -100,5 +91,15 @@ impl WorkState {
             // A term that its user keeps must not keep a span open.
             drop(leadership.take_quiesce_span());
         }
+    }
+}
+
+impl EndRecord for WorkState {
+    fn doubt_end(&self) {
+        lock(&self.end).get_or_insert(WorkEnd::Unknown);
+    }
+
+    fn has_end(&self) -> bool {
+        lock(&self.end).is_some()
     }
 }
