@@ -206,7 +206,10 @@ async fn a_renewer_that_hangs_loses_its_lease() {
     assert_eq!(within(reason).await.unwrap(), EndReason::Expired);
     NOTICES.open();
     events.next("lost").await;
-    assert_eq!(within(election.stop(Duration::ZERO)).await, Stopped::Interrupted);
+    let ended = events.next("worker-ended").await;
+    assert!(matches!(ended, Happening::WorkerEnded { outcome: WorkerOutcome::Killed }), "I5: {ended:?}");
+    // The next campaign begins within 30 ms, and the stop then no longer reports that term.
+    assert!(within(election.stop(Duration::ZERO)).await <= Stopped::Interrupted);
 }
 
 /// A worker that does nothing. If it `HANGS`, whoever sends it a notice blocks at [`NOTICES`].
