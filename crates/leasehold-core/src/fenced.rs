@@ -69,7 +69,7 @@ pub fn compare(mark: Option<Fence>, presented: Fence) -> Result<(), FencedError>
 }
 
 /// A fenced write failed, or its outcome is unknown.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum FencedError {
     /// The resource has accepted a higher fence, so the writer's term is over. Nothing was written.
@@ -125,6 +125,8 @@ pub enum FencedError {
         lease: LeaseName,
     },
 }
+
+crate::debug_as_message!(FencedError);
 
 impl FencedError {
     /// Whether the write may have been made, or may still be. If not, nothing was written.

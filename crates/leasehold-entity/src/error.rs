@@ -12,7 +12,7 @@ use std::{error::Error, fmt::Display};
 const MAX_ERROR_BYTES: usize = 500;
 
 /// A database cannot be used, or a checkpoint was not loaded or saved.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
     /// An address or a setting cannot work, or the tables are missing or have a later layout.
@@ -38,6 +38,8 @@ pub enum StorageError {
     Unclaimed(String),
 }
 
+leasehold::store::debug_as_message!(StorageError);
+
 impl StorageError {
     /// Whether a value that was being saved may have been stored all the same.
     #[must_use]
@@ -47,7 +49,7 @@ impl StorageError {
 }
 
 /// A kind of entity is not served.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
     /// A setting cannot work, the database has failed, the kind belongs to another group, or a strict program does not fit the rows.
@@ -57,6 +59,8 @@ pub enum ServeError {
     #[error(transparent)]
     Network(#[from] NetworkError),
 }
+
+leasehold::store::debug_as_message!(ServeError);
 
 impl From<ShardsError> for ServeError {
     fn from(error: ShardsError) -> Self {

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, time::Duration};
 
 /// Telemetry was not set up. Nothing was started.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SetupError {
     /// A variable or an option has an unsupported value.
@@ -47,13 +47,17 @@ pub enum SetupError {
     Thread(#[source] io::Error),
 }
 
+leasehold::store::debug_as_message!(SetupError);
+
 /// [`Telemetry::install`](crate::Telemetry::install) found another subscriber, and changed nothing.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[error("this process already has a `tracing` subscriber; add `telemetry.layer()` to it instead")]
 pub struct InstallError;
 
+leasehold::store::debug_as_message!(InstallError);
+
 /// The last telemetry did not reach its collector. Leases are not affected.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Undelivered {
     /// The collector did not answer in time.
@@ -73,3 +77,5 @@ pub enum Undelivered {
         reason: String,
     },
 }
+
+leasehold::store::debug_as_message!(Undelivered);

@@ -6,7 +6,7 @@ use tokio_postgres::{
 };
 
 /// Why a transaction is not known to be committed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
     /// A statement had failed, and its error was ignored. Everything was rolled back.
@@ -27,6 +27,8 @@ pub enum CommitError {
     )]
     Ended,
 }
+
+leasehold_core::debug_as_message!(CommitError);
 
 impl CommitError {
     /// Whether something may have been committed. If not, everything was rolled back.

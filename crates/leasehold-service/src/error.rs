@@ -23,7 +23,7 @@ use std::{io, path::PathBuf};
 /// | the process is paused | are unknown once the caller sees that the lease is lost. The old leader admits and answers nothing when it wakes |
 /// | the connection breaks | are unknown. A connection counts as broken when no byte has arrived for 20 s |
 /// | the store fails | are answered, until the leader's lease ends |
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
     /// The request has had no effect, and never will. It is safe to send it again.
@@ -36,6 +36,8 @@ pub enum CallError {
     #[error("{0}")]
     Failed(Reason),
 }
+
+leasehold::store::debug_as_message!(CallError);
 
 impl CallError {
     /// A call that is known to have had no effect.
@@ -197,7 +199,7 @@ pub enum Gap {
 }
 
 /// An event was not published.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
     /// The term is over.
@@ -208,8 +210,10 @@ pub enum PublishError {
     Invalid(Reason),
 }
 
+leasehold::store::debug_as_message!(PublishError);
+
 /// A network, a service or a proxy was not started.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NetworkError {
     /// A setting cannot work.
@@ -244,3 +248,5 @@ pub enum NetworkError {
     #[error(transparent)]
     Shards(#[from] ShardsError),
 }
+
+leasehold::store::debug_as_message!(NetworkError);

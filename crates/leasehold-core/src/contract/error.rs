@@ -6,7 +6,7 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 /// An error of a store: the operation, the store, the lease, the reason, and whether to try again.
 ///
 /// [`is_unknown`](Self::is_unknown) says whether the operation may have taken effect all the same.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 pub struct StoreError {
     kind: StoreErrorKind,
     verb: Verb,
@@ -16,6 +16,8 @@ pub struct StoreError {
     // Included in `Display`, so it is not a `source()`: printing the error chain would repeat it.
     cause: Option<Arc<dyn Error + Send + Sync>>,
 }
+
+crate::debug_as_message!(StoreError);
 
 /// Why a store failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -371,6 +373,21 @@ pub fn causes(told: &str, error: &(dyn Error + 'static)) -> String {
         }
     }
     text
+}
+
+/// Implements `Debug` for errors as their message with its causes, because that is what a `main` prints when it
+/// returns one, and what `unwrap` prints.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! debug_as_message {
+    ($error:ty) => {
+        impl ::std::fmt::Debug for $error {
+            fn fmt(&self, f: &mut ::std::fmt::Formatter<'_>) -> ::std::fmt::Result {
+                let message = self.to_string();
+                write!(f, "{message}{}", $crate::causes(&message, self))
+            }
+        }
+    };
 }
 
 /// The words of a text, without quotes and punctuation.

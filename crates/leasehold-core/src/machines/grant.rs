@@ -93,7 +93,7 @@ impl From<Permit> for Fence {
 pub struct GrantWriter(Grant);
 
 /// There is no permission to begin the operation.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PermitError {
     /// The lease is lost.
@@ -115,6 +115,8 @@ pub enum PermitError {
         remaining: Duration,
     },
 }
+
+crate::debug_as_message!(PermitError);
 
 impl GrantWriter {
     /// Creates the grant of `claim`, which is trusted until the given moment of `clock`.

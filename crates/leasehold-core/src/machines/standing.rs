@@ -130,7 +130,7 @@ impl LostCause {
 }
 
 /// The lease is no longer held, as far as this process knows.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[derive(Clone, PartialEq, thiserror::Error)]
 #[error(
     "lease {name} is no longer held under fence {fence}: {cause}; stop the work, and start nothing under this fence token"
 )]
@@ -142,3 +142,5 @@ pub struct Lost {
     /// The reason.
     pub cause: LostCause,
 }
+
+crate::debug_as_message!(Lost);

@@ -14,12 +14,14 @@ use std::{fmt, num::NonZeroU64};
 pub struct Fence(NonZeroU64);
 
 /// The number is not a fencing token. Nothing was compared or stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is not a fence token: tokens are whole numbers from 1 to {max}", max = Fence::MAX)]
 pub struct FenceRangeError(
     /// The number that was given.
     pub u64,
 );
+
+crate::debug_as_message!(FenceRangeError);
 
 impl Fence {
     /// The first fencing token of a lease.

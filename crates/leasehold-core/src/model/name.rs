@@ -14,7 +14,7 @@ use unbegun::Unbegun;
 pub const MAX_NAME_BYTES: usize = 200;
 
 /// Why a name was refused. Nothing was sent to a store.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameError {
     /// The name had no bytes.
@@ -50,6 +50,8 @@ pub enum NameError {
         what: &'static str,
     },
 }
+
+crate::debug_as_message!(NameError);
 
 fn check(what: &'static str, text: &str) -> Result<(), NameError> {
     if text.is_empty() {

@@ -19,13 +19,15 @@ pub struct Note {
 }
 
 /// The note is too large. It was not stored. The lease is not affected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub struct NoteTooLarge {
     /// Its size in bytes.
     pub size: usize,
     /// The largest size that the store of the lease takes.
     pub most: usize,
 }
+
+crate::debug_as_message!(NoteTooLarge);
 
 impl std::fmt::Display for NoteTooLarge {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

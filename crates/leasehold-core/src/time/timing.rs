@@ -39,7 +39,7 @@ pub struct Timing {
 }
 
 /// Durations that cannot work. Nothing was sent to a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimingError {
     /// The ttl was below the minimum (zero included).
@@ -91,6 +91,8 @@ pub enum TimingError {
         grace: Duration,
     },
 }
+
+crate::debug_as_message!(TimingError);
 
 impl Timing {
     /// Creates the durations for a ttl, with the defaults: margin ttl/10 (at least [`MIN_MARGIN`]), renewal every

@@ -5,7 +5,7 @@ use leasehold_core::Stale;
 use std::time::Duration;
 
 /// A row was not claimed, renewed, finished or given back.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ClaimError {
     /// The claim expired, and another worker has claimed the row since. Only that worker can finish it.
@@ -35,6 +35,8 @@ pub enum ClaimError {
     #[error("claiming rows failed: {said}; {outcome}", said = said(.0), outcome = outcome(.0))]
     Postgres(tokio_postgres::Error),
 }
+
+leasehold_core::debug_as_message!(ClaimError);
 
 impl ClaimError {
     /// Whether the call may have changed rows. If not, it certainly has not.

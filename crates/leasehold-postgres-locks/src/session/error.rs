@@ -4,7 +4,7 @@ use crate::{error_text::said, key::Key};
 use std::{sync::Arc, time::Duration};
 
 /// The lock was not acquired. Any connection that was opened for it has been closed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NotLocked {
     /// Another session held it all the time.
@@ -78,6 +78,8 @@ pub enum NotLocked {
     },
 }
 
+leasehold_core::debug_as_message!(NotLocked);
+
 impl NotLocked {
     /// Always false: a lock that the server granted too late ends with its connection.
     #[must_use]
@@ -87,7 +89,7 @@ impl NotLocked {
 }
 
 /// The lock was held, but is lost or can no longer be trusted. Another session may hold it.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionLost {
     /// The connection has ended, and with it the session and its lock.
@@ -127,6 +129,8 @@ pub enum SessionLost {
         error: tokio_postgres::Error,
     },
 }
+
+leasehold_core::debug_as_message!(SessionLost);
 
 impl SessionLost {
     /// Whether it is unknown what became of the lock: the server may keep it until it notices that the connection is closed. If not,

@@ -20,7 +20,7 @@ struct Versioned<B> {
 }
 
 /// A value could not be written as a note. Nothing was stored.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError {
     /// The value, with the version of its schema, is too large.
@@ -32,8 +32,10 @@ pub enum EncodeError {
     Shape(#[source] serde_json::Error),
 }
 
+crate::debug_as_message!(EncodeError);
+
 /// There is a note, but it could not be read as asked. This error contains the whole note.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the note left under fence {} ({} bytes) cannot be read: {fault}", .note.from(), .note.bytes().len())]
 pub struct UnreadableNote {
     /// The note.
@@ -41,6 +43,8 @@ pub struct UnreadableNote {
     /// Why.
     pub fault: NoteFault,
 }
+
+crate::debug_as_message!(UnreadableNote);
 
 /// Why a note cannot be read.
 ///

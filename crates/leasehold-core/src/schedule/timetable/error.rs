@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Why a timetable is not valid. Quoted texts are cut after 80 characters.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimetableError {
     /// The cron expression is not valid.
@@ -41,6 +41,8 @@ pub enum TimetableError {
         text: String,
     },
 }
+
+crate::debug_as_message!(TimetableError);
 
 impl TimetableError {
     pub(super) fn expression(expression: &str, problem: impl Into<String>) -> Self {

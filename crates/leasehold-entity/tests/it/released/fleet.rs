@@ -54,7 +54,7 @@ async fn hand_over(from: &mut Replica, to: &mut Replica, key: &str) {
     assert_eq!(from.ask(&format!("add {key} milk")).await, "2");
     assert_eq!(from.ask("event").await, "milk");
     let failed = from.ask(&format!("fail {key}")).await;
-    assert!(failed.contains("Failed") && failed.contains("out of stock"), "{failed}");
+    assert!(failed.to_lowercase().contains("failed") && failed.contains("out of stock"), "{failed}");
     assert_eq!(from.ask(&format!("remind {key} 0")).await, "Ok(())");
     let items = format!("items {key}");
     eventually("the alarm has run", async || from.ask(&items).await == "tea milk reminded").await;
