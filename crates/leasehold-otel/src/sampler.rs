@@ -1,10 +1,17 @@
 //! A sampler that keeps changes of leader.
 
+mod budgets;
+
+use budgets::Budgets;
+use leasehold::store::sync::lock;
 use opentelemetry::{
     Context, KeyValue, TraceId, Value,
-    trace::{Link, SpanKind, TraceContextExt, TraceState},
+    trace::{Link, SpanContext, SpanKind, TraceContextExt, TraceState},
 };
-use opentelemetry_sdk::trace::{SamplingDecision, SamplingResult, ShouldSample};
+use opentelemetry_sdk::trace::{
+    IdGenerator, RandomIdGenerator, SamplingDecision, SamplingResult, ShouldSample,
+};
+use std::sync::{Arc, Mutex};
 
 /// The attribute of the spans that can begin a replica's part of a change.
 #[doc(hidden)]
@@ -17,22 +24,34 @@ pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 
 /// A sampler that keeps each change of an elected leader, and leaves all other spans to the sampler that it wraps.
 ///
-/// It keeps handoffs, takeovers, losses, and the starts and ends of elected workers, with all spans below them, including yours.
+/// It keeps handoffs, takeovers, losses, and the starts and ends of elected workers, with the spans below them, including yours.
 /// For that, it adds `leasehold=change` to their `tracestate`. The move of a shard is a handoff too.
+///
+/// Each process keeps up to 256 of your spans for each step of a change. The wrapped sampler decides on further
+/// ones as if they were roots. So a loop that begins in a worker's start is not kept for the whole term.
 ///
 /// Give it to every replica, together with a [`Processor`](crate::Processor).
 #[derive(Debug, Clone)]
-pub struct KeepLeaderChanges(Box<dyn ShouldSample>);
+pub struct KeepLeaderChanges {
+    others: Box<dyn ShouldSample>,
+    budgets: Arc<Mutex<Budgets>>,
+}
 
 impl KeepLeaderChanges {
     /// `others` decides on all other spans, such as requests, holds and renewals. It need not be parent-based.
     pub fn new(others: impl Into<Box<dyn ShouldSample>>) -> Self {
-        Self(others.into())
+        Self { others: others.into(), budgets: Arc::default() }
     }
 }
 
 pub(crate) fn is_of_change(state: &TraceState) -> bool {
     state.get(STATE_KEY) == Some(STATE_VALUE)
+}
+
+/// Whether leasehold makes this span a bounded number of times for each parent, so that it needs no budget.
+fn is_step(name: &str) -> bool {
+    name.starts_with("handoff.")
+        || matches!(name, "lease.release" | "lease.takeover" | "term.start" | "term.end")
 }
 
 impl ShouldSample for KeepLeaderChanges {
@@ -45,15 +64,27 @@ impl ShouldSample for KeepLeaderChanges {
         attributes: &[KeyValue],
         links: &[Link],
     ) -> SamplingResult {
-        let mut result = self.0.should_sample(parent, trace, name, kind, attributes, links);
-        let parent = parent.map(TraceContextExt::span);
-        let sampled_parent = parent.as_ref().map(|span| span.span_context()).filter(|span| span.is_sampled());
+        let ask_others =
+            |parent, trace| self.others.should_sample(parent, trace, name, kind, attributes, links);
+        let parent_span = parent.map(TraceContextExt::span);
+        let sampled_parent =
+            parent_span.as_ref().map(|span| span.span_context()).filter(|span| span.is_sampled());
         let is_mark = |pair: &KeyValue| pair.key.as_str() == LEADER_CHANGE && pair.value == Value::Bool(true);
-        if !attributes.iter().any(is_mark)
-            && !sampled_parent.is_some_and(|span| is_of_change(span.trace_state()))
-        {
-            return result;
+        if attributes.iter().any(is_mark) {
+            lock(&self.budgets).refill(trace);
+        } else {
+            let state = sampled_parent.map(SpanContext::trace_state).filter(|state| is_of_change(state));
+            let Some(state) = state else { return ask_others(parent, trace) };
+            if !is_step(name) && !lock(&self.budgets).try_spend(trace) {
+                // A ratio is computed from the id, so the real one would keep either all further spans or none.
+                let as_root = ask_others(None, RandomIdGenerator::default().new_trace_id());
+                return SamplingResult {
+                    trace_state: state.delete(STATE_KEY).unwrap_or_default(),
+                    ..as_root
+                };
+            }
         }
+        let mut result = ask_others(parent, trace);
         if result.decision != SamplingDecision::RecordAndSample && sampled_parent.is_none() {
             result.attributes.push(KeyValue::new(FORCED_ROOT, true));
         }

@@ -1,0 +1,49 @@
+//! How many spans each change of leader may still force upon the user's sampler.
+
+use opentelemetry::TraceId;
+use std::collections::HashMap;
+
+const SPANS_OF_A_STEP: u32 = 256;
+/// A trace is forgotten when at least so many others have had a span since its last one.
+const GENERATION: usize = 8192;
+
+/// The spans that each trace has spent, in two generations, so that memory is bounded.
+#[derive(Debug, Default)]
+pub(super) struct Budgets {
+    recent: HashMap<TraceId, u32>,
+    older: HashMap<TraceId, u32>,
+}
+
+impl Budgets {
+    pub(super) fn refill(&mut self, trace: TraceId) {
+        self.recent.remove(&trace);
+        self.older.remove(&trace);
+    }
+
+    /// Counts one span, and returns whether it is within the budget.
+    pub(super) fn try_spend(&mut self, trace: TraceId) -> bool {
+        if self.recent.len() >= GENERATION {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        let spent = self.recent.entry(trace).or_insert_with(|| self.older.remove(&trace).unwrap_or(0));
+        *spent = spent.saturating_add(1);
+        *spent <= SPANS_OF_A_STEP
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_trace_stays_spent_while_others_are_forgotten() {
+        let mut budgets = Budgets::default();
+        let mut kept = 0;
+        for other in 2..5 * GENERATION as u128 {
+            assert!(budgets.try_spend(other.into()));
+            kept += u32::from(budgets.try_spend(1.into()));
+        }
+        assert_eq!(kept, SPANS_OF_A_STEP);
+        assert!(budgets.recent.len() + budgets.older.len() <= 2 * GENERATION);
+    }
+}
