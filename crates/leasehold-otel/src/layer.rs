@@ -3,16 +3,16 @@
 use crate::meter::Meter;
 use leasehold::store::Stale;
 use opentelemetry_sdk::trace::SdkTracer;
-use std::{fmt, sync::Arc};
+use std::{any::type_name, fmt, sync::Arc};
 use tracing::{
     Event, Subscriber,
     field::{Field, Visit},
     level_filters::LevelFilter,
 };
 use tracing_subscriber::{
-    Layer,
+    Layer, Registry,
     filter::{Targets, filter_fn},
-    layer::Context,
+    layer::{Context, Identity},
     registry::LookupSpan,
 };
 
@@ -42,6 +42,19 @@ where
 {
     Refusals(meter)
         .with_filter(filter_fn(|metadata| metadata.is_event() && metadata.target() == Stale::LOG_TARGET))
+}
+
+/// A layer that enables nothing. One without a filter would enable all that the filters of other layers reject.
+pub(crate) fn idle<S>() -> Box<dyn Layer<S> + Send + Sync>
+where
+    S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
+{
+    // Other subscribers, such as that of `fmt()`, panic at a layer with a filter, and cannot be asked beforehand.
+    if type_name::<S>().contains(type_name::<Registry>()) {
+        Box::new(Identity::new().with_filter(LevelFilter::OFF))
+    } else {
+        Box::new(Identity::new())
+    }
 }
 
 struct Refusals(Arc<Meter>);

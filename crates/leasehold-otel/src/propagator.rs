@@ -53,6 +53,19 @@ impl Propagator for W3c {
         catch_unwind(AssertUnwindSafe(|| trace_of(span.context().span().span_context()))).unwrap_or_default()
     }
 
+    fn inject_current(&self, span: &Span) -> TraceContext {
+        let own = self.inject(span);
+        if !own.is_none() {
+            return own;
+        }
+        Context::map_current(|current| {
+            let active = current.span();
+            // Outside of any span, this is the context of `in_context`, which endless work must not inherit.
+            let is_of_step = span.is_none() && active.span_context().is_remote();
+            if is_of_step || !current.has_active_span() { own } else { trace_of(active.span_context()) }
+        })
+    }
+
     fn adopt(&self, span: &Span, parent: &TraceContext) {
         let parent = context_of(parent);
         if parent.is_valid() {

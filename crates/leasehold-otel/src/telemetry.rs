@@ -237,7 +237,8 @@ impl Telemetry {
     }
 
     /// A layer for your own `tracing` subscriber. It exports all spans, including yours, and counts refused writes that no node
-    /// sees. With [`Setup::external_traces`], it only counts.
+    /// sees. With [`Setup::external_traces`], it only counts. Use that if your subscriber has a layer of
+    /// OpenTelemetry already, because two such layers panic at the first span.
     ///
     /// ractor keeps a span open for the life of each actor. These spans are not exported, but in another layer they also keep
     /// the span open in which a node was started. Give that layer the filter `ractor=off`.
@@ -251,7 +252,7 @@ impl Telemetry {
             (Some(spans), Some(refusals)) => Box::new(spans.and_then(refusals)),
             (Some(spans), None) => Box::new(spans),
             (None, Some(refusals)) => Box::new(refusals),
-            (None, None) => Box::new(tracing_subscriber::layer::Identity::new()),
+            (None, None) => layer::idle(),
         }
     }
 
@@ -299,8 +300,8 @@ impl Telemetry {
     /// [shuts the node down](Node::shutdown) within the given time, so that its leases are released, and then flushes, for at
     /// most 2 s more. Returns `None` if a signal came first. A panic continues after all of that.
     ///
-    /// `/readyz` is 503 from the signal on. If `work` waits for [`stopping`](Self::stopping), it has the same time to end. Otherwise it
-    /// is dropped with its open requests as soon as the node has ended.
+    /// `/readyz` is 503 from the signal on. If `work` waits for [`stopping`](Self::stopping), it has the same time to
+    /// end, and its requests can still take locks. Otherwise it is dropped with its open requests as soon as the node has ended.
     ///
     /// # Errors
     /// If the signal handlers cannot be installed. `work` was not run then, and the node is shut down.
@@ -327,18 +328,21 @@ impl Telemetry {
         };
         let drains = self.is_stopping.receiver_count() > 0;
         self.is_stopping.send_replace(true);
-        let closing = node.shutdown(within);
-        tokio::pin!(closing);
         if matches!(ended, Ok(None)) && drains {
-            let _ = tokio::join!(closing, timeout(within, work));
+            let (draining, drained) = oneshot::channel::<()>();
+            let drain = timeout(within, work).map(|_| drop(draining));
+            let _ =
+                tokio::join!(leasehold::extension::shutdown_beside(node, within, drained.map(drop)), drain);
         } else if matches!(ended, Ok(None)) {
+            let closing = node.shutdown(within);
+            tokio::pin!(closing);
             // The shutdown asks the work to quiesce, so it must continue to run.
             tokio::select! {
                 _ = &mut closing => {}
                 _ = &mut work => drop(closing.await),
             }
         } else {
-            let _ = closing.await;
+            let _ = node.shutdown(within).await;
         }
         if let Err(error) = self.shutdown(FLUSH_WITHIN).await {
             tracing::warn!(%error, "telemetry is incomplete");

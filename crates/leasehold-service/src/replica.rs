@@ -38,6 +38,9 @@ const HEAD_START: Duration = Duration::from_secs(1);
 ///
 /// Start it with [`from_env`](Self::from_env), serve your actors, and end `main` with [`run`](Self::run). For entities, use the
 /// type of the same name in `leasehold-entity`.
+///
+/// Its errors are [`BoxError`]s. In a function that returns `anyhow::Result`, convert them with
+/// `.map_err(anyhow::Error::from_boxed)?`.
 #[derive(Debug, Clone)]
 pub struct Replica {
     /// Its connection to the store.
@@ -258,6 +261,8 @@ impl Replica {
     /// or after 1 s. The server is dropped at the limit of the stop, by default 20 s, so return from `main` then. Telemetry gets
     /// 2 s more. The replica also stops if the server ends or panics.
     ///
+    /// Open requests can take locks until the server has ended, by default for at most 16 s.
+    ///
     /// # Errors
     /// That of the server. Or the cause, if an election or a group has failed for good, or the node has ended by itself. The node
     /// is then shut down before the server, and each has the limit.
@@ -297,8 +302,9 @@ impl Replica {
         };
         let hand_over = async {
             let head_start = HEAD_START.min(within / 4);
-            let _ = timeout(head_start, drained).await;
-            self.node.shutdown(within - head_start).await
+            let drained = drained.map(drop).shared();
+            let _ = timeout(head_start, drained.clone()).await;
+            leasehold::extension::shutdown_beside(&self.node, within - head_start, drained).await
         };
         let (served, stopped) = tokio::join!(drain, hand_over);
         if served.is_none() {

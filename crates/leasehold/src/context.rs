@@ -53,6 +53,8 @@ pub(crate) struct Shared {
     pub(crate) root: ActorCell,
     /// Set by a shutdown. Each hold has a receiver until it has ended.
     pub(crate) stop_holds: watch::Sender<Option<StopPlan>>,
+    /// Whether the user's server still answers its open requests during the shutdown. They may need holds.
+    pub(crate) is_draining: watch::Sender<bool>,
     pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) watcher: ActorRef<WatcherMsg>,
     pub(crate) messenger: ActorRef<MessengerMsg>,
@@ -92,6 +94,11 @@ impl Context {
     /// Names the trigger of the shutdown that follows. The first one counts.
     pub(crate) fn set_shutdown_trigger(&self, trigger: &str) {
         self.shutdown_trigger.get_or_init(|| trigger.to_owned());
+    }
+
+    /// Resolves when no server drains. Cancel safe.
+    pub(crate) async fn wait_until_drained(&self) {
+        let _ = self.is_draining.subscribe().wait_for(|is_draining| !is_draining).await;
     }
 
     /// The reason for the handoffs of a shutdown.

@@ -8,6 +8,7 @@
 
 mod builder;
 mod candidate;
+mod elector;
 mod flapping;
 mod handle;
 mod handoffs;
@@ -17,6 +18,7 @@ mod pacer;
 mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
+pub use elector::{LeaderElector, LeaderGuard};
 pub use handle::{Election, Position};
 pub use leader::Leader;
 pub(crate) use lifecycle::Involvement;

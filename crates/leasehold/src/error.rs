@@ -1,11 +1,13 @@
 //! The errors of this crate.
 
 use crate::finished::Finished;
-use leasehold_core::{Defeat, LeaseName, Lost, LostCause, NameError, StoreError, TimingError, causes};
+use leasehold_core::{
+    Defeat, LeaseName, Lost, LostCause, NameError, Obstacle, StoreError, TimingError, causes,
+};
 use std::{error::Error, sync::Arc, time::Duration};
 
 /// A setting was refused. Nothing was sent to the store.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The name is invalid.
@@ -72,23 +74,25 @@ pub enum ConfigError {
     },
 }
 
+leasehold_core::debug_as_message!(ConfigError);
+
 /// A lease was not acquired, or its work did not finish. [`is_unknown`](Self::is_unknown) tells whether the work may have run.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use leasehold::{Defeat, HoldError, Node};
+/// use leasehold::Node;
 ///
 /// let node = Node::connect("memory:").await?;
 /// match node.lease("report").try_once().hold(|_term| async { println!("writing the report") }).await {
 ///     Ok(_) => println!("done"),
-///     Err(HoldError::NotAcquired { defeat: Defeat::Busy(held), .. }) => println!("{} writes it", held.by),
+///     Err(error) if error.is_busy() => println!("another replica writes it"),
 ///     Err(error) => return Err(error.into()),
 /// }
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HoldError {
     /// A setting was refused. Nothing was sent to the store.
@@ -133,6 +137,8 @@ pub enum HoldError {
     },
 }
 
+leasehold_core::debug_as_message!(HoldError);
+
 const NEVER_BEGAN: &str = "never began, because its node was stopped";
 const CUT_OFF: &str = "was stopped, because its node was stopped; it may have run in part";
 const MAY_BE_HELD: &str = "; the work did not run, but the lease may be held until its ttl ends";
@@ -155,6 +161,37 @@ fn failure(lost: Option<&LostCause>, error: &(dyn Error + 'static)) -> String {
 }
 
 impl HoldError {
+    /// Whether the lease was not acquired because another holder was in the way, with or without a wait. It is
+    /// false if the store has failed or has never answered, and for all other errors.
+    ///
+    /// A caller that waits sends few requests. So if the store falls silent during a wait, the holder may still be
+    /// the last obstacle that it knows of.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// # let _other = node.lease("stock").acquire().await?;
+    /// let status = match node.lease("stock").wait(std::time::Duration::from_millis(10)).acquire().await {
+    ///     Ok(_guard) => 200,
+    ///     Err(error) if error.is_busy() => 409,
+    ///     Err(_) => 503,
+    /// };
+    /// # assert_eq!(status, 409);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub const fn is_busy(&self) -> bool {
+        matches!(
+            self,
+            Self::NotAcquired {
+                defeat: Defeat::Busy(_) | Defeat::TimedOut { last: Some(Obstacle::Held(_)) },
+                ..
+            }
+        )
+    }
+
     /// Whether the work may have run, at least in part. If not, it certainly never began.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
@@ -175,7 +212,7 @@ impl HoldError {
 }
 
 /// A node could not be started, or has ended.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The store could not be opened.
@@ -194,3 +231,5 @@ pub enum StartError {
     #[error("the thread for renewals could not be started: {0}")]
     Thread(std::sync::Arc<std::io::Error>),
 }
+
+leasehold_core::debug_as_message!(StartError);

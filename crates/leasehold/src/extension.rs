@@ -25,7 +25,7 @@ pub use plain::{Notices, Plain};
 pub use stop_request::StopRequest;
 
 use crate::{
-    ElectionBuilder, Node, Term,
+    ElectionBuilder, Node, Stopped, Term,
     observe::{Measurement, measurement::Meters, spans::Traces},
     term::{Interceptor, Leadership},
 };
@@ -107,6 +107,16 @@ pub fn quiesce_span(term: &Term) -> Span {
 /// Names what makes a node shut down, such as `SIGTERM`, for the traces of its handoffs. The first call counts.
 pub fn set_shutdown_trigger(node: &Node, trigger: &str) {
     node.context().set_shutdown_trigger(trigger);
+}
+
+/// Shuts a node down while the user's server answers its open requests, which can still take locks. `drained` must
+/// resolve when the server has ended, or has been given up.
+pub async fn shutdown_beside(
+    node: &Node,
+    within: Duration,
+    drained: impl Future<Output = ()> + Send,
+) -> Stopped {
+    node.shutdown_beside(within, Some(Box::pin(drained))).await
 }
 
 /// Gets the deadline of a shutdown when that has ended all terms. The shutdown then waits until the receiver is dropped.

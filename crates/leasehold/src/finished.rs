@@ -6,7 +6,7 @@ use leasehold_core::{Fence, LostCause, Release};
 /// Work that returned, and how its lease was held.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-#[must_use = "it says whether the lease was held to the end of the work"]
+#[must_use = "after `hold_scoped`, its `output` may be the error of the work; `lost` says whether the lease was held to the end"]
 pub struct Finished<T> {
     /// What the work returned.
     pub output: T,

@@ -32,7 +32,7 @@ impl Handover {
 }
 
 /// A handoff did not begin, or its result is unknown.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandOffError {
     /// This replica does not lead now. Nothing was changed.
@@ -56,6 +56,8 @@ pub enum HandOffError {
         name: LeaseName,
     },
 }
+
+leasehold_core::debug_as_message!(HandOffError);
 
 impl HandOffError {
     /// Whether the handoff may have happened. Otherwise nothing was changed.

@@ -1,4 +1,4 @@
-//! A lease that is held once, while one future runs.
+//! A lease that is held once, while one future runs or one guard lives.
 //!
 //! | file | its job |
 //! |---|---|
@@ -9,6 +9,7 @@
 //! | `waiting`, `request` | its first half: the queue's offers, and one request for each |
 //! | `wait_span`, `long_wait` | the span of that half, and what it says about who is in the way |
 //! | `holding`, `scoped` | its second half: the term, and work that runs in the caller's task |
+//! | `guard` | a hold without a closure, which lasts as long as a value |
 //! | `semaphore` | the same hold, with a choice of leases |
 //! | `several` | one work under several holds |
 //! | `deadline` | when a call gives up |
@@ -18,6 +19,7 @@
 mod admission;
 mod deadline;
 mod erased;
+mod guard;
 mod handle;
 mod holding;
 mod inbox;
@@ -32,6 +34,7 @@ mod task;
 mod wait_span;
 mod waiting;
 
+pub use guard::LeaseGuard;
 pub(crate) use inbox::StopHandle;
 pub use semaphore::Semaphore;
 
@@ -44,7 +47,7 @@ use crate::{
     node::Node,
     observe::standing::Standings,
     queue::{Access, Caller, Demand, LeaseChoice, Ticket},
-    term::{ElectedWorker, Term, WorkState},
+    term::{Term, WorkState},
     worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
 use admission::PendingAdmission;
@@ -59,6 +62,7 @@ use shutdown::Owner;
 use std::{sync::Arc, time::Duration};
 use task::HoldTask;
 use tokio::sync::oneshot;
+use tracing::Span;
 
 /// A lease before it is acquired. Created by [`Node::lease`].
 ///
@@ -72,7 +76,7 @@ use tokio::sync::oneshot;
 /// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info. Work that waits
 /// for a name which sorts before one that it holds can deadlock with a hold of both, and gets a warning after 10 s.
 #[derive(Debug)]
-#[must_use = "a lease is acquired only once `hold` is called"]
+#[must_use = "a lease is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Lease {
     node: Node,
     wanted: Result<LeaseChoice, ConfigError>,
@@ -83,6 +87,8 @@ pub struct Lease {
     wait: Wait,
     owner: Owner,
     obeys_shutdown: bool,
+    /// Whether the hold ends within its caller's span. A guard outlives that span, and must not keep it open.
+    is_in_span: bool,
     /// Whether it waits while the store is saturated. The holds of schedules and the later names of a hold go ahead.
     needs_admission: bool,
 }
@@ -116,7 +122,7 @@ impl Lease {
 
     fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
         Self {
-            owner: Owner { worker: ElectedWorker::current(node.context().root.get_id()), term: None },
+            owner: Owner::current(node.context()),
             node,
             wanted,
             access: Access::Exclusive,
@@ -124,12 +130,15 @@ impl Lease {
             options: LeaseOptions::default(),
             wait: Wait::Forever,
             obeys_shutdown: true,
+            is_in_span: true,
             needs_admission: true,
         }
     }
 
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
-        Self { options, needs_admission: false, ..Self::new(node, Ok(name.into())) }
+        let mut lease = Self::new(node, Ok(name.into()));
+        lease.owner.may_be_request = false;
+        Self { options, needs_admission: false, ..lease }
     }
 
     /// Holds the lease together with other *sharers*, like the readers of a read-write lock. An exclusive hold of the same name runs
@@ -231,7 +240,8 @@ impl Lease {
     /// Acquires the lease, runs `work`, and releases the lease after the work has ended. Tasks that the work started
     /// with [`Term::spawn`] and did not wait for are aborted; the lease is released after they have ended.
     ///
-    /// The work runs as a task of its own. If the lease is lost, the work is dropped at its next `.await`.
+    /// The work runs as a task of its own, in the caller's span. If the lease is lost, the work is dropped at its
+    /// next `.await`.
     ///
     /// If you drop the returned future, the work is dropped, and then the lease is released in the background. If the
     /// lease was still being acquired, what may have been acquired is released.
@@ -256,6 +266,7 @@ impl Lease {
     fn hold_erased(self, work: ErasedWork) -> ErasedHold<'static> {
         let node = self.node.clone();
         Box::pin(async move {
+            let work = work.in_current_span(&node.context().traces);
             if !self.others.is_empty() {
                 return Several::new(self, false)?.spawn(work).await;
             }
@@ -316,6 +327,33 @@ impl Lease {
         ended
             .and_then(|ended| ended.into_result(returned.map(Ok)))
             .map_err(|error| error.with_begun(has_begun))
+    }
+
+    /// Acquires the lease, and returns a guard that keeps it. Use this where a closure does not fit, as in a struct
+    /// or behind a trait. Otherwise prefer [`hold`](Self::hold) or [`hold_scoped`](Self::hold_scoped), because only
+    /// they end your work when the lease is lost.
+    ///
+    /// If you drop the future, the caller leaves the queue, and what may have been acquired is released. Only
+    /// trouble with the lease is logged above level debug.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// let guard = node.lease("stock").acquire().await?;
+    /// assert!(node.lease("stock").try_once().acquire().await.is_err_and(|error| error.is_busy()));
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// leasehold cannot see the code under a guard. So it does not notice if that code blocks its thread, or asks
+    /// for its own lease and so waits for itself.
+    ///
+    /// # Errors
+    /// [`HoldError`]: a setting was refused; the lease was not acquired, or was lost at once; or the node was stopped.
+    pub async fn acquire(self) -> Result<LeaseGuard, HoldError> {
+        LeaseGuard::acquire(Self { is_in_span: false, ..self }).await
     }
 
     /// Like [`hold`](Self::hold). `on_start` receives a handle to stop it. It does not keep the node alive.
@@ -428,7 +466,8 @@ impl Lease {
             standings: feed,
             inbox,
         };
-        Ok(HoldHandle::spawn(task, site, standings))
+        let span = if self.is_in_span { Span::current() } else { Span::none() };
+        Ok(HoldHandle::spawn(task, site, standings, span))
     }
 }
 

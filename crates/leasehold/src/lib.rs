@@ -39,9 +39,11 @@
 //! | to | use |
 //! |---|---|
 //! | run a future once, under a lease | [`Lease`]; if it is not acquired, [`HoldError`] has a [`Defeat`] that says why |
+//! | keep a lock in a struct, or behind a trait | [`Lease::acquire`], [`LeaseGuard`] |
 //! | take a read lock, or lock several names | [`Lease::shared`], [`Lease::and`] |
 //! | let a limited number of holders run at once | [`Semaphore`] |
 //! | keep one leader, which runs a future or an actor | [`ElectionBuilder`], [`Election`], [`Worker`], [`Notice`] |
+//! | ask before each round whether this replica leads | [`LeaderElector`], [`LeaderGuard`] |
 //! | check, in your work, that the lease is still held | [`Term`], [`Permit`], [`Lost`] |
 //! | refuse the writes of former holders | [`Fence`], [`Fenced`], and the crate [`leasehold-fence`] |
 //! | spread work over the replicas | [`shards`] |
@@ -106,12 +108,11 @@ pub use client::handle::{StoreHandle, Subscription};
 #[doc(no_inline)]
 pub use compat::*;
 pub use connect::{connect, connect_on};
-pub use election::{ElectError, Election, ElectionBuilder, Leader, Position};
+pub use election::{ElectError, Election, ElectionBuilder, Leader, LeaderElector, LeaderGuard, Position};
 pub use error::{ConfigError, HoldError, StartError};
 pub use fenced::Fenced;
 pub use finished::Finished;
-pub use lease::Lease;
-pub use lease::Semaphore;
+pub use lease::{Lease, LeaseGuard, Semaphore};
 pub use leasehold_core as store;
 pub use leasehold_core::{
     Defeat, EncodeError, EndReason, Fence, FencedError, Grant, Held, LeaseName, Lost, LostCause, Mark,

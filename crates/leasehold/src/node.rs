@@ -18,7 +18,7 @@ use crate::{
     stopped::Stopped,
 };
 use children::{Child, Children, Reservation};
-use leasehold_core::{ReplicaId, SharedStore};
+use leasehold_core::{BoxFuture, ReplicaId, SharedStore};
 use ractor::{Actor, ActorRef};
 use root::RootMsg;
 use std::{
@@ -224,6 +224,7 @@ impl Node {
     ///
     /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. For the holds of an elected worker, both
     /// happen only when that worker is asked to stop, and has answered its calls. [`Lease::for_term`](crate::Lease::for_term) delays them further.
+    /// So if request handlers take locks, wait for the end of your server first.
     ///
     /// **Releases.** If the store does not confirm a release, the release is repeated while time is left and the
     /// error may be temporary. So a shutdown may take all of its time if the store cannot be reached.
@@ -237,9 +238,34 @@ impl Node {
     ///
     /// If you drop the future, the shutdown continues in the background.
     pub async fn shutdown(&self, within: Duration) -> Stopped {
-        let stopping = self.inner.ctx.own.spawn(stop::stop(self.inner.parts(), within));
+        self.shutdown_beside(within, None).await
+    }
+
+    /// A shutdown that leaves the holds of requests open until `server` has ended, or another shutdown begins.
+    pub(crate) async fn shutdown_beside(
+        &self,
+        within: Duration,
+        server: Option<BoxFuture<'_, ()>>,
+    ) -> Stopped {
+        let ctx = &self.inner.ctx;
+        let parts = self.inner.parts();
+        ctx.is_draining.send_replace(parts.first && server.is_some());
+        let stopping = ctx.own.spawn(stop::stop(parts, within));
+        if let Some(server) = server {
+            let _drain = EndDrainOnDrop(ctx);
+            server.await;
+        }
         // A panic would be a bug in leasehold. The root is then killed when it is dropped, and nothing is confirmed.
         stopping.await.unwrap_or(Stopped::Killed)
+    }
+}
+
+/// A server that is dropped needs no more holds, like one that has ended.
+struct EndDrainOnDrop<'a>(&'a Context);
+
+impl Drop for EndDrainOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.is_draining.send_replace(false);
     }
 }
 

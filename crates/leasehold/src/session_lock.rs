@@ -48,7 +48,7 @@ pub struct Locked<T> {
 }
 
 /// Work under a session's lock did not finish. The connection of the lock is closed.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionHoldError {
     /// The lock was lost, and the work was dropped before its end.
@@ -64,6 +64,8 @@ pub enum SessionHoldError {
     #[error("the work under a session lock was stopped before its end")]
     Stopped,
 }
+
+leasehold_core::debug_as_message!(SessionHoldError);
 
 impl SessionHoldError {
     /// Whether the work may have run, at least in part. That is so for each of these errors, because the lock was held.

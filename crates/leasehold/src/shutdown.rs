@@ -9,6 +9,9 @@ use std::{io, time::Duration};
 /// process at once. So call this before the work starts, or [install](Signals::install) the handlers at the start of
 /// the program.
 ///
+/// The shutdown refuses new holds. So if request handlers take locks, do not run this beside your server. Stop the
+/// server by [`Signals`], wait for its end, and then call [`Node::shutdown`].
+///
 /// Flush telemetry after this, so that the leases are released first.
 ///
 /// # Errors

@@ -28,7 +28,7 @@ pub(crate) use leadership::{Leadership, WarmUpOutput};
 pub use notice::{Notice, Pulse};
 pub(crate) use pacer::paced;
 pub use panic::panic_text;
-pub(crate) use supervised::Supervised;
+pub(crate) use supervised::{EndRecord, Supervised};
 pub(crate) use work::WorkState;
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
@@ -250,6 +250,7 @@ impl Term {
     /// then, it is dropped.
     ///
     /// Once the worker was asked, every call returns at once, unless the request was [taken back](Self::is_quiescing).
+    /// Code under a guard cannot be dropped, so it is also asked, with no time, when its term is over.
     pub async fn quiescing(&self) -> Duration {
         self.work.quiesce.wait().await
     }

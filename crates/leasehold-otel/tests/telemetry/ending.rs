@@ -122,6 +122,8 @@ fn role_of_a_service() {
         let work = async {
             hold(&node, move || println!("holds, and /readyz is {}", scrape(page, "/readyz").0)).await;
             let Some(stopping) = stopping else { return std::future::pending().await };
+            // An open request takes a lock after the shutdown has begun.
+            drop(node.lease("stock").ttl(TTL).acquire().await.unwrap());
             // A request that outlasts the node.
             let _ = tokio::join!(stopping, node.shutdown(PATIENCE));
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;

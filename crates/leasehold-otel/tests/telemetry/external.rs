@@ -3,7 +3,11 @@
 use crate::rig::{Rig, SECOND, leads};
 use leasehold::{Election, Node, Term, handoff::To, store::StoreErrorKind};
 use leasehold_otel::{KeepLeaderChanges, Processor, Telemetry};
-use leasehold_testkit::Fault;
+use leasehold_testkit::{
+    Fault,
+    process::{Process, is_role},
+    steps::PATIENCE,
+};
 use opentelemetry::{
     SpanId,
     trace::{Status, TracerProvider},
@@ -19,7 +23,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 use tokio::time::{sleep, timeout};
-use tracing::{Instrument, info_span, subscriber::DefaultGuard};
+use tracing::{
+    Instrument, debug_span, info_span,
+    subscriber::{DefaultGuard, with_default},
+};
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 
 const FILTER: &str = "info,ractor=off";
@@ -56,6 +63,11 @@ struct Service {
 
 impl Service {
     fn start(sampler: Sampler, filter: &str) -> Self {
+        Self::with_filters(sampler, filter, None)
+    }
+
+    /// With `of_log`, each layer has a filter of its own, as in the manual.
+    fn with_filters(sampler: Sampler, filter: &str, of_log: Option<&str>) -> Self {
         let exported = Exported::default();
         let provider = SdkTracerProvider::builder()
             .with_sampler(KeepLeaderChanges::new(sampler))
@@ -63,12 +75,20 @@ impl Service {
             .build();
         let log = Log::default();
         let writer = log.clone();
-        let subscriber = tracing_subscriber::registry()
-            .with(filter.parse::<Targets>().unwrap())
-            .with(tracing_opentelemetry::layer().with_tracer(provider.tracer("shop")))
-            .with(fmt::layer().with_writer(move || writer.clone()));
+        let filter: Targets = filter.parse().unwrap();
+        let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer("shop"));
+        let lines = fmt::layer().with_writer(move || writer.clone());
         let rig = Rig::start(Telemetry::builder("shop").external_traces());
-        Self { rig, exported, log, _subscribed: tracing::subscriber::set_default(subscriber) }
+        let registry = tracing_subscriber::registry();
+        let subscribed = match of_log {
+            None => tracing::subscriber::set_default(registry.with(spans.and_then(lines)).with(filter)),
+            Some(of_log) => {
+                let layers =
+                    spans.with_filter(filter).and_then(lines.with_filter(of_log.parse::<Targets>().unwrap()));
+                tracing::subscriber::set_default(registry.with(layers))
+            }
+        };
+        Self { rig, exported, log, _subscribed: subscribed }
     }
 
     /// The spans since the last call, after the nodes have run for this long.
@@ -279,4 +299,67 @@ async fn metrics_go_to_the_provider_of_the_service_and_the_probes_still_answer()
     for name in ["leasehold_leader", "leasehold_transitions_total"] {
         assert_eq!(crate::rig::value(&page, name, &[("lease", "feed")]), Some(1.0), "{page}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_and_its_work_are_in_their_request_even_below_a_span_that_only_the_log_has() {
+    for of_log in [FILTER, "debug,ractor=off"] {
+        let service = Service::with_filters(Sampler::AlwaysOn, FILTER, Some(of_log));
+        let node = service.rig.node("a").await;
+        for lease in [node.lease("stock"), node.lease("stock").and("till")] {
+            let hold = lease.hold(|_| async { info_span!("sell").in_scope(|| tracing::info!("sold")) });
+            let request = async { hold.instrument(debug_span!("handler")).await };
+            drop(request.instrument(info_span!("request")).await.unwrap());
+            let trees = trees(&service.spans_after(1).await);
+            assert!(trees.len() == 1 && trees[0].ends_with("lease.wait request sell"), "{of_log}: {trees:?}");
+        }
+        let log = service.log();
+        assert_eq!(
+            log.lines().filter(|line| line.contains("sold") && line.contains("request")).count(),
+            2,
+            "{log}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_begins_in_a_change_is_soon_sampled_like_other_work() {
+    let service = Service::start(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(0.1))), FILTER);
+    let leader = elect(&service.rig.node("a").await).await;
+    let read =
+        || async { (0..3000).for_each(|_| drop(info_span!("round"))) }.instrument(info_span!("reader"));
+    let _standby = service.rig.node("b").await.election("feed").warm_up(read).campaign().await.unwrap();
+    service.spans_after(1).await;
+    leader.hand_off(To::Anyone, 10 * SECOND, "a deploy").await.unwrap();
+    let spans = service.spans_after(1).await;
+    // About 255 are forced, and 275 sampled. The bounds are ten standard deviations away.
+    let rounds = spans.iter().filter(|span| span.name == "round").count();
+    assert!((370..690).contains(&rounds), "{rounds}");
+    for step in ["handoff.quiesce", "handoff.commit", "lease.release", "handoff.assume", "handoff.confirm"] {
+        named(&spans, step);
+    }
+}
+
+/// It has a process of its own, because `tracing` enables a span if any subscriber of the process may want it.
+#[test]
+fn an_idle_layer_enables_nothing_and_disables_nothing() {
+    let mut host = Process::spawn(&mut Process::role("external::role_of_a_host")).unwrap();
+    assert!(host.blocking_exit(PATIENCE).success(), "{}", host.report());
+}
+
+#[test]
+#[ignore = "a role that another test runs as a process"]
+fn role_of_a_host() {
+    if !is_role("external::role_of_a_host") {
+        return;
+    }
+    let telemetry = Telemetry::builder("shop").external_traces().start().unwrap();
+    let filter = || "info,other=trace".parse::<Targets>().unwrap();
+    let check = || assert!(debug_span!("rejected").is_disabled() && !info_span!("wanted").is_disabled());
+    let registry = tracing_subscriber::registry;
+    with_default(registry().with(fmt::layer().with_filter(filter())).with(telemetry.layer()), check);
+    with_default(registry().with(telemetry.layer()).with(fmt::layer().with_filter(filter())), check);
+    with_default(registry().with(filter()).with(fmt::layer()).with(telemetry.layer()), check);
+    with_default(registry().with(telemetry.layer()).with(fmt::layer()).with(filter()), check);
+    with_default(fmt().finish().with(telemetry.layer()), check);
 }

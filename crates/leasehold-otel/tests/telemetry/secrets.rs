@@ -100,7 +100,10 @@ async fn a_canary_in_a_stores_url_is_in_no_log_span_metric_event_or_panic() {
     heard.hear(&telemetry.shutdown(PATIENCE).await);
 
     let heard = heard.text();
-    assert!(heard.contains("lease.acquire") && heard.contains("Panicked"), "everything is on: {heard}");
+    assert!(
+        heard.contains("lease.acquire") && heard.contains("lease panics panicked"),
+        "everything is on: {heard}"
+    );
     assert!(!collector.spans().is_empty() && collector.has_seen("leasehold.renewal"));
     for (place, found) in
         [("a log or an event", heard.contains(CANARY)), ("a metric", metrics.contains(CANARY))]

@@ -2,7 +2,7 @@
 
 use crate::{MS, SECOND};
 use futures_util::future::join_all;
-use leasehold::{BoxError, Election, Term, handoff::To};
+use leasehold::{BoxError, Election, Fence, LeaderElector, Term, handoff::To};
 use leasehold_test_cluster::{
     Cluster, Replica,
     extension::{Moment, disturb_at, lose_store_data},
@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -40,6 +40,8 @@ struct Settings {
     crash_witness: bool,
     /// Two replicas may then work at once, and only a process that has seen a token can keep it from being issued again.
     loses_data: bool,
+    /// Whether the replicas take guards, and have no worker.
+    has_guards: bool,
 }
 
 #[derive(Default)]
@@ -49,6 +51,39 @@ struct Record {
     fence: u64,
     /// The replicas that have worked since this was cleared.
     workers: BTreeSet<String>,
+    /// The token of each guard, for as long as that guard lives.
+    guards: Vec<Weak<Fence>>,
+}
+
+impl Record {
+    fn work_if_trusted(&mut self, term: &Term, settings: Settings) {
+        if term.check().is_ok() {
+            let fence = term.fence().get();
+            let highest = self.fence;
+            assert!(
+                settings.loses_data || fence >= highest,
+                "I2, I4: the token {fence} works after {highest}"
+            );
+            self.fence = fence;
+            self.workers.insert(term.replica().to_string());
+        }
+    }
+
+    /// The guard counts as open until the result is dropped.
+    fn add_guard(&mut self, term: &Term, settings: Settings) -> Arc<Fence> {
+        assert!(term.check().is_ok() && !term.is_quiescing(), "I4: a guard is given out too late");
+        self.guards.retain(|guard| guard.strong_count() > 0);
+        if term.predecessor().has_stopped()
+            && !settings.loses_data
+            && let Some(ended) = term.predecessor().ended()
+        {
+            let is_open = self.guards.iter().filter_map(Weak::upgrade).any(|fence| *fence == ended.fence);
+            assert!(!is_open, "I6: the lease was released under a guard of {}", ended.fence);
+        }
+        let open = Arc::new(term.fence());
+        self.guards.push(Arc::downgrade(&open));
+        open
+    }
 }
 
 #[test]
@@ -65,6 +100,7 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         ttl: *[3, 6, 10].choose(rng).unwrap() * SECOND,
         crash_witness: rng.random(),
         loses_data,
+        has_guards: cluster.seed() % 3 == 2,
     };
     cluster.note(format_args!("{settings:?}"));
     let record = Arc::<Mutex<Record>>::default();
@@ -123,13 +159,21 @@ async fn leads_alone(
 
 async fn start(replica: &Replica, settings: Settings, record: Arc<Mutex<Record>>) -> Result<(), BoxError> {
     let election = replica.node.election("duty").ttl(settings.ttl).crash_witness(settings.crash_witness);
+    if settings.has_guards {
+        let elector = election.campaign().await?;
+        tokio::spawn(async move {
+            let rounds = || work_in_rounds(&elector, settings, &record);
+            tokio::join!(rounds(), rounds(), hand_over(&elector, &record));
+        });
+        return Ok(());
+    }
     let (shared, own_fence) = (record.clone(), Arc::new(AtomicU64::new(0)));
     let election = election.lead(move |term| work(term, settings, shared.clone(), own_fence.clone())).await?;
-    tokio::spawn(hand_over(election, record));
+    tokio::spawn(async move { hand_over(&election, &record).await });
     Ok(())
 }
 
-async fn hand_over(election: Election, record: Arc<Mutex<Record>>) {
+async fn hand_over(election: &Election, record: &Mutex<Record>) {
     loop {
         sleep(rand::random_range(1000..6000) * MS).await;
         if record.lock().unwrap().hands_over {
@@ -145,19 +189,22 @@ async fn work(term: Term, settings: Settings, record: Arc<Mutex<Record>>, own_fe
     let before = own_fence.swap(fence, Relaxed);
     assert!(fence > before, "I2: a process gets the token {fence} after {before}");
     loop {
-        if term.check().is_ok() {
-            let record = &mut *record.lock().unwrap();
-            let highest = record.fence;
-            assert!(
-                settings.loses_data || fence >= highest,
-                "I2, I4: the token {fence} works after {highest}"
-            );
-            record.fence = fence;
-            record.workers.insert(term.replica().to_string());
-        }
+        record.lock().unwrap().work_if_trusted(&term, settings);
         if timeout(200 * MS, term.quiescing()).await.is_ok() {
             // Time for a successor to withdraw.
             return sleep(rand::random_range(0..500) * MS).await;
+        }
+    }
+}
+
+/// A round ignores the request to stop, and some outlast the time of a handoff.
+async fn work_in_rounds(elector: &LeaderElector, settings: Settings, record: &Mutex<Record>) {
+    while let Some(guard) = elector.guard().await {
+        let _open = record.lock().unwrap().add_guard(guard.term(), settings);
+        let steps = if rand::random_bool(0.05) { 50 } else { rand::random_range(1..8) };
+        for _ in 0..steps {
+            record.lock().unwrap().work_if_trusted(guard.term(), settings);
+            sleep(200 * MS).await;
         }
     }
 }

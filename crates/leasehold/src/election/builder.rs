@@ -11,6 +11,7 @@ use crate::{
     node::Node,
     observe::standing::Standings,
     stopped::WorstEnd,
+    support::early_drop::EarlyDrop,
     term::Term,
     worker::{
         ActorFactory, BeforeWork, DependentFactory, TaskFactory, Tree, TreeFactory, WorkResult, Worker,
@@ -24,7 +25,7 @@ use tokio::sync::watch;
 
 /// An election before its start. Created by [`Node::election`].
 #[derive(Debug)]
-#[must_use = "an election campaigns only once `lead`, `lead_actor` or `lead_tree` is called"]
+#[must_use = "an election campaigns only once `lead`, `lead_actor`, `lead_tree` or `campaign` is called"]
 pub struct ElectionBuilder {
     pub(crate) node: Node,
     name: Result<LeaseName, NameError>,
@@ -38,7 +39,7 @@ pub struct ElectionBuilder {
 }
 
 /// An election was not started. Nothing was sent to the store.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ElectError {
     /// A setting was refused.
@@ -48,6 +49,8 @@ pub enum ElectError {
     #[error(transparent)]
     Start(#[from] StartError),
 }
+
+leasehold_core::debug_as_message!(ElectError);
 
 impl ElectionBuilder {
     lease_option_setters!(options);
@@ -223,6 +226,7 @@ impl ElectionBuilder {
             health,
             last_end: last_end.clone(),
         };
+        let is_shard = self.group.is_some();
         let actor = match self.group {
             Some((group, _)) => {
                 Box::pin(Actor::spawn_linked(None, ElectionActor, args, group))
@@ -245,6 +249,9 @@ impl ElectionBuilder {
         let seen = Observations { standings: stream, position: watched, leader: leaders };
         let mut election = Election::new(&self.node, name, actor.clone(), seen, longest_end, last_end);
         election.worker = worker;
+        if !is_shard {
+            election.early_drop = EarlyDrop::from_now();
+        }
         let _ = actor.cast(ElectionMsg::Begin);
         Ok(election)
     }

@@ -8,7 +8,7 @@ use crate::{
     observe::{event::WorkerOutcome, standing::Standings},
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
     stopped::{Stopped, WorstEnd},
-    support::reply::Callback,
+    support::{early_drop::EarlyDrop, reply::Callback},
     worker::LocalWorker,
 };
 use leasehold_core::{
@@ -47,7 +47,7 @@ pub enum Position {
 
 /// A running election. Dropping it stops the election in the background, as [`Election::stop`] with 5 s does.
 #[derive(Debug)]
-#[must_use = "dropping it stops the election; keep it"]
+#[must_use = "dropping it stops the election, and so does `let _ =`; give it a name"]
 pub struct Election {
     node: Node,
     name: LeaseName,
@@ -56,6 +56,7 @@ pub struct Election {
     longest_end: Duration,
     last_end: WorstEnd,
     is_stopping: bool,
+    pub(super) early_drop: EarlyDrop,
     pub(super) worker: Option<LocalWorker>,
 }
 
@@ -77,7 +78,17 @@ impl Election {
         last_end: WorstEnd,
     ) -> Self {
         let node = node.clone();
-        Self { node, name, actor, seen, longest_end, last_end, is_stopping: false, worker: None }
+        Self {
+            node,
+            name,
+            actor,
+            seen,
+            longest_end,
+            last_end,
+            is_stopping: false,
+            early_drop: EarlyDrop::ALLOWED,
+            worker: None,
+        }
     }
 
     pub(crate) const fn actor(&self) -> &ActorRef<ElectionMsg> {
@@ -92,6 +103,7 @@ impl Election {
 
     /// The fencing token of the present term, if this replica leads. Use it for people and for readiness checks, because
     /// the term may be over when you read it. Before a write, the worker calls [`Term::check`](crate::Term::check).
+    /// To decide whether to work, take a [`LeaderGuard`](crate::LeaderGuard), for which a handoff waits.
     #[must_use]
     pub fn leading(&self) -> Option<Fence> {
         match *self.seen.position.borrow() {
@@ -258,6 +270,9 @@ impl Drop for Election {
             .failures
             .send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
         if !self.is_stopping && !self.node.is_shutting_down() {
+            if !matches!(*self.seen.position.borrow(), Position::Failed(_)) {
+                self.early_drop.warn_if_early("election", &self.name);
+            }
             let _ = self
                 .actor
                 .cast(ElectionMsg::Leave(self.departure(DEFAULT_STOP_TIMEOUT, "its handle was dropped")));

@@ -16,7 +16,7 @@ mod worker;
 
 pub(crate) use report::{TermNews, TermReport};
 pub(crate) use settings::{HolderArgs, Settings};
-pub(crate) use term::HeldTerm;
+pub(crate) use term::{BY_CALLER, HeldTerm};
 
 use crate::{
     departure::Departure,

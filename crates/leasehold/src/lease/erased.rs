@@ -3,11 +3,13 @@
 use crate::{
     error::HoldError,
     finished::Finished,
+    observe::spans::{Traces, current_span},
     term::Term,
     worker::{BoxError, WorkResult},
 };
 use leasehold_core::BoxFuture;
 use std::any::Any;
+use tracing::Instrument;
 
 pub(super) struct ErasedWork(Box<dyn FnOnce(Term) -> Running + Send>);
 
@@ -25,6 +27,13 @@ impl ErasedWork {
         Fut: Future<Output = R> + Send + 'static,
     {
         Self(Box::new(|term| Box::pin(async { erase(work(term).await) })))
+    }
+
+    /// Keeps the work in the log and the trace of its caller, although another task runs it.
+    pub(super) fn in_current_span(self, traces: &Traces) -> Self {
+        let span = current_span();
+        let origin = traces.caller();
+        Self(Box::new(|term| Box::pin(async move { origin.poll(self.run(term).instrument(span)).await })))
     }
 
     pub(super) fn run(self, term: Term) -> Running {

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     error::HoldError,
     finished::Finished,
-    holding::holder::TermReport,
+    holding::holder::{BY_CALLER, TermReport},
     observe::{
         event::WorkerOutcome,
         standing::{Standings, Stood},
@@ -19,7 +19,7 @@ use crate::{
 use leasehold_core::{LeaseName, Lost, Release, Standing};
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 pub(super) struct HoldHandle {
     name: LeaseName,
@@ -36,11 +36,11 @@ pub(super) struct EndedHold {
 }
 
 impl HoldHandle {
-    pub(super) fn spawn(task: HoldTask, site: WorkSite, standings: Standings) -> Self {
+    pub(super) fn spawn(task: HoldTask, site: WorkSite, standings: Standings, span: Span) -> Self {
         let ctx = task.inbox.ctx.clone();
         let name = task.wanted.name.clone();
         let stop = task.inbox.stop_handle();
-        Self { name, task: ctx.own.spawn(Box::new(task).run(site).in_current_span()), standings, stop }
+        Self { name, task: ctx.own.spawn(Box::new(task).run(site).instrument(span)), standings, stop }
     }
 
     pub(super) async fn join(&mut self) -> Result<EndedHold, HoldError> {
@@ -80,21 +80,29 @@ impl HoldHandle {
 /// If the task still runs, the caller has dropped its future. The result is not needed any more, so the work gets no time.
 impl Drop for HoldHandle {
     fn drop(&mut self) {
-        self.stop.stop(
-            Duration::ZERO,
-            "its caller".into(),
-            "the future that waited for the work was dropped",
-        );
+        self.stop.stop(Duration::ZERO, BY_CALLER.into(), "the future that waited for the work was dropped");
     }
 }
 
+/// Waits for all holds of one work, and makes one report of them, under the name `first`.
+pub(super) async fn join_all(holds: Vec<HoldHandle>, first: &LeaseName) -> Result<EndedHold, HoldError> {
+    let mut ended = Vec::new();
+    for mut hold in holds {
+        ended.push(hold.join().await);
+    }
+    let mut ended = ended.into_iter().collect::<Result<Vec<_>, _>>()?;
+    ended.sort_by_key(|hold| hold.report.name != *first);
+    ended.into_iter().reduce(EndedHold::merge).ok_or_else(|| HoldError::Stopped { name: first.clone() })
+}
+
 impl EndedHold {
-    pub(super) const fn name(&self) -> &LeaseName {
-        &self.report.name
+    /// Whether neither a loss nor a failure has ended the term.
+    pub(super) fn is_intact(&self) -> bool {
+        self.lost.is_none() && !matches!(self.report.term.worker, WorkerOutcome::Failed(_))
     }
 
     /// Adds what has gone wrong with another lease of the same work.
-    pub(super) fn merge(mut self, other: Self) -> Self {
+    fn merge(mut self, other: Self) -> Self {
         self.lost = self.lost.or(other.lost);
         if self.report.term.worker == WorkerOutcome::Killed {
             self.report.term.worker = other.report.term.worker;

@@ -101,7 +101,7 @@ impl Inbox {
             Some(msg) => msg,
             None => tokio::select! {
                 biased;
-                within = self.shutdown.next(), if self.obeys_shutdown => {
+                within = self.shutdown.next(&self.ctx), if self.obeys_shutdown => {
                     Msg::Stop { within, by: "its node".into(), reason: "the node is shutting down" }
                 }
                 msg = self.mailbox.recv() => msg,

@@ -83,7 +83,24 @@ impl ScopedTerm {
 
     /// Whether all claims are trusted, and none is about to end.
     pub(super) fn may_begin(&self) -> bool {
-        !self.work.quiesce.is_asked() && self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
+        !self.work.quiesce.is_asked() && self.is_trusted()
+    }
+
+    pub(super) fn is_trusted(&self) -> bool {
+        self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
+    }
+
+    /// Begins work that is no future, so that it can be neither observed nor ended.
+    pub(super) fn begin_unwatched(&self) -> Term {
+        self.work.begin();
+        self.work.quiesce.set_survives_kill();
+        self.work.liveness.begin_unwatched();
+        self.term()
+    }
+
+    /// Reports the end of [unwatched](Self::begin_unwatched) work.
+    pub(super) fn end(mut self, outcome: WorkerOutcome) {
+        self.outcome = outcome;
     }
 
     /// Resolves when the term of any claim is over. Cancel safe.

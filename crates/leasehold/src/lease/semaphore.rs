@@ -1,6 +1,6 @@
 //! A semaphore: several leases, of which a caller holds any one.
 
-use super::{Lease, Wait};
+use super::{Lease, LeaseGuard, Wait};
 use crate::{
     error::{ConfigError, HoldError},
     finished::Finished,
@@ -32,7 +32,7 @@ use std::time::Duration;
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "a place is acquired only once `hold` is called"]
+#[must_use = "a place is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Semaphore {
     lease: Lease,
 }
@@ -86,6 +86,25 @@ impl Semaphore {
         Fut: Future<Output = Result<T, E>>,
     {
         self.lease.hold_scoped(|term| work(place_of(&term), term)).await
+    }
+
+    /// Like [`Lease::acquire`]: returns a guard that keeps one place.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// let first = node.semaphore("exports", 2).acquire().await?;
+    /// let second = node.semaphore("exports", 2).acquire().await?;
+    /// assert_ne!(first.place(), second.place());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Like [`Lease::acquire`]; [`HoldError::Config`] for a limit of 0 or above [`MAX_LIMIT`](Self::MAX_LIMIT).
+    pub async fn acquire(self) -> Result<LeaseGuard, HoldError> {
+        self.lease.acquire().await
     }
 }
 

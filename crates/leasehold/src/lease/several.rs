@@ -5,7 +5,7 @@
 use super::{
     Lease, Wait,
     erased::{ErasedOutput, ErasedWork},
-    handle::{EndedHold, HoldHandle},
+    handle::{EndedHold, HoldHandle, join_all},
     holding::WorkSite,
     nesting::Nesting,
     scoped::ScopedTerm,
@@ -13,6 +13,7 @@ use super::{
 use crate::{
     error::{ConfigError, HoldError},
     finished::Finished,
+    holding::holder::BY_CALLER,
     queue::Access,
     term::{ElectedWorker, Term, WorkState},
     worker::{BoxError, SharedError},
@@ -74,7 +75,9 @@ impl Several {
     ) -> Result<Finished<ErasedOutput>, HoldError> {
         let name = self.first.clone();
         let own = self.lease.node.context().own.clone();
-        let hold = spawn_owned(&own, Box::pin(self.hold(work)).in_current_span());
+        let origin = self.lease.node.context().traces.caller();
+        let hold = Box::pin(self.hold(work)).in_current_span();
+        let hold = spawn_owned(&own, async move { origin.poll(hold).await });
         hold.await.unwrap_or(Err(HoldError::Stopped { name }))
     }
 
@@ -124,7 +127,7 @@ impl Several {
     }
 
     /// Begins again if a lease is lost while the hold waits for another.
-    async fn acquire(&mut self) -> Result<ScopedTerm, HoldError> {
+    pub(super) async fn acquire(&mut self) -> Result<ScopedTerm, HoldError> {
         loop {
             let error = match self.try_round().await {
                 Ok(term) => return Ok(term),
@@ -151,7 +154,14 @@ impl Several {
             let lease = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
             let owner = self.lease.owner.clone();
             let needs_admission = self.holds.is_empty();
-            let lease = Lease { needs_admission, access: *access, wait: self.next_wait(), owner, ..lease };
+            let lease = Lease {
+                needs_admission,
+                access: *access,
+                wait: self.next_wait(),
+                owner,
+                is_in_span: self.lease.is_in_span,
+                ..lease
+            };
             let (sender, mut term) = oneshot::channel();
             let mut hold =
                 lease.begin(WorkSite::Caller(sender), &self.nesting, Some(work.clone()), self.is_quiet)?;
@@ -163,7 +173,7 @@ impl Several {
             let Some(next) = next else {
                 drop(all);
                 drop(term);
-                hold.stop.stop(Duration::ZERO, "its caller".into(), "another lease of the hold has ended");
+                hold.stop.stop(Duration::ZERO, BY_CALLER.into(), "another lease of the hold has ended");
                 let _ = hold.join().await;
                 return Err(None);
             };
@@ -187,16 +197,11 @@ impl Several {
 
     /// Waits for all holds of the round, and makes one report of them.
     async fn join(&mut self) -> Result<EndedHold, HoldError> {
-        let mut ended = Vec::new();
-        for mut hold in std::mem::take(&mut self.holds) {
-            ended.push(hold.join().await);
-        }
-        let mut ended = ended.into_iter().collect::<Result<Vec<_>, _>>()?;
-        ended.sort_by_key(|hold| *hold.name() != self.first);
-        ended
-            .into_iter()
-            .reduce(EndedHold::merge)
-            .ok_or_else(|| HoldError::Stopped { name: self.first.clone() })
+        join_all(self.take_holds(), &self.first).await
+    }
+
+    pub(super) fn take_holds(&mut self) -> Vec<HoldHandle> {
+        std::mem::take(&mut self.holds)
     }
 }
 

@@ -85,7 +85,7 @@ impl HoldTask {
         let name = self.wanted.places[won.place].clone();
         let _count = self.access.is_shared().then(|| SharedHoldCount::new(&self.inbox.ctx.meters, &name));
 
-        let mut holding = Box::new(Holding::new(&self.inbox, self.holder_args(won), self.ticket.take()));
+        let mut holding = self.begin_term(won);
         let report = holding.run(&mut self.inbox, site).await;
         self.ticket = holding.into_ticket();
         if self.wanted.is_semaphore() {
@@ -108,6 +108,12 @@ impl HoldTask {
             LongWait::new(self.options.begun, self.outer_lease.take()),
         );
         Box::pin(waiting.acquire(&mut self.ticket)).await
+    }
+
+    fn begin_term(&mut self, won: WonPlace) -> Box<Holding> {
+        let args = self.holder_args(won);
+        self.inbox.shutdown.work = Some(args.term.work.clone());
+        Box::new(Holding::new(&self.inbox, args, self.ticket.take()))
     }
 
     fn holder_args(&self, WonPlace { place, win }: WonPlace) -> HolderArgs {

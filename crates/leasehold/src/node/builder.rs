@@ -212,6 +212,7 @@ impl NodeBuilder {
             worst_end,
             failures: tokio::sync::watch::Sender::default(),
             root: root.get_cell(),
+            is_draining: tokio::sync::watch::Sender::default(),
             stop_holds: tokio::sync::watch::Sender::default(),
             store_client: actors.store_client,
             watcher: actors.watcher,

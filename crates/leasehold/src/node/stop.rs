@@ -69,6 +69,11 @@ async fn stop_in_order(parts: &Parts, plan: StopPlan) {
             let _ = child.cell.wait(None).await;
         }
     }
+    if timeout_at(plan.hold_until, parts.ctx.wait_until_drained()).await.is_err() {
+        tracing::warn!(
+            "the server has not ended in time, so its holds are refused now; end its loops and streams by `stopping`"
+        );
+    }
     parts.ctx.stop_holds.closed().await;
     // No actor needs messages or watches any more.
     let Shared { messenger, watcher, .. } = &*parts.ctx;

@@ -274,7 +274,7 @@ impl Event {
                 }
             }
             Happening::Overrun { waited } => {
-                warn!(target: TARGET, %lease, %replica, fence, ?waited, "the worker does not end, because it blocks its thread; its lease is not released");
+                warn!(target: TARGET, %lease, %replica, fence, ?waited, "the worker does not end, because it blocks its thread or keeps a guard; its lease is not released");
             }
             Happening::Released { successor } => {
                 let successor = successor.as_ref().map(AsRef::<str>::as_ref);

@@ -30,6 +30,12 @@ macro_rules! fallible_span { ($($said:tt)*) => { info_span!($($said)* otel.statu
 pub trait Propagator: Send + Sync + fmt::Debug + 'static {
     /// The trace context of a span, to send with a message.
     fn inject(&self, span: &Span) -> TraceContext;
+    /// The trace context of the code that runs now, whose innermost span is `span`. A filter may hide that span
+    /// from the exporter. By default, this is the context of `span`.
+    #[doc(hidden)]
+    fn inject_current(&self, span: &Span) -> TraceContext {
+        self.inject(span)
+    }
     /// Makes `parent`, which came with a message, the parent of `span`.
     fn adopt(&self, span: &Span, parent: &TraceContext);
     /// Links `span` to another trace, such as that of the previous term.
@@ -127,10 +133,13 @@ pub fn local_parent(sent: &TraceContext) -> Option<Id> {
 }
 
 /// The span of the caller's operation. That of an actor is none, because it lasts as long as the actor.
-fn current_span() -> Span {
+pub(crate) fn current_span() -> Span {
     let span = Span::current();
-    let is_actor = span.metadata().is_some_and(|metadata| metadata.target().starts_with("ractor::"));
-    if is_actor { Span::none() } else { span }
+    if is_of_actor(&span) { Span::none() } else { span }
+}
+
+fn is_of_actor(span: &Span) -> bool {
+    span.metadata().is_some_and(|metadata| metadata.target().starts_with("ractor::"))
 }
 
 /// Connects the spans of the user's code to a trace.
@@ -192,7 +201,14 @@ impl Traces {
 
     /// The context of the caller's span.
     pub(crate) fn here(&self) -> TraceContext {
-        self.0.as_ref().map_or(TraceContext::NONE, |p| p.inject(&current_span()))
+        let Some(propagator) = &self.0 else { return TraceContext::NONE };
+        let span = Span::current();
+        if is_of_actor(&span) { TraceContext::NONE } else { propagator.inject_current(&span) }
+    }
+
+    /// The caller's context, for another task. Its span does not suffice, because a filter may hide that from the exporter.
+    pub(crate) fn caller(&self) -> Origin {
+        Origin { traces: self.clone(), trace: self.here(), is_parent: true }
     }
 
     pub(crate) fn of(&self, span: &Span) -> TraceContext {

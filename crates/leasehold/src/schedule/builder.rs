@@ -15,6 +15,7 @@ use crate::{
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::telemetry,
+    support::early_drop::EarlyDrop,
     worker::BoxError,
 };
 use leasehold_core::{
@@ -244,7 +245,14 @@ impl<P: Promise> ScheduleBuilder<P> {
             led_by: self.led_by,
         };
         let actor = spawn_child(&self.node, args).await?;
-        Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: Some(actor) })
+        Ok(Schedule {
+            node: self.node,
+            settings,
+            options: self.options,
+            wait: self.wait,
+            actor: Some(actor),
+            early_drop: EarlyDrop::from_now(),
+        })
     }
 
     /// A handle to a schedule that other replicas run, for tools. It takes no slots, and leaves the stored definition as it
@@ -261,7 +269,14 @@ impl<P: Promise> ScheduleBuilder<P> {
         let now = Slot::at(self.node.context().wall_clock.time());
         let settings = Arc::new(self.settings(Timetable::external(), now, job)?);
         settings.read().await?.ok_or_else(|| ScheduleError::NotFound { name: settings.name.clone() })?;
-        Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: None })
+        Ok(Schedule {
+            node: self.node,
+            settings,
+            options: self.options,
+            wait: self.wait,
+            actor: None,
+            early_drop: EarlyDrop::ALLOWED,
+        })
     }
 
     fn checked_name(&self) -> Result<LeaseName, ScheduleError> {

@@ -8,7 +8,7 @@ use leasehold_core::{
 use std::time::Duration;
 
 /// A schedule was not started, or a call on it failed.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScheduleError {
     /// A setting was refused. Nothing was sent to the store.
@@ -85,6 +85,8 @@ pub enum ScheduleError {
         error: HoldError,
     },
 }
+
+leasehold_core::debug_as_message!(ScheduleError);
 
 impl ScheduleError {
     /// Whether the call may have changed the schedule or run the job, at least in part. If not, it certainly did neither.

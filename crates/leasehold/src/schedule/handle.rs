@@ -1,12 +1,12 @@
 //! The handle of a running schedule.
 
 use super::{ScheduleError, message::ScheduleMsg, settings::Settings};
-use crate::{lease_options::LeaseOptions, node::Node, stopped::Stopped};
+use crate::{lease_options::LeaseOptions, node::Node, stopped::Stopped, support::early_drop::EarlyDrop};
 use leasehold_core::{
     LeaseName, Verb,
     schedule::{Definition, FailedAttempt, Ledger, PastRun, Paused, Slot, SlotReport},
 };
-use ractor::ActorRef;
+use ractor::{ActorRef, ActorStatus};
 use std::{sync::Arc, time::Duration};
 
 /// A running schedule. Dropping it stops it in the background, as [`Schedule::stop`] with 5 s does.
@@ -19,6 +19,7 @@ pub struct Schedule {
     pub(super) wait: Option<Duration>,
     /// `None` if it is only attached.
     pub(super) actor: Option<ActorRef<ScheduleMsg>>,
+    pub(super) early_drop: EarlyDrop,
 }
 
 /// How long the job of a dropped schedule may take to end.
@@ -167,7 +168,8 @@ impl Schedule {
     ///
     /// This takes at most `within` and some seconds. The result is [`Stopped::Killed`] if the job has not ended by
     /// then, for example because it blocks its thread.
-    pub async fn stop(self, within: Duration) -> Stopped {
+    pub async fn stop(mut self, within: Duration) -> Stopped {
+        self.early_drop = EarlyDrop::ALLOWED;
         self.request_stop(within);
         let Some(actor) = &self.actor else { return Stopped::Clean };
         match actor.get_cell().wait(Some(within.saturating_add(STOP_MARGIN))).await {
@@ -186,6 +188,9 @@ impl Drop for Schedule {
     fn drop(&mut self) {
         // If the schedule was stopped before, the first request counts.
         if !self.node.is_shutting_down() {
+            if self.actor.as_ref().is_some_and(|actor| actor.get_status() < ActorStatus::Stopping) {
+                self.early_drop.warn_if_early("schedule", &self.settings.name);
+            }
             self.request_stop(DROP_TIMEOUT);
         }
     }

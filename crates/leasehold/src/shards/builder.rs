@@ -25,6 +25,7 @@ use crate::{
     lease_options::LeaseOptions,
     node::Node,
     presence::Share,
+    support::early_drop::EarlyDrop,
     term::Term,
     worker::{Tree, WorkResult, Worker},
 };
@@ -358,6 +359,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
                 failures,
                 node: node.downgrade(),
                 stop_within: None,
+                early_drop: EarlyDrop::from_now(),
             })
         })
     }

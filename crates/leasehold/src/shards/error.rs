@@ -5,7 +5,7 @@ use crate::error::{ConfigError, HoldError, StartError};
 use leasehold_core::{LeaseName, NameError, StoreError, campaign::Defeat};
 
 /// A group cannot be used. No worker was started.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShardsError {
     /// A name or a setting was refused.
@@ -50,6 +50,8 @@ pub enum ShardsError {
     #[error(transparent)]
     Start(#[from] StartError),
 }
+
+leasehold_core::debug_as_message!(ShardsError);
 
 impl From<NameError> for ShardsError {
     fn from(error: NameError) -> Self {

@@ -5,6 +5,7 @@ use crate::{
     node::WeakNode,
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
     stopped::Stopped,
+    support::early_drop::EarlyDrop,
 };
 use leasehold_core::{LeaseName, StoreError};
 use ractor::{ActorId, ActorRef};
@@ -25,6 +26,7 @@ pub struct Shards<K = u32> {
     pub(super) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(super) node: WeakNode,
     pub(super) stop_within: Option<Duration>,
+    pub(super) early_drop: EarlyDrop,
 }
 
 impl<K> Shards<K> {
@@ -86,6 +88,9 @@ impl<K> Drop for Shards<K> {
         self.failures.send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
         if self.stop_within.is_none() && self.node.upgrade().is_some_and(|node| node.is_shutting_down()) {
             return;
+        }
+        if self.stop_within.is_none() {
+            self.early_drop.warn_if_early("group", self.name());
         }
         let plan = StopPlan::new(Instant::now(), self.stop_within.unwrap_or(DEFAULT_STOP_TIMEOUT));
         let _ = self.actor.cast(GroupMsg::Leave(Box::new(plan)));

@@ -60,6 +60,12 @@ impl Liveness {
         self.running_since.store(now, Ordering::Relaxed);
     }
 
+    /// Work begins whose polls cannot be seen. It never counts as blocked, and only heartbeats show its progress.
+    pub(crate) fn begin_unwatched(&self) {
+        self.working_since.store(self.clock.now().as_nanos(), Ordering::Relaxed);
+        self.running_since.store(IDLE, Ordering::Relaxed);
+    }
+
     /// The work has not begun, and waits for a further lease.
     pub(crate) fn set_idle(&self) {
         self.working_since.store(IDLE, Ordering::Relaxed);

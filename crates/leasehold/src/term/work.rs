@@ -82,6 +82,12 @@ impl WorkState {
         lock(&self.end).unwrap_or_default()
     }
 
+    /// Ends all that the work has started, and tells code under a guard to stop.
+    pub(crate) fn abort(&self) {
+        self.children.abort();
+        self.quiesce.on_kill();
+    }
+
     /// Ends what a worker that has ended has left behind, and waits for that. Linked descendants that stop or drain go on
     /// until somebody calls [`Children::abort`].
     pub(crate) async fn join(&self) {

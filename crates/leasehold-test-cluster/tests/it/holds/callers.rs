@@ -1,9 +1,9 @@
 //! The callers and their work. They check what needs no clock: exclusion, the limit, tokens and results.
 
-use super::history::{Call, Ending, History, NAME, Plan, Scene, Settings, TermRecord};
+use super::history::{Call, Ending, History, Method, NAME, Plan, Scene, Settings, TermRecord};
 use crate::{MS, SECOND};
 use futures_util::FutureExt;
-use leasehold::{Finished, HoldError, Node, Release, Term, store::sync::lock};
+use leasehold::{Finished, HoldError, LeaseGuard, Node, Release, Term, WorkEnd, store::sync::lock};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     io,
@@ -99,7 +99,11 @@ impl Workload {
         let patience = self.up_to(600 * MS);
         let rng = &mut *lock(&self.rng);
         let mut plan = Plan {
-            is_scoped: rng.random(),
+            method: match rng.random() {
+                false => Method::Hold,
+                true if call.is_multiple_of(2) => Method::HoldScoped,
+                true => Method::Acquire,
+            },
             priority: *[-1, 0, 0, 0, 1].choose(rng).unwrap(),
             wait: None,
             cancel_after: None,
@@ -137,7 +141,9 @@ impl Workload {
         let hold = AssertUnwindSafe(Box::pin(self.clone().hold(node, call, plan))).catch_unwind();
         match timeout(plan.cancel_after.unwrap_or(Duration::MAX), hold).await {
             Ok(Ok(result)) => self.check_result(call, plan, &result),
-            Ok(Err(_)) => assert!(plan.is_scoped && plan.ending == Ending::Panic, "{plan:?} panics"),
+            Ok(Err(_)) => {
+                assert!(plan.method != Method::Hold && plan.ending == Ending::Panic, "{plan:?} panics")
+            }
             Err(_) => {}
         }
     }
@@ -153,7 +159,9 @@ impl Workload {
                     Some(Duration::ZERO) => builder.try_once(),
                     Some(wait) => builder.wait(wait),
                 };
-                if plan.is_scoped {
+                if plan.method == Method::Acquire {
+                    self.work_under_guard(call, plan, builder.acquire().await?).await
+                } else if plan.method == Method::HoldScoped {
                     let held = builder.hold_scoped($work).await?;
                     Ok(Returned::of(&held, if held.output.is_ok() { Ending::Output } else { Ending::Error }))
                 } else {
@@ -173,6 +181,24 @@ impl Workload {
         }
     }
 
+    /// This work goes on after a loss.
+    async fn work_under_guard(
+        self: Arc<Self>,
+        call: usize,
+        plan: Plan,
+        guard: LeaseGuard,
+    ) -> Result<Returned, HoldError> {
+        let term = guard.term().clone();
+        assert!(term.check().is_ok(), "a new guard is not trusted");
+        if self.work(call, plan, guard.place().unwrap_or(0), term.clone()).await.is_err() {
+            term.work_ended(WorkEnd::Failed);
+        }
+        let was_trusted = term.check().is_ok();
+        guard.release().await?;
+        assert!(was_trusted, "the release hides a loss");
+        Ok(Returned { fence: term.fence().get(), ending: plan.ending, is_released: true })
+    }
+
     fn check_result(&self, call: usize, plan: Plan, result: &Result<Returned, HoldError>) {
         let scene = self.settings.scene;
         let history = &mut *self.history();
@@ -189,8 +215,10 @@ impl Workload {
                 assert_eq!(error.is_unknown(), has_begun, "whether the work has run: {error}");
                 history.calls[call].was_refused = !has_begun;
                 let is_expected = match error {
-                    HoldError::NotAcquired { .. } => plan.wait.is_some(),
-                    HoldError::Panicked { .. } => plan.ending == Ending::Panic && !plan.is_scoped,
+                    HoldError::NotAcquired { .. } => {
+                        plan.wait.is_some() && (error.is_busy() || !scene.is_calm())
+                    }
+                    HoldError::Panicked { .. } => plan.ending == Ending::Panic && plan.method == Method::Hold,
                     _ => scene == Scene::Faults,
                 };
                 assert!(is_expected, "{plan:?}: {error}");
@@ -248,6 +276,9 @@ impl Workload {
                 last.ended.is_some() || self.settings.scene == Scene::Faults,
                 "I6: {new:?} overlaps {last:?}"
             );
+            let is_released = term.predecessor().has_stopped()
+                && term.predecessor().ended().is_some_and(|ended| ended.fence.get() == last.fence);
+            assert!(last.ended.is_some() || !is_released, "I6: {last:?} was released under its work");
             assert!(new.inherited.is_none_or(|from| from == last.fence), "I9: {new:?} follows {last:?}");
         }
         history.terms.push(new);
@@ -265,7 +296,7 @@ impl Workload {
     }
 }
 
-/// What `hold` and `hold_scoped` both say of work that returned.
+/// What all methods say of work that returned.
 struct Returned {
     fence: u64,
     ending: Ending,

@@ -61,7 +61,7 @@ impl Settings {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Plan {
-    pub(super) is_scoped: bool,
+    pub(super) method: Method,
     pub(super) priority: i32,
     /// Zero stands for `try_once`.
     pub(super) wait: Option<Duration>,
@@ -70,6 +70,13 @@ pub(super) struct Plan {
     pub(super) has_task: bool,
     pub(super) leaves_note: bool,
     pub(super) ending: Ending,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Method {
+    Hold,
+    HoldScoped,
+    Acquire,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

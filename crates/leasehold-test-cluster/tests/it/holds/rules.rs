@@ -1,6 +1,6 @@
 //! The rules of `docs/contributing/holds.md`, for a finished history whose times are those of one clock.
 
-use super::history::{Call, Ending, History, Scene, Settings, TermRecord};
+use super::history::{Call, Ending, History, Method, Scene, Settings, TermRecord};
 use crate::MS;
 use leasehold::store::WorkEnd;
 use std::{ops::Range, time::Duration};
@@ -264,6 +264,7 @@ fn successors_learn_of_their_predecessors(history: &History, settings: Settings)
             let was_cancelled =
                 call.plan.cancel_after.is_some_and(|after| Some(call.arrived + after) <= last.ended);
             let is_right = match last.ending {
+                None if call.plan.method == Method::Acquire => next.previous_work == WorkEnd::Unknown,
                 None => next.previous_work == WorkEnd::Killed,
                 // The work ended at the moment of its cancellation, so either may count.
                 Some(_) if was_cancelled => true,

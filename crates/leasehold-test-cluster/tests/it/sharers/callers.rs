@@ -193,7 +193,7 @@ impl Workload {
         waiter: Arc<Waiter>,
     ) -> Result<Option<Release>, HoldError> {
         let lease = plan.lease(node);
-        let is_scoped = lock(&self.rng).random();
+        let method = lock(&self.rng).random_range(0..4);
         let asked = Instant::now();
         let work = move |term| async move {
             waiter.end_wait();
@@ -201,7 +201,16 @@ impl Workload {
             self.work(&plan, &term).await;
             Ok::<_, std::io::Error>(())
         };
-        Ok(if is_scoped { lease.hold_scoped(work).await?.release } else { lease.hold(work).await?.release })
+        match method {
+            0 | 1 => Ok(lease.hold(work).await?.release),
+            2 => Ok(lease.hold_scoped(work).await?.release),
+            _ => {
+                let guard = lease.acquire().await?;
+                work(guard.term().clone()).await.unwrap();
+                // A guard does not show the store's answer.
+                guard.release().await.map(|()| Some(Release::Released))
+            }
+        }
     }
 
     fn check_overtime(&self, plan: &Plan, asked: Instant) {

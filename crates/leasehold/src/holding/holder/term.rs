@@ -30,6 +30,9 @@ use ractor::{Actor, ActorCell, SpawnErr};
 use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 
+/// Who has asked a hold to stop, if its own caller has given it up.
+pub(crate) const BY_CALLER: &str = "its caller";
+
 pub(crate) struct HeldTerm {
     pub(super) me: Callback<HolderMsg>,
     pub(super) ctx: Context,
@@ -185,7 +188,20 @@ impl HeldTerm {
             what,
             Happening::Quiescing { .. } | Happening::WorkerEnded { .. } | Happening::Released { .. }
         );
-        self.ctx.events.emit_of(self.claim(), what, is_routine && self.settings.is_quiet);
+        let is_quiet = (is_routine && self.settings.is_quiet) || self.is_cancellation(&what);
+        self.ctx.events.emit_of(self.claim(), what, is_quiet);
+    }
+
+    /// Whether the work of a hold has ended only because its caller gave it up. That is no news to the caller, and
+    /// a timeout does it to most requests of a peak.
+    fn is_cancellation(&self, what: &Happening) -> bool {
+        // Work in the caller's task may end before the request to stop it arrives.
+        matches!(
+            what,
+            Happening::WorkerEnded { outcome: WorkerOutcome::Killed | WorkerOutcome::NotStarted(_) }
+        ) && self.term.work.leadership().is_none()
+            && self.cause.is_none()
+            && self.stop_request.as_ref().is_none_or(|asked| &*asked.by == BY_CALLER)
     }
 
     pub(crate) fn on(&mut self, msg: HolderMsg) {

@@ -87,7 +87,7 @@ impl HeldWorker {
 
     pub(super) fn kill(&self, term: &Term) {
         term.work.set_phase(WorkerPhase::Ended);
-        term.work.children.abort();
+        term.work.abort();
         self.cell.kill();
     }
 

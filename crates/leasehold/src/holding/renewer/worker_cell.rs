@@ -63,7 +63,7 @@ impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // After a normal end, the cause is already set and the worker has ended, so both calls have no effect.
         self.term.claim.grant.end(LostCause::RenewerEnded);
-        self.term.work.children.abort();
+        self.term.work.abort();
         self.slot.kill();
     }
 }

@@ -1,0 +1,223 @@
+//! An election without a worker of the user. Its own worker hands out guards, and ends when they are gone.
+
+use super::{ElectError, Election, ElectionBuilder};
+use crate::{
+    observe::standing::Standings,
+    stopped::Stopped,
+    term::{EndRecord, Term},
+};
+use leasehold_core::WorkEnd;
+use std::{fmt, ops::Deref, sync::Arc, time::Duration};
+use tokio::{sync::watch, time::sleep};
+
+/// A renewal that races with the end of trust can restore that trust, and no event tells of it.
+const RECHECK_EVERY: Duration = Duration::from_millis(100);
+
+/// A running election without a worker, for code that runs on all replicas and asks before each round whether
+/// it leads. Created by [`ElectionBuilder::campaign`].
+///
+/// It has all methods of an [`Election`], and dropping it stops the election too. Share it in an `Arc`.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), leasehold::BoxError> {
+/// # let node = leasehold::Node::connect("memory:").await?;
+/// let elector = node.election("cleanup").campaign().await?;
+/// for round in 1..=3 {
+///     println!("every replica refreshes its cache");
+///     if let Some(guard) = elector.try_guard() {
+///         println!("the leader cleans up in round {round}, under token {}", guard.term().fence());
+///     }
+///     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+#[must_use = "dropping it stops the election, and so does `let _ =`; give it a name"]
+pub struct LeaderElector {
+    election: Election,
+    offer: watch::Receiver<Option<Arc<GuardedTerm>>>,
+}
+
+/// One round of a leader's work. Created by a [`LeaderElector`]; any number can exist at once.
+///
+/// While a guard lives, the lease can expire, but is never released (invariant I6). **A loss does not stop your
+/// code.** Call [`Term::check`] before each unit of work, and send the fencing token with each write.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), leasehold::BoxError> {
+/// # let node = leasehold::Node::connect("memory:").await?;
+/// let elector = node.election("billing").campaign().await?;
+/// let guard = elector.guard().await.ok_or("the election has ended")?;
+/// for invoice in 1..=3 {
+///     let permit = guard.term().check()?;
+///     println!("sending invoice {invoice} under token {}", permit.fence());
+/// }
+/// drop(guard);
+/// assert!(elector.try_guard().is_some(), "the replica still leads");
+/// # Ok(())
+/// # }
+/// ```
+///
+/// * In a handoff or a stop, [`Term::quiescing`] resolves, and no further guard is given out. The release waits
+///   for the open guards. When their time is over, their checks fail, and a lease that they still keep expires.
+/// * After a loss, `quiescing` resolves too. The replica campaigns again once all guards of that term are dropped.
+/// * A drop does not show whether the round has finished. So the next term is [told](Term::predecessor) that the
+///   end of the work is unknown, unless you call [`Term::work_ended`]. After a panic under a guard, the replica
+///   still leads, and the next term is told that the work has failed.
+#[must_use = "leadership can be handed over as soon as it is dropped; keep it for the whole round"]
+pub struct LeaderGuard(Arc<GuardedTerm>);
+
+/// What the guards of a term share.
+#[derive(Debug)]
+struct GuardedTerm {
+    term: Term,
+    /// The worker waits for this when it is asked to stop, so that the term stays trusted.
+    _delays_worker: watch::Receiver<()>,
+    /// The release waits for this even if the worker is killed (I6).
+    _delays_release: watch::Receiver<()>,
+}
+
+impl ElectionBuilder {
+    /// Campaigns from now on, without a worker. Your code takes a [`LeaderGuard`] for each round of the leader's
+    /// work. This returns before the election is won.
+    ///
+    /// If followers have nothing to do, prefer [`lead`](Self::lead). Only that ends your work when the lease is
+    /// lost, and gives the lease up when the work fails. Here, a replica whose loop has ended or hangs still leads,
+    /// unless you set [`max_silence`](Self::max_silence). Taking a guard counts as a heartbeat.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// let elector = node.election("outbox").campaign().await?;
+    /// while let Some(guard) = elector.guard().await {
+    ///     println!("sending one batch under token {}", guard.term().fence());
+    /// #   break;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Like [`ElectionBuilder::lead`].
+    pub async fn campaign(self) -> Result<LeaderElector, ElectError> {
+        let (sender, offer) = watch::channel(None);
+        let election = self.lead(move |term| offer_guards(Offer(sender.clone()), term)).await?;
+        Ok(LeaderElector { election, offer })
+    }
+}
+
+impl LeaderElector {
+    /// Returns a guard if this replica leads, and is not asked to stop. This sends no request. It reads the clock,
+    /// so a process that was paused past its lease gets `None`.
+    #[must_use = "keep the guard for the whole round"]
+    pub fn try_guard(&self) -> Option<LeaderGuard> {
+        let offered = self.offer.borrow().clone()?;
+        if offered.term.check().is_err() || offered.term.is_quiescing() {
+            return None;
+        }
+        offered.term.heartbeat();
+        Some(LeaderGuard(offered))
+    }
+
+    /// Waits until this replica leads, and returns a guard. Returns `None` once the election has ended, and
+    /// [`Election::position`] then says whether it has failed. Cancel safe.
+    ///
+    /// Drop your previous guard first, because no new term begins here while a guard of the last one lives.
+    pub async fn guard(&self) -> Option<LeaderGuard> {
+        // A loop whose rounds never wait must still let the election run.
+        tokio::task::coop::consume_budget().await;
+        let mut offer = self.offer.clone();
+        loop {
+            let has_term = offer.borrow_and_update().is_some();
+            if let Some(guard) = self.try_guard() {
+                return Some(guard);
+            }
+            tokio::select! {
+                biased;
+                _ = self.election.actor().wait(None) => return None,
+                changed = offer.changed() => changed.ok()?,
+                () = sleep(RECHECK_EVERY), if has_term => {}
+            }
+        }
+    }
+
+    /// Like [`Election::standings`].
+    pub const fn standings(&mut self) -> &mut Standings {
+        self.election.standings()
+    }
+
+    /// Like [`Election::stop`]. The open guards have the time of the worker.
+    pub async fn stop(self, within: Duration) -> Stopped {
+        self.election.stop(within).await
+    }
+}
+
+impl Deref for LeaderElector {
+    type Target = Election;
+
+    fn deref(&self) -> &Election {
+        &self.election
+    }
+}
+
+impl LeaderGuard {
+    /// The leader's term. A clone of the term does not delay a handoff.
+    #[must_use]
+    pub fn term(&self) -> &Term {
+        &self.0.term
+    }
+}
+
+impl Drop for LeaderGuard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.term().work_ended(WorkEnd::Failed);
+        }
+    }
+}
+
+impl fmt::Debug for LeaderGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LeaderGuard").field(self.term()).finish()
+    }
+}
+
+/// The term for which guards are given out. It is withdrawn however the worker ends.
+struct Offer(watch::Sender<Option<Arc<GuardedTerm>>>);
+
+impl Drop for Offer {
+    fn drop(&mut self) {
+        self.0.send_replace(None);
+    }
+}
+
+/// The worker. It follows the request to stop, which is taken back if the successor withdraws.
+async fn offer_guards(offer: Offer, term: Term) {
+    term.work.quiesce.set_survives_kill();
+    // A round that is cancelled, or returns early, looks like one that has finished.
+    term.work.doubt_end();
+    let guards = watch::Sender::new(());
+    loop {
+        let change = term.work.quiesce.next_change();
+        if term.is_quiescing() {
+            offer.0.send_replace(None);
+        } else {
+            let Ok(dependent) = term.work.children.add_dependent() else { return };
+            let guarded = GuardedTerm {
+                term: term.clone(),
+                _delays_worker: guards.subscribe(),
+                _delays_release: dependent,
+            };
+            offer.0.send_replace(Some(Arc::new(guarded)));
+        }
+        tokio::select! {
+            biased;
+            () = change => {}
+            () = guards.closed() => return,
+        }
+    }
+}

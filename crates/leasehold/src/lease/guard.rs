@@ -1,0 +1,165 @@
+//! A hold whose work is whatever its caller does while it keeps a value.
+
+use super::{
+    Lease,
+    handle::{HoldHandle, join_all},
+    holding::WorkSite,
+    scoped::ScopedTerm,
+    several::Several,
+};
+use crate::{
+    error::HoldError,
+    node::Node,
+    observe::event::WorkerOutcome,
+    term::{EndRecord, Term},
+};
+use leasehold_core::BoxFuture;
+use std::fmt;
+use tokio::{runtime::Handle, sync::oneshot};
+
+/// A lease that is held, and renewed in the background. Created by [`Lease::acquire`] and
+/// [`Semaphore::acquire`](crate::Semaphore::acquire).
+///
+/// While the guard lives, the lease can expire, but is never released (invariant I6). **A loss does not stop
+/// your code.** Call [`Term::check`] before each unit of work, and send the fencing token with each write.
+/// With [`Lease::abort_on_overrun`], a guard that is kept after a loss ends the process.
+///
+/// The guard is `Send`, `Sync` and `'static`, and keeps its node alive.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), leasehold::BoxError> {
+/// # let node = leasehold::Node::connect("memory:").await?;
+/// struct Import {
+///     lock: leasehold::LeaseGuard,
+/// }
+///
+/// let import = Import { lock: node.lease("import").acquire().await? };
+/// for row in 1..=3 {
+///     let permit = import.lock.term().check()?;
+///     println!("writing row {row} under token {}", permit.fence());
+/// }
+/// import.lock.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Dropping it
+/// A drop, on any thread, releases the lease in the background. So a `try_once` right after it may still find
+/// the lease busy. The next holder is [told](Term::predecessor) that the end of the work is unknown, or after a
+/// panic, that the work has failed.
+///
+/// A guard that is leaked is renewed for ever, unless [`Lease::max_silence`] is set.
+///
+/// # In a shutdown
+/// [`Term::quiescing`] resolves, and the [shutdown](Node::shutdown) waits for the guard. When the time for work
+/// is over, the checks of the term fail. If the guard outlives the shutdown, the result of that is
+/// [`Stopped::Killed`](crate::Stopped::Killed), and the lease expires.
+#[must_use = "dropping it releases the lease, and so does `let _ =`; give it a name"]
+pub struct LeaseGuard {
+    term: Term,
+    /// `None` once the work has ended.
+    work: Option<ScopedTerm>,
+    /// One hold for each name.
+    holds: Vec<HoldHandle>,
+    node: Node,
+}
+
+impl LeaseGuard {
+    /// The future is boxed, so that it is compiled once, and not in each crate that awaits it.
+    #[inline(never)]
+    pub(super) fn acquire(lease: Lease) -> BoxFuture<'static, Result<Self, HoldError>> {
+        Box::pin(async { Self::wait_for_grant(lease).await.map_err(|error| error.with_begun(false)) })
+    }
+
+    async fn wait_for_grant(lease: Lease) -> Result<Self, HoldError> {
+        let node = lease.node.clone();
+        let name = lease.wanted.as_ref().map_err(Clone::clone)?.name.clone();
+        let holds;
+        let granted = if lease.others.is_empty() {
+            let (sender, granted) = oneshot::channel();
+            let nesting = lease.nesting()?;
+            holds = vec![lease.begin(WorkSite::Caller(sender), &nesting, None, true)?];
+            granted.await.ok()
+        } else {
+            let mut several = Several::new(lease, true)?;
+            let granted = Box::pin(several.acquire()).await?;
+            holds = several.take_holds();
+            Some(granted)
+        };
+        // A caller that was paused may find its term over.
+        let Some(work) = granted.filter(ScopedTerm::is_trusted) else {
+            return Err(join_all(holds, &name).await?.into_error());
+        };
+        let mut term = work.begin_unwatched();
+        if holds.len() > 1 {
+            term = term.of(&name).unwrap_or(term);
+        }
+        Ok(Self { term, work: Some(work), holds, node })
+    }
+
+    /// The term of the lease. With several names, it is that of the first, and [`Term::of`] has the others.
+    /// A clone of the term does not keep the lease.
+    #[must_use]
+    pub const fn term(&self) -> &Term {
+        &self.term
+    }
+
+    /// The number of the place, from 0, if this is the guard of a semaphore.
+    #[must_use]
+    pub fn place(&self) -> Option<u32> {
+        self.term.claim.place.as_ref().map(|place| place.number)
+    }
+
+    /// Ends the tasks of the term, releases the lease, and waits for the store as [`Lease::hold`] does. The next
+    /// holder is told that the work has finished, unless you have called [`Term::work_ended`].
+    ///
+    /// A release that the store does not confirm is no error: it is logged, and repeated in the background. If
+    /// you drop the future, the lease is still released.
+    ///
+    /// # Errors
+    /// The term has not ended in order, so another holder may have worked beside you:
+    ///
+    /// * [`HoldError::Lost`] if the lease was lost, or if failed renewals have begun its [`grace`](Lease::grace);
+    /// * [`HoldError::Stopped`] if the node has ended, or its shutdown had no more time;
+    /// * [`HoldError::Panicked`] if a task or actor of the term has failed.
+    pub async fn release(mut self) -> Result<(), HoldError> {
+        let trust = self.term.check();
+        if let Some(work) = self.work.take() {
+            work.end(outcome(trust.is_ok()));
+        }
+        let ended = join_all(std::mem::take(&mut self.holds), self.term.name()).await?;
+        match trust {
+            Ok(_) if ended.is_intact() => Ok(()),
+            Err(lost) if ended.is_intact() && !lost.cause.is_voluntary() => Err(HoldError::Lost(lost)),
+            _ => Err(ended.into_error()),
+        }
+    }
+}
+
+impl Drop for LeaseGuard {
+    fn drop(&mut self) {
+        let Some(work) = self.work.take() else { return };
+        // Ending the actors of the term needs a runtime.
+        let lacks_runtime = Handle::try_current().is_err_and(|error| error.is_missing_context());
+        let _runtime = lacks_runtime.then(|| self.node.context().own.enter());
+        if std::thread::panicking() {
+            work.end(WorkerOutcome::Failed("the owner of the guard panicked".into()));
+        } else {
+            // An early return and a cancellation look like the end of the work.
+            self.term.work.doubt_end();
+            work.end(outcome(self.term.check().is_ok()));
+        }
+    }
+}
+
+/// Work that ends after its term has probably given up at a failed check.
+const fn outcome(is_trusted: bool) -> WorkerOutcome {
+    if is_trusted { WorkerOutcome::Finished } else { WorkerOutcome::Killed }
+}
+
+impl fmt::Debug for LeaseGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("LeaseGuard").field(&self.term).finish()
+    }
+}
