@@ -1,8 +1,9 @@
-//! A store that is far from its replica.
+//! A store that is far from its replica, or has a finite capacity.
 //!
 //! The faults in `store` delay a whole operation, whose read and swap then happen at one moment. Here each of them travels, so
 //! a nearer replica can write in between.
 
+use crate::capacity::Capacity;
 use leasehold::store::{
     Capabilities, Finding,
     driver::{
@@ -18,6 +19,19 @@ use tokio::time::{Instant, sleep, sleep_until};
 pub(crate) struct DistantDriver {
     pub(crate) driver: MemoryDriver,
     pub(crate) one_way: Duration,
+    pub(crate) capacity: Option<Arc<Capacity>>,
+}
+
+impl DistantDriver {
+    async fn request<T>(&self, request: impl Future<Output = T>) -> T {
+        let served = async {
+            if let Some(capacity) = &self.capacity {
+                capacity.serve().await;
+            }
+            request.await
+        };
+        round_trip(self.one_way, served).await
+    }
 }
 
 async fn round_trip<T>(one_way: Duration, request: impl Future<Output = T>) -> T {
@@ -43,23 +57,23 @@ impl Driver for DistantDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        round_trip(self.one_way, self.driver.get(keys)).await
+        self.request(self.driver.get(keys)).await
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
-        round_trip(self.one_way, self.driver.attachment(key)).await
+        self.request(self.driver.attachment(key)).await
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        round_trip(self.one_way, self.driver.compare_and_swap(swaps)).await
+        self.request(self.driver.compare_and_swap(swaps)).await
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        round_trip(self.one_way, self.driver.list(collection, selection)).await
+        self.request(self.driver.list(collection, selection)).await
     }
 
     async fn subscribe(&self) -> Result<DistantSubscription, DriverError> {
-        let events = round_trip(self.one_way, self.driver.subscribe()).await?;
+        let events = self.request(self.driver.subscribe()).await?;
         Ok(DistantSubscription { events, one_way: self.one_way, under_way: VecDeque::new() })
     }
 

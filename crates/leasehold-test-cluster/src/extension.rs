@@ -8,6 +8,7 @@ pub use crate::{findings::Findings, moment::Moment, trial::Template};
 use crate::{
     Cluster,
     aim::CALLED_OFF,
+    capacity::Capacity,
     faults::{Fault, Kind},
     log::LOG,
     search, world,
@@ -16,7 +17,7 @@ use leasehold::{
     BoxError, NodeBuilder,
     store::driver::{Collection, Condition, Driver, Selection, Swap},
 };
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 /// Like [`run`](crate::run), but returns the first failure as it is.
 #[track_caller]
@@ -104,6 +105,13 @@ pub fn set_round_trips(round_trips: impl IntoIterator<Item = Duration>) {
     for (host, round_trip) in (world.replicas() + 1..).zip(round_trips) {
         LOG.with_borrow_mut(|log| log.note(&format!("r{host} is {round_trip:?} from the store")));
         world.round_trips.borrow_mut().insert(host, round_trip);
+    }
+}
+
+/// Lets the store serve only so many requests of the replicas that start from now on. Only the first call of a run counts.
+pub fn set_store_capacity(requests_per_second: u32) {
+    if let Some(world) = world::current() {
+        world.store_capacity.get_or_init(|| Arc::new(Capacity::new(requests_per_second)));
     }
 }
 

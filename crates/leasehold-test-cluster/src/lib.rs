@@ -11,6 +11,7 @@
 //! * [`Replica`]: the node, the network and the storage of one process. [`abort`] ends that process from within.
 
 mod aim;
+mod capacity;
 mod cluster;
 mod database;
 mod distance;

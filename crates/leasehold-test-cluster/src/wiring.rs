@@ -89,10 +89,13 @@ impl Wiring {
 
     fn store(&self, host: Host) -> SharedStore {
         let store = &self.world.store;
-        let Some(&round_trip) = self.world.round_trips.borrow().get(&host) else {
+        let round_trip = self.world.round_trips.borrow().get(&host).copied();
+        let capacity = self.world.store_capacity.get().cloned();
+        if round_trip.is_none() && capacity.is_none() {
             return Arc::new(store.peer());
-        };
-        Arc::new(DriverStore::on(DistantDriver { driver: store.driver().clone(), one_way: round_trip / 2 }))
+        }
+        let one_way = round_trip.unwrap_or_default() / 2;
+        Arc::new(DriverStore::on(DistantDriver { driver: store.driver().clone(), one_way, capacity }))
     }
 
     async fn open_database(&self) -> Result<(Storage, Arc<dyn WallClock>, Sql), BoxError> {

@@ -1,6 +1,7 @@
 //! What the processes of a run share: the machines, the store and the faults that are in force.
 
 use crate::{
+    capacity::Capacity,
     faults::{Active, CLIENT, Fault, Host, Kind, Origin, name},
     log::LOG,
     moment::Moment,
@@ -79,6 +80,7 @@ pub(crate) struct World {
     pub(crate) store_clock: ManualClock,
     /// The hosts that are not next to the store.
     pub(crate) round_trips: RefCell<BTreeMap<Host, Duration>>,
+    pub(crate) store_capacity: OnceCell<Arc<Capacity>>,
     store_faults: RefCell<Vec<(Host, Faults)>>,
     pub(crate) sql: OnceCell<Sql>,
     pub(crate) configure_node: OnceCell<Box<dyn Fn(NodeBuilder) -> NodeBuilder>>,
@@ -104,6 +106,7 @@ impl World {
             store: MemoryStore::new(Arc::new(store_clock.clone())),
             store_clock,
             round_trips: RefCell::default(),
+            store_capacity: OnceCell::new(),
             store_faults: RefCell::default(),
             sql: OnceCell::new(),
             configure_node: OnceCell::new(),

@@ -27,6 +27,7 @@ mod maintenance;
 mod marks;
 mod office;
 mod overflow;
+mod overload;
 mod packs;
 mod receipts;
 mod regrouping;
