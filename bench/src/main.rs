@@ -13,6 +13,7 @@
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
+//! | `overload` | the goodput of callers that keep arriving, beside `SET NX` and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks and one statement; their takeover and their memory |
 //! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog |
@@ -54,6 +55,7 @@ mod fences;
 mod holds;
 mod idle;
 mod memory;
+mod overload;
 mod pairs;
 mod postgres;
 mod renewals;
@@ -76,7 +78,7 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 20] = [
+const TOPICS: [(&str, &[&str]); 21] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
@@ -88,6 +90,7 @@ const TOPICS: [(&str, &[&str]); 20] = [
     ("Services", &["services"]),
     ("Round trips", &["round-trips"]),
     ("Contention", &["contention"]),
+    ("Overload", &["overload"]),
     ("Shared holds", &["sharers"]),
     ("Many readers", &["sharers-readers"]),
     ("Limits of a shared lease", &["sharers-limits"]),
@@ -107,10 +110,7 @@ fn main() -> anyhow::Result<()> {
     match words.as_slice() {
         [] => measure_topics(None, &[])?,
         ["--keep", path, parts @ ..] => measure_topics(Some(Path::new(path)), parts)?,
-        ["--draw", path] => fs::write(
-            Path::new(path).with_file_name("images/ratios.svg"),
-            chart::draw(&fs::read_to_string(path)?),
-        )?,
+        ["--draw", path] => draw_charts(Path::new(path))?,
         ["--only", "scale", store, leases] if leases.starts_with(char::is_numeric) => {
             let mut table = Table::default();
             scale::run(&mut table, store, leases.parse()?)?;
@@ -186,6 +186,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "waiters" => waiters::run(&mut table)?,
             "postgres" => postgres::run(&mut table)?,
             _ if part.starts_with("contention") => contention::run(&mut table, part)?,
+            _ if part.starts_with("overload") => overload::run(&mut table, part)?,
             _ if part.starts_with("entities") => entities::run(&mut table, part)?,
             _ if is_divisible(part) => measure_divided(&mut table, part, NonZero::<u32>::MIN)?,
             _ => bail!("there is no part {part}"),
@@ -223,11 +224,17 @@ fn measure_topics(path: Option<&Path>, named: &[&str]) -> anyhow::Result<()> {
         if let Some(path) = path {
             let page = table.replace_in(&fs::read_to_string(path)?, heading, parts);
             let page = page.with_context(|| format!("{} has no table `{heading}`", path.display()))?;
-            fs::write(path, &page)?;
-            fs::write(path.with_file_name("images/ratios.svg"), chart::draw(&page))?;
+            fs::write(path, page)?;
+            draw_charts(path)?;
         }
     }
     Ok(())
+}
+
+fn draw_charts(path: &Path) -> std::io::Result<()> {
+    let page = fs::read_to_string(path)?;
+    fs::write(path.with_file_name("images/ratios.svg"), chart::draw(&page))?;
+    fs::write(path.with_file_name("images/goodput.svg"), overload::chart::draw(&page))
 }
 
 #[test]
@@ -251,4 +258,11 @@ fn the_chart_shows_the_figures_of_the_page() {
     let drawn = chart::draw(include_str!("../../docs/performance.md"));
     assert!(drawn.matches("class=\"bar").count() >= 5);
     assert_eq!(drawn, include_str!("../../docs/images/ratios.svg"), "run the benchmark with `--draw`");
+}
+
+#[test]
+fn the_chart_of_goodput_shows_the_figures_of_the_page() {
+    let drawn = overload::chart::draw(include_str!("../../docs/performance.md"));
+    assert_eq!(drawn.matches("<polyline").count(), 10);
+    assert_eq!(drawn, include_str!("../../docs/images/goodput.svg"), "run the benchmark with `--draw`");
 }
