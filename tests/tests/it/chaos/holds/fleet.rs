@@ -140,13 +140,15 @@ impl<'a> Fleet<'a> {
         self.past.extend(holds_of(&process));
     }
 
-    /// Waits until the holds that begin from now on, and finish, are enough. Those that only try do not count.
+    /// Waits until the holds that begin from now on, and finish, are enough. Tries and crowds do not count.
     fn wait_for_holds(&self, what: &str, are_enough: impl Fn(&[Hold]) -> bool) {
         let since = History::now();
         while Duration::from_nanos(History::now() - since) < PATIENCE {
             thread::sleep(POLL_INTERVAL);
             let mut holds: Vec<_> = self.running.iter().flat_map(holds_of).collect();
-            holds.retain(|hold| hold.began > since && hold.is_finished && !hold.only_tries);
+            holds.retain(|hold| {
+                hold.began > since && hold.is_finished && !hold.only_tries && !hold.is_in_crowd
+            });
             if are_enough(&holds) {
                 return;
             }

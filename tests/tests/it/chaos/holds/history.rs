@@ -25,6 +25,7 @@ pub(super) struct Hold {
     pub(super) caller: String,
     pub(super) release: Release,
     pub(super) only_tries: bool,
+    pub(super) is_in_crowd: bool,
     pub(super) names: Vec<HeldName>,
     /// When its call began.
     pub(super) asked: u64,
@@ -54,6 +55,7 @@ pub(super) struct Traffic {
     holds: usize,
     joins: usize,
     of_two_names: usize,
+    of_crowds: usize,
     of_writers_that_try: usize,
     of_writers_of_the_last_release: usize,
     of_the_release_without_sharers: usize,
@@ -68,6 +70,7 @@ impl Traffic {
         self.holds >= 50
             && self.joins >= 10
             && self.of_two_names >= 10
+            && self.of_crowds >= 10
             && self.of_writers_that_try >= 1
             && self.of_writers_of_the_last_release >= 3
             && self.of_the_release_without_sharers >= 3
@@ -103,6 +106,7 @@ impl HoldHistory {
             holds: self.holds.len(),
             joins: terms.values().map(|holds| holds.len() - 1).sum(),
             of_two_names: count(&|hold| hold.names.len() == 2),
+            of_crowds: count(&|hold| hold.is_in_crowd),
             of_writers_that_try: count(&|hold| hold.only_tries),
             of_writers_of_the_last_release: count(&|hold| {
                 hold.release == Release::Last && !hold.names[0].is_shared

@@ -7,16 +7,21 @@ use leasehold_tests::History;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 use std::{convert::Infallible, env, time::Duration};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 pub(super) const HOLDER: &str = "chaos::holds::roles::role_of_a_holder";
 pub(super) const COMMAND: &str = "chaos::holds::roles::role_of_a_command";
 /// The variable with the [`Settings`] of both roles.
 pub(super) const SETTINGS: &str = "CHAOS_SETTINGS";
-/// The callers of one holder that wait, and so must be served. One more only tries.
+/// The callers of one holder that wait, and so must be served. Two more may give up.
 pub(super) const WAITING_CALLERS: usize = 3;
 /// In every other such period, no writer waits for the second name. Its terms then grow old, and keep the seats of the dead.
 const PERIOD: Duration = Duration::from_secs(15);
+/// So many waiters of one node share their entries in the roster.
+const CROWD: u32 = 200;
 const STEP: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -51,6 +56,7 @@ async fn role_of_a_holder() {
     tokio::spawn(Caller::new(&node, 1).call_in_any_mode());
     tokio::spawn(Caller::new(&node, 2).read_in_bursts());
     tokio::spawn(Caller::new(&node, 3).try_to_write());
+    tokio::spawn(Caller::new(&node, 4).write_in_crowds());
     signals.wait().await;
     let _ = node.shutdown(Duration::from_secs(10)).await;
 }
@@ -61,13 +67,14 @@ struct Caller {
     number: u64,
     dice: StdRng,
     only_tries: bool,
+    is_crowd: bool,
 }
 
 impl Caller {
     fn new(node: &Node, number: u64) -> Self {
         let settings = settings();
         let dice = StdRng::seed_from_u64(settings.seed ^ number);
-        Self { node: node.clone(), settings, number, dice, only_tries: false }
+        Self { node: node.clone(), settings, number, dice, only_tries: false, is_crowd: false }
     }
 
     /// Most waits have no limit, so a deadlock stays until a process ends.
@@ -115,6 +122,26 @@ impl Caller {
         }
     }
 
+    /// Most callers of a crowd give up, so others move up and inherit their requests.
+    async fn write_in_crowds(mut self) {
+        self.is_crowd = true;
+        loop {
+            sleep(PERIOD.mul_f64(self.dice.random_range(0.1..2.0))).await;
+            let mut crowd = JoinSet::new();
+            for number in 0..CROWD {
+                let lease = self.node.lease(&self.settings.names[0]).ttl(self.settings.ttl);
+                let limit = self.settings.ttl + STEP * number;
+                if self.dice.random_bool(0.2) {
+                    crowd.spawn(self.hold(lease.wait(limit), 0.0));
+                } else {
+                    let hold = timeout(limit, self.hold(lease, 0.0));
+                    crowd.spawn(async { _ = hold.await });
+                }
+            }
+            crowd.join_all().await;
+        }
+    }
+
     fn names(&mut self) -> [String; 2] {
         let mut names = self.settings.names.clone();
         if self.dice.random_bool(0.4) {
@@ -134,6 +161,7 @@ impl Caller {
         let hold = Hold {
             caller: format!("{}/{}", self.settings.replica, self.number),
             only_tries: self.only_tries,
+            is_in_crowd: self.is_crowd,
             asked: History::now(),
             ..Hold::default()
         };
