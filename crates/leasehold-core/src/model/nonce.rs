@@ -1,5 +1,17 @@
 //! Random 128-bit numbers that are used once, and their hexadecimal form.
 
+/// The two digits of each byte.
+static HEX_PAIRS: [[u8; 2]; 256] = {
+    let digits = b"0123456789abcdef";
+    let mut pairs = [[0; 2]; 256];
+    let mut byte = 0;
+    while byte < pairs.len() {
+        pairs[byte] = [digits[byte >> 4], digits[byte & 15]];
+        byte += 1;
+    }
+    pairs
+};
+
 /// A new number from the operating system's random number generator.
 ///
 /// # Panics
@@ -13,9 +25,8 @@ pub(crate) fn random() -> u128 {
 /// Writes all 32 lower-case hex digits into `buffer`.
 pub(crate) fn hex(nonce: u128, buffer: &mut [u8; 32]) -> &str {
     // Without `format!`, which takes several times as long: a short hold needs seven of these.
-    for (pair, byte) in buffer.chunks_exact_mut(2).zip(nonce.to_be_bytes()) {
-        pair[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
-        pair[1] = b"0123456789abcdef"[usize::from(byte & 15)];
+    for (pair, byte) in buffer.as_chunks_mut().0.iter_mut().zip(&nonce.to_be_bytes()) {
+        *pair = HEX_PAIRS[usize::from(*byte)];
     }
     std::str::from_utf8(buffer).unwrap_or_default()
 }

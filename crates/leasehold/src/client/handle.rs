@@ -154,7 +154,10 @@ impl StoreHandle {
                 _count = self.admission.count_request();
                 // A request that is sent at the end of its time would load the store, and nobody would wait for the answer.
                 let patience = within - within / 4;
-                let permit = timeout(patience, self.in_flight.acquire()).await;
+                let permit = match self.in_flight.try_acquire() {
+                    Ok(permit) => Ok(Ok(permit)),
+                    Err(_) => Box::pin(timeout(patience, self.in_flight.acquire())).await,
+                };
                 Some(permit.map_err(|_| timed_out(patience).with_unknown(false))?)
             }
         };

@@ -6,7 +6,7 @@ use futures_util::future::join;
 use leasehold_core::{
     Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext, store::ShareMode,
 };
-use std::time::Duration;
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
@@ -64,7 +64,7 @@ pub(crate) struct Acquired {
 }
 
 pub(super) async fn run(
-    shared: &Shared,
+    shared: Arc<Shared>,
     AcquireCall { mut request, mode, within }: AcquireCall,
     done: impl FnOnce(Option<Acquired>),
 ) {
@@ -79,7 +79,7 @@ pub(super) async fn run(
         // The record stores the acquire's own context, so that a successor can link to it.
         request.trace = own;
     }
-    let task = AcquireTask { shared, request, within, span };
+    let task = AcquireTask { shared: &shared, request, within, span };
     match mode {
         AcquireMode::Plain | AcquireMode::Candidate { .. } => done(task.send(false).await),
         AcquireMode::IfNew => done(task.send(true).await),
@@ -98,13 +98,16 @@ struct AcquireTask<'a> {
 impl AcquireTask<'_> {
     async fn send(self, if_new: bool) -> Option<Acquired> {
         let (store, sent) = (&self.shared.store, self.shared.clock.now());
-        let answer = async {
-            match if_new {
-                true => store.acquire_new(&self.request, self.within).await,
-                false => Some(store.acquire(&self.request, self.within).await),
-            }
+        let answer = {
+            let answer = pin!(async {
+                match if_new {
+                    true => store.acquire_new(&self.request, self.within).await,
+                    false => Some(store.acquire(&self.request, self.within).await),
+                }
+            });
+            answer.instrument(self.span.clone()).await
         };
-        let Some(answer) = answer.instrument(self.span.clone()).await else {
+        let Some(answer) = answer else {
             self.span.record("outcome", "deferred");
             return None;
         };

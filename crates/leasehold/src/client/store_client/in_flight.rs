@@ -129,7 +129,7 @@ impl InFlight {
         let shared = self.shared.clone();
         let me = self.me.clone();
         let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
-        self.task(async move { acquire::run(&shared, call, done).await });
+        self.task(acquire::run(shared, call, done));
     }
 
     /// The wait counts towards a request's time, and one that has too little left is refused.
@@ -243,8 +243,7 @@ impl InFlight {
     }
 
     pub(super) fn release(&mut self, request: ReleaseRequest) {
-        let shared = self.shared.clone();
-        self.task(async move { release::run(&shared, request).await });
+        self.task(release::run(self.shared.clone(), request));
     }
 
     pub(super) fn on_outranked(&mut self, claim: Claim) {

@@ -12,7 +12,7 @@ use leasehold_core::{
     Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, Retry, StoreError, StoreErrorKind, Verb,
 };
 use ractor::ActorRef;
-use std::time::Duration;
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
@@ -73,8 +73,8 @@ impl Drop for PendingRelease {
     }
 }
 
-pub(super) async fn run(shared: &Shared, request: ReleaseRequest) {
-    let mut task = ReleaseTask::new(shared, request);
+pub(super) async fn run(shared: Arc<Shared>, request: ReleaseRequest) {
+    let mut task = ReleaseTask::new(&shared, request);
     let answer = task.send(None).await;
     task.finish(answer).await;
 }
@@ -104,7 +104,9 @@ impl<'a> ReleaseTask<'a> {
     async fn send(&mut self, open: Option<StoreError>) -> Release {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let left = within.saturating_sub(self.begun.elapsed());
-        let release = settle::release(&self.shared.retried_store, claim, options, self.floor, left, open);
+        // The future is large, so it is pinned and not copied into its wrapper.
+        let release =
+            pin!(settle::release(&self.shared.retried_store, claim, options, self.floor, left, open));
         release.instrument(self.span.clone()).await
     }
 
