@@ -12,11 +12,12 @@
 //! | `guard` | a hold without a closure, which lasts as long as a value |
 //! | `semaphore` | the same hold, with a choice of leases |
 //! | `several` | one work under several holds |
-//! | `deadline` | when a call gives up |
+//! | `deadline`, `contention` | when a call gives up |
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
 
 mod admission;
+mod contention;
 mod deadline;
 mod erased;
 mod guard;
@@ -220,6 +221,7 @@ impl Lease {
     /// The store has 2 s for an answer, and a server up to half the ttl. If it is silent, the call ends after that
     /// time or after the wait, whichever is longer. A shorter wait still gets a free lease from a store that answers
     /// each request in that time. So does a [sharer](Self::shared) whose wait ends beside a term that it may join.
+    /// If many nodes join at once, that can take up to 45 s.
     ///
     /// A lease that is overdue at the end is watched for at most its ttl.
     pub const fn wait(mut self, at_most: Duration) -> Self {
@@ -443,7 +445,7 @@ impl Lease {
         let queues = self.node.queues();
         let is_admitted = !self.needs_admission
             || nesting.is_nested()
-            || ctx.store.admission().try_admit(caller.is_none() || !queues.is_in_use(&wanted));
+            || ctx.store.admission().try_admit(|| caller.is_none() || !queues.is_in_use(&wanted));
         let mut ticket = None;
         let mut admission = None;
         // The caller gets its position here, because tasks do not start in the order of their callers.

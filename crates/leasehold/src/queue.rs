@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `ticket` | what a caller tells its queue |
 //! | `runner` | carries out what the arbiter decides |
-//! | `arbiter` | decides who may ask, from the next eight |
+//! | `arbiter` | decides who may ask, from the next nine |
 //! | `place` | what is known about one lease |
 //! | `roster` | who is ahead |
 //! | `reads` | how old that knowledge is |
@@ -17,10 +17,12 @@
 //! | `seats` | which shared holds use one seat, and when that is released |
 //! | `entries` | which sharers use one roster entry |
 //! | `turns` | the same for exclusive callers |
+//! | `congestion` | when those must keep very few entries |
 //! | `id` | what the id of a roster entry says |
 
 mod arbiter;
 mod choice;
+mod congestion;
 mod entries;
 mod hints;
 mod id;

@@ -29,6 +29,8 @@ use tokio::{
 const START_WITHIN: Duration = Duration::from_millis(20);
 /// One hold is admitted in this time even without room, because the requests in flight may hang while the store works.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
+/// A store that answers within this time is not slow, even if it is saturated.
+pub(crate) const QUICK_ANSWER: Duration = Duration::from_millis(500);
 /// What an answer for a caller that has left adds to the waste. Any other takes away one.
 const WASTE_OF_AN_ANSWER: u32 = 4;
 const MAX_WASTE: u32 = 32;
@@ -49,6 +51,7 @@ struct State {
     last_admission: Option<Instant>,
     backlog: Backlog,
     has_task: bool,
+    quick_answer_at: Option<Instant>,
     /// Rises while more than a fifth of the answers come after their callers have left.
     waste: u32,
 }
@@ -84,11 +87,12 @@ impl State {
 
 impl Admission {
     /// Whether a hold may begin at once. One that only joins other callers of its name makes no request at first.
-    pub(crate) fn try_admit(&self, makes_request: bool) -> bool {
+    /// That takes a lookup, and matters only in a burst.
+    pub(crate) fn try_admit(&self, makes_request: impl FnOnce() -> bool) -> bool {
         let now = Instant::now();
         let mut state = lock(&self.state);
         let is_admitted = state.backlog.is_empty() && state.has_room(now);
-        if is_admitted && (makes_request || !state.limit.allows(state.in_flight)) {
+        if is_admitted && (state.starting == 0 || !state.limit.allows(state.in_flight) || makes_request()) {
             state.on_admission(now);
         }
         is_admitted
@@ -131,6 +135,14 @@ impl Admission {
         }
     }
 
+    /// Whether callers keep leaving the backlog in vain although the store answers quickly.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        let now = Instant::now();
+        let state = lock(&self.state);
+        state.backlog.has_lasting_overload(now)
+            && state.quick_answer_at.is_some_and(|at| now - at < QUICK_ANSWER)
+    }
+
     /// How long recent acquire requests took.
     pub(super) fn latency(&self) -> Duration {
         lock(&self.state).limit.latency()
@@ -162,6 +174,13 @@ pub(crate) struct BacklogEntry {
     arrival: u64,
 }
 
+impl BacklogEntry {
+    /// The caller will ask outside of its queue, and so needs an admission of its own.
+    pub(crate) fn leave_queue(&self) {
+        lock(&self.admission.state).backlog.leave_queue(self.arrival);
+    }
+}
+
 impl Drop for BacklogEntry {
     fn drop(&mut self) {
         let mut state = lock(&self.admission.state);
@@ -191,6 +210,9 @@ impl RequestTimer<'_> {
             in_flight_at_end: state.in_flight as f64,
             has_succeeded,
         };
+        if has_succeeded && sample.latency < QUICK_ANSWER {
+            state.quick_answer_at = Some(now);
+        }
         state.limit.update(now, sample);
     }
 }

@@ -103,6 +103,9 @@ pub(crate) enum MessengerMsg {
         name: LeaseName,
         done: Reply<Option<Sharers>>,
     },
+    SharersExamined {
+        name: LeaseName,
+    },
     /// The tasks that `Close` waits for have ended.
     Drained,
     /// Withdraw all candidacies, then reply.
@@ -130,6 +133,8 @@ pub(crate) struct Messaging {
     readers: Readers,
     /// For each read of places that is under way, the callers that wait for the next.
     reading_places: HashMap<Arc<[LeaseName]>, Vec<Reply<PlaceRecords>>>,
+    /// The same for each read of sharers. Without it, each writer that gives up would cost a request.
+    examining: HashMap<LeaseName, Vec<Reply<Option<Sharers>>>>,
     calls: Calls,
     /// Reads messages, once there may be some. A replica that has only asked for a lease receives none.
     /// It also ends if the messenger is killed, as `calls` do (I11).
@@ -159,6 +164,7 @@ impl Actor for Messenger {
             barriers: Barriers::default(),
             readers: Readers::default(),
             reading_places: HashMap::new(),
+            examining: HashMap::new(),
             calls: Calls::default(),
             reader: None,
             last_news: HashMap::new(),
@@ -204,6 +210,7 @@ impl Actor for Messenger {
             MessengerMsg::ReadPlaces { places, done } => messaging.read_places(places, done),
             MessengerMsg::PlacesRead { places } => messaging.on_places_read(places),
             MessengerMsg::ExamineSharers { name, done } => messaging.examine_sharers(name, done),
+            MessengerMsg::SharersExamined { name } => messaging.on_sharers_examined(name),
             MessengerMsg::Drained => messaging.on_drained(),
             MessengerMsg::Close { done } => messaging.close(done),
         }
@@ -266,6 +273,22 @@ impl Messaging {
     }
 
     fn examine_sharers(&mut self, name: LeaseName, done: Reply<Option<Sharers>>) {
+        match self.examining.get_mut(&name) {
+            Some(waiting) => waiting.push(done),
+            None => self.start_examining(name, vec![done]),
+        }
+    }
+
+    fn on_sharers_examined(&mut self, name: LeaseName) {
+        let waiting = self.examining.remove(&name).unwrap_or_default();
+        if !waiting.is_empty() {
+            self.start_examining(name, waiting);
+        }
+    }
+
+    fn start_examining(&mut self, name: LeaseName, callers: Vec<Reply<Option<Sharers>>>) {
+        self.examining.insert(name.clone(), Vec::new());
+        let me = self.me.clone();
         let barriers = self.barriers.clone();
         let store = self.store.clone();
         self.calls.start(async move {
@@ -276,7 +299,10 @@ impl Messaging {
             {
                 telemetry::roster_request_failed(&name, &error);
             }
-            done.send(sharers);
+            let _ = me.cast(MessengerMsg::SharersExamined { name });
+            for done in callers {
+                done.send(sharers.clone());
+            }
         });
     }
 

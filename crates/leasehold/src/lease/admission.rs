@@ -1,13 +1,13 @@
 //! The time before a hold joins its queue, if the store is saturated.
 
 use super::{
-    deadline::time_for_answer,
+    deadline::{ANSWER_WITHIN, time_for_answer},
     inbox::{Inbox, Msg},
     request::{Abandoned, next_unless_stopped},
 };
 use crate::{
     acquisition::AcquireOptions,
-    client::admission::BacklogEntry,
+    client::admission::{BacklogEntry, QUICK_ANSWER},
     node::Node,
     queue::{Caller, LeaseChoice, Ticket},
     support::reply::Reply,
@@ -16,11 +16,13 @@ use leasehold_core::{
     StoreError, StoreErrorKind, Verb,
     campaign::{Defeat, Obstacle, Patience},
 };
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// A hold in the backlog of its node.
 pub(super) struct PendingAdmission {
-    _entry: BacklogEntry,
+    entry: BacklogEntry,
+    is_exclusive: bool,
     ticket: oneshot::Receiver<Option<Ticket>>,
 }
 
@@ -33,6 +35,7 @@ impl PendingAdmission {
         caller: Option<Caller>,
     ) -> Box<Self> {
         let queue = caller.is_some().then(|| wanted.roster.clone());
+        let is_exclusive = caller.as_ref().is_none_or(|caller| !caller.demand.access.is_shared());
         let (sender, ticket) = oneshot::channel();
         let on_admission = inbox.callback(|()| Msg::Admitted);
         let start = Reply::new(move |()| {
@@ -41,7 +44,11 @@ impl PendingAdmission {
             let ticket = caller.map(|caller| Ticket::take(node.context(), node.queues(), &wanted, caller));
             let _ = sender.send(ticket);
         });
-        Box::new(Self { _entry: inbox.ctx.store.admission().enqueue(&inbox.ctx.own, queue, start), ticket })
+        Box::new(Self {
+            is_exclusive,
+            entry: inbox.ctx.store.admission().enqueue(&inbox.ctx.own, queue, start),
+            ticket,
+        })
     }
 
     pub(super) async fn wait(
@@ -49,15 +56,27 @@ impl PendingAdmission {
         inbox: &mut Inbox,
         options: &AcquireOptions,
     ) -> Result<Option<Ticket>, Abandoned> {
-        let first_answer_by = options.begun.after(time_for_answer(&inbox.ctx, options));
-        let deadline = match options.patience {
+        let end_of_wait = match options.patience {
             Patience::Forever => None,
-            Patience::Try => Some(first_answer_by),
-            Patience::Until(end) => Some(end.max(first_answer_by)),
+            Patience::Try => Some(options.begun),
+            Patience::Until(end) => Some(end),
         };
-        while deadline.is_none_or(|deadline| inbox.ctx.now() < deadline) {
-            if matches!(next_unless_stopped(inbox, deadline).await?, Msg::Admitted) {
-                return (&mut self.ticket).await.map_err(|_| Abandoned::Stopped);
+        for least in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, time_for_answer(&inbox.ctx, options)] {
+            let deadline = end_of_wait.map(|end| end.max(options.begun.after(least)));
+            while deadline.is_none_or(|deadline| inbox.ctx.now() < deadline) {
+                if matches!(next_unless_stopped(inbox, deadline).await?, Msg::Admitted) {
+                    return (&mut self.ticket).await.map_err(|_| Abandoned::Stopped);
+                }
+            }
+            if least.is_zero() {
+                if self.is_exclusive {
+                    self.entry.leave_queue();
+                }
+                continue;
+            }
+            // More time is for a slow store or a burst. In a lasting overload, it would only delay the recovery.
+            if inbox.ctx.store.admission().is_overloaded() {
+                break;
             }
         }
         let kind = StoreErrorKind::TimedOut(inbox.ctx.now().since(options.begun));

@@ -12,7 +12,7 @@ use leasehold_core::{Moment, campaign::Patience};
 use std::time::Duration;
 
 /// The least time that the store has for an answer, however short the wait is.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A try names no time, and the join that it waits for may lose many swaps to other nodes. So a store that has
 /// answered gets the time of so many answers.
 const ANSWERS_OF_A_TRY: u32 = 2;

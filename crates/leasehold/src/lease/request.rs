@@ -4,6 +4,7 @@
 //! its request, nobody would be served.
 
 use super::{
+    contention::ContentionProbe,
     deadline::{Deadline, time_for_answer},
     inbox::{Inbox, Msg, earliest},
 };
@@ -15,7 +16,7 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{
-    Acquire, AttemptId, Fence, Held, Moment,
+    Acquire, AttemptId, Fence, Held, Moment, StoreErrorKind,
     campaign::{Action, Defeat, Event, Obstacle, Patience},
     store::ShareMode,
 };
@@ -44,6 +45,7 @@ pub(super) struct Request {
     mode: AcquireMode,
     /// The term whose release has gone with it.
     released_term: Option<Fence>,
+    /// When it began, or was last seen to contend with other sharers.
     asked_at: Moment,
     /// When it was last sent or repeated.
     sent_at: Moment,
@@ -52,6 +54,9 @@ pub(super) struct Request {
     /// Set while it is in flight. `None` as the answer says that the lease is not new.
     answer: Option<oneshot::Receiver<Option<Acquired>>>,
     is_inherited: bool,
+    contention: ContentionProbe,
+    /// Whether the attempt has had an unknown outcome of which the campaign does not know.
+    is_continued: bool,
 }
 
 /// Where the caller of a request stands.
@@ -71,12 +76,19 @@ impl Request {
         }
         let (acquisition, actions) = Acquisition::begin_request(ctx.clone(), options, id);
         let released_term = mode.released_term();
+        let now = ctx.now();
+        let mut contention = ContentionProbe::default();
+        if matches!(mode, AcquireMode::Shared(_)) {
+            contention.start(now);
+        }
         Self {
             acquisition,
+            contention,
+            is_continued: false,
             mode,
             released_term,
-            asked_at: ctx.now(),
-            sent_at: ctx.now(),
+            asked_at: now,
+            sent_at: now,
             actions,
             answer: None,
             is_inherited: false,
@@ -99,7 +111,8 @@ impl Request {
     pub(super) fn hand_over(self, ticket: &Ticket) {
         let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
         let is_unanswered = self.answer.as_ref().is_some_and(oneshot::Receiver::is_empty);
-        let hangs = is_unanswered && ctx.now().since(self.sent_at) > time_for_answer(ctx, options);
+        let hangs =
+            is_unanswered && ctx.now().since(self.sent_at.max(self.asked_at)) > time_for_answer(ctx, options);
         if campaign.is_unsettled() && !hangs {
             ticket.hand_over(Box::new(self));
         }
@@ -157,14 +170,23 @@ impl Request {
                     .and_then(|mut answer| answer.try_recv().ok());
                 ready.ok_or_else(|| Abandoned::Defeat(self.acquisition.campaign.timed_out()))?
             } else {
+                self.contention.read_if_due(&inbox.ctx, &self.acquisition.options.name);
+                let wake_at = earliest([wake_at, end, self.contention.next_read]);
                 tokio::select! {
                     biased;
-                    msg = next_unless_stopped(inbox, earliest([wake_at, end])) => {
+                    msg = next_unless_stopped(inbox, wake_at) => {
                         msg?;
                         self.actions = self.acquisition.step(Event::Wake);
                         continue;
                     }
-                    answer = self.next_answer() => answer,
+                    answer = next_answer(&mut self.answer) => answer,
+                    is_contended = self.contention.next_result(&self.acquisition.ctx) => {
+                        if is_contended {
+                            self.on_contention(asker);
+                        }
+                        self.actions = self.acquisition.step(Event::Wake);
+                        continue;
+                    }
                 }
             };
             if !inbox.is_node_alive() {
@@ -174,6 +196,9 @@ impl Request {
                 self.acquisition.forget_attempt();
                 return Ok(Answer::AskAgain);
             };
+            if self.continue_contended_join(&mut acquired.answer) {
+                continue;
+            }
             if self.is_inherited {
                 // The term does not belong in the trace of the caller that has left.
                 acquired.trace = self.acquisition.options.trace.clone();
@@ -183,6 +208,39 @@ impl Request {
         }
     }
 
+    /// Contention counts as an answer, also for the callers that wait for this join.
+    fn on_contention(&mut self, asker: Asker<'_>) {
+        self.asked_at = self.acquisition.ctx.now();
+        if let Asker::InQueue(ticket) = asker {
+            ticket.on_contention();
+        }
+    }
+
+    /// Repeats a join whose time has run out while it lost swaps, because that is no failure of the store. Returns
+    /// whether it has.
+    fn continue_contended_join(&mut self, answer: &mut Acquire) -> bool {
+        let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
+        let seen_at = self.contention.seen_at;
+        if let Acquire::Unknown(error) = answer
+            && matches!(error.kind(), StoreErrorKind::TimedOut(_))
+            && seen_at
+                .is_some_and(|at| at > self.sent_at && ctx.now().since(at) < time_for_answer(ctx, options))
+        {
+            self.send(false, campaign.floor());
+            self.actions = self.acquisition.step(Event::Wake);
+            self.is_continued = true;
+            return true;
+        }
+        if std::mem::take(&mut self.is_continued)
+            && let Acquire::Refused(error) = answer
+            && *error.kind() != StoreErrorKind::SpentAttempt
+        {
+            // The earlier request may have won a seat, which the campaign must settle.
+            *answer = Acquire::Unknown(error.clone().with_unknown(true));
+        }
+        false
+    }
+
     fn send(&mut self, is_fresh: bool, floor: Option<Fence>) {
         let (sender, answer) = oneshot::channel();
         self.answer = Some(answer);
@@ -190,18 +248,6 @@ impl Request {
         let done = Reply::new(move |acquired| drop(sender.send(acquired)));
         let request = self.acquisition.request(is_fresh, floor, self.mode.take_for_request(), done);
         let _ = self.acquisition.ctx.store_client.cast(request);
-    }
-
-    /// Cancel safe.
-    async fn next_answer(&mut self) -> Option<Acquired> {
-        if let Some(receiver) = &mut self.answer {
-            let answer = receiver.await;
-            self.answer = None;
-            if let Ok(answer) = answer {
-                return answer;
-            }
-        }
-        pending().await
     }
 
     fn give_up_at(&self, now: Moment, deadline: Deadline, asker: Asker<'_>) -> Option<Moment> {
@@ -217,6 +263,18 @@ impl Request {
         };
         Progress { answered_at, asked_at: Some(self.asked_at) }
     }
+}
+
+/// Cancel safe.
+async fn next_answer(in_flight: &mut Option<oneshot::Receiver<Option<Acquired>>>) -> Option<Acquired> {
+    if let Some(receiver) = in_flight {
+        let answer = receiver.await;
+        *in_flight = None;
+        if let Ok(answer) = answer {
+            return answer;
+        }
+    }
+    pending().await
 }
 
 /// A request that has carried the release of a term, and got no answer, may still arrive while that term is held. It would grant the

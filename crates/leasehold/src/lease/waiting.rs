@@ -216,8 +216,7 @@ impl<'a> Waiting<'a> {
         if !self.access.is_shared() || self.is_impatient {
             return false;
         }
-        let has_shared_term = matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared());
-        if has_shared_term || self.deadline.awaits_answers {
+        if has_shared_term(ticket) || self.deadline.awaits_answers {
             self.deadline.awaits_answers = true;
             self.is_impatient = true;
             ticket.on_impatient();
@@ -251,6 +250,9 @@ impl<'a> Waiting<'a> {
         let mut deadline = self.deadline;
         // A caller that was refused has had what a try gets.
         deadline.awaits_answers &= self.is_impatient || !self.refusals.contains_key(&place);
+        // A longer wait must not fail during a join that a shorter one would await.
+        deadline.awaits_answers |=
+            self.access.is_shared() && deadline.end_of_wait().is_some() && has_shared_term(ticket);
         let answer = request.run(self.inbox, Asker::InQueue(ticket), Some(deadline)).await;
         let is_inconclusive = matches!(&answer, Ok(Answer::Held(held)) if request.is_inconclusive(held));
         if answer.is_err() {
@@ -418,6 +420,10 @@ impl<'a> Waiting<'a> {
     fn options_for(&self, place: usize) -> AcquireOptions {
         AcquireOptions { name: self.wanted.places[place].clone(), ..self.options.clone() }
     }
+}
+
+fn has_shared_term(ticket: &Ticket) -> bool {
+    matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared())
 }
 
 fn is_by_sharers(defeat: &Defeat) -> bool {

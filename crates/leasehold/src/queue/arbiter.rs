@@ -20,6 +20,7 @@ pub(crate) use sharers::Blocker;
 
 use super::{
     choice::{Access, Demand, should_read_places},
+    congestion::Congestion,
     entries::SharedEntries,
     hints::Hints,
     id::QueueId,
@@ -162,8 +163,7 @@ pub(super) struct Arbiter {
     new_seat: Option<Timing>,
     pub(super) shared_entries: SharedEntries,
     pub(super) turns: Turns,
-    /// When an exclusive caller has last given up.
-    gave_up_at: Option<Moment>,
+    congestion: Congestion,
     /// Whether an exclusive caller has left during its request, and no grant has come since.
     has_wasted_request: bool,
     /// The sharers whose wait is over, by their `impatient_from`.
@@ -176,6 +176,8 @@ pub(super) struct Arbiter {
     is_watching: bool,
     /// When the store has last answered a request of this queue.
     answered_at: Option<Moment>,
+    /// When a join was last seen to lose swaps. That counts as an answer, followed by a new request.
+    pub(super) contended_at: Option<Moment>,
     /// The highest token that the node knows. Only sharers need it.
     pub(super) floor: Option<Fence>,
     own_window: OwnWindow,
@@ -201,7 +203,7 @@ impl Arbiter {
             new_seat: None,
             shared_entries: SharedEntries::default(),
             turns: Turns::default(),
-            gave_up_at: None,
+            congestion: Congestion::default(),
             has_wasted_request: false,
             impatient: BTreeMap::new(),
             checks: Reads::default(),
@@ -209,6 +211,7 @@ impl Arbiter {
             reading_places_since: None,
             is_watching: false,
             answered_at: None,
+            contended_at: None,
             floor: None,
             own_window: OwnWindow::new(config.window()),
             novelty,
@@ -232,7 +235,8 @@ impl Arbiter {
         if access.is_shared() {
             self.turns.close_newest(priority);
         } else {
-            self.turns.add(key, id);
+            self.congestion.end_stale_run(now);
+            self.turns.add(key, id, self.congestion.is_congested());
         }
         self.waiters.insert(
             key,
@@ -277,10 +281,14 @@ impl Arbiter {
     /// stays true for all who have read it, however many give up.
     pub(super) fn leave(&mut self, now: Moment, key: Key) -> Option<EntryName> {
         if !self.waiters.get(&key)?.access.is_shared() {
-            self.gave_up_at = Some(now);
+            self.congestion.on_given_up(now, self.is_roster_costly(now));
         }
         self.end_offer(now, key, None);
-        let position = if self.moves_up() { Key::last(key.priority()) } else { key };
+        let position = if self.moves_up() {
+            self.turns.turn_to_return(key.priority(), self.congestion.is_congested())
+        } else {
+            key
+        };
         self.remove_waiter(key, position)
     }
 
@@ -462,6 +470,7 @@ impl Arbiter {
         self.reads.on_answer(now, entries.is_some());
         if let Some(mut entries) = entries {
             self.answered_at = Some(now);
+            self.congestion.on_read(self.reads.latency);
             self.hints.take_from(&mut entries);
             let mut own_entries: HashSet<_> = self.turns.ids().collect();
             if self.has_sharers() {
@@ -541,9 +550,20 @@ impl Arbiter {
         (is_alike && (is_repeated || self.moves_up())).then_some(next)
     }
 
-    /// Whether the queue is long. No caller moves up past a sharer of its node.
+    /// Whether the queue is long or congested. No caller moves up past a sharer of its node.
     fn moves_up(&self) -> bool {
-        self.roster.length.max(self.waiters.len()) >= LONG_QUEUE && !self.has_sharers()
+        (self.is_long() || self.congestion.is_congested()) && !self.has_sharers()
+    }
+
+    fn is_long(&self) -> bool {
+        self.roster.length.max(self.waiters.len()) >= LONG_QUEUE
+    }
+
+    fn is_roster_costly(&self, now: Moment) -> bool {
+        let unanswered_for = self.reads.in_flight_since().map_or(Duration::ZERO, |begun| now.since(begun));
+        self.is_long()
+            || self.reads.has_last_failed
+            || self.congestion.is_slow(self.reads.latency.max(unanswered_for))
     }
 
     fn has_sharers(&self) -> bool {
@@ -556,12 +576,20 @@ impl Arbiter {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        Progress { answered_at: self.answered_at, asked_at: self.places[0].offered_at() }
+        let asked_at = self.places[0].offered_at().and_then(|at| Some(at).max(self.contended_at));
+        Progress { answered_at: self.answered_at.max(self.contended_at), asked_at }
     }
 
     /// The places that are not known to be taken, and are offered to no other waiter.
-    pub(super) fn free_places(&self, waiter: AttemptId) -> Vec<usize> {
-        let is_free = |place: &Place| place.available_since().is_some() || place.is_offered_to(waiter);
+    ///
+    /// A place that was held during the wait would have refused a try too. It is left to the waiters that stay, or
+    /// under overload, each caller that gives up would cost a request.
+    pub(super) fn free_places(&self, key: Key) -> Vec<usize> {
+        let Some(waiter) = self.waiters.get(&key) else { return Vec::new() };
+        let is_left_to_others = |place: &Place| self.waiters.len() > 1 && place.freed_at > Some(waiter.since);
+        let is_free = |place: &Place| {
+            (place.available_since().is_some() && !is_left_to_others(place)) || place.is_offered_to(waiter.id)
+        };
         (0..self.places.len()).filter(|at| is_free(&self.places[*at])).collect()
     }
 
@@ -655,7 +683,7 @@ impl Arbiter {
     /// While callers give up and nobody moves up, any node may be the first.
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
-        let are_leaving = self.gave_up_at.is_some_and(|at| free_since.since(at) < LEAVING_LASTS);
+        let are_leaving = self.congestion.gave_up_at.is_some_and(|at| free_since.since(at) < LEAVING_LASTS);
         let first = if are_leaving && !self.moves_up() {
             free_since
         } else {

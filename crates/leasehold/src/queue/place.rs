@@ -58,6 +58,8 @@ struct OpenOffer {
 #[derive(Debug, Clone)]
 pub(super) struct Place {
     state: State,
+    /// When a term was last seen to end.
+    pub(super) freed_at: Option<Moment>,
     version: Version,
     offer: Option<OpenOffer>,
     /// Whether the last record has shown a reservation for this replica, and no waiter has asked since.
@@ -77,6 +79,7 @@ impl Place {
     pub(super) const fn unknown(now: Moment) -> Self {
         Self {
             state: State::Free { since: now },
+            freed_at: None,
             version: Version::UNKNOWN,
             offer: None,
             is_reserved_here: false,
@@ -245,6 +248,9 @@ impl Place {
     }
 
     fn set_free(&mut self, now: Moment, version: Version) {
+        if !matches!(self.state, State::Free { .. }) {
+            self.freed_at = Some(now);
+        }
         let is_known = self.term() == version.term && matches!(self.state, State::Free { .. });
         if !is_known {
             self.state = State::Free { since: now };

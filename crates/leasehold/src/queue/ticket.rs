@@ -137,12 +137,17 @@ impl Ticket {
 
     /// The places that are not known to be taken, and that no other caller asks for.
     pub(crate) fn free_places(&self) -> Vec<usize> {
-        self.runner.step(|queue, _| queue.arbiter.free_places(self.id))
+        self.runner.step(|queue, _| queue.arbiter.free_places(self.key))
     }
 
     /// What stands in this caller's way also stands in the way of those behind it.
     pub(crate) fn on_obstacle(&self, obstacle: Obstacle) {
         self.runner.step(|queue, _| queue.arbiter.obstacle = Some(obstacle));
+    }
+
+    /// The caller's join is losing swaps to other nodes, so the store works.
+    pub(crate) fn on_contention(&self) {
+        self.runner.step(|queue, now| queue.arbiter.contended_at = Some(now));
     }
 
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {

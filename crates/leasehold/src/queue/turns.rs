@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 const PARTS: usize = 64;
 /// From so many waiters on, the order is no longer exact.
 pub(super) const LONG_QUEUE: usize = 2 * PARTS;
+/// Like [`PARTS`], for a congested queue.
+const CONGESTED_PARTS: usize = 3;
+/// Callers that give up in a congested queue reduce the entries of their priority to so many.
+const CONGESTED_ENTRIES: usize = CONGESTED_PARTS + 1;
 
 /// An entry is named after the caller that has opened it.
 #[derive(Debug, Clone, Copy)]
@@ -45,12 +49,13 @@ pub(super) struct Turns {
 
 impl Turns {
     /// Adds the turn of a new caller. If that opens an entry, it has the caller's key and id.
-    pub(super) fn add(&mut self, key: Key, id: AttemptId) {
+    pub(super) fn add(&mut self, key: Key, id: AttemptId, is_congested: bool) {
+        let parts = if is_congested { CONGESTED_PARTS } else { PARTS };
         self.count += 1;
         let line = self.lines.entry(key.priority()).or_default();
         line.waiters += 1;
         match line.newest.and_then(|newest| self.entries.get_mut(&newest)) {
-            Some(entry) if entry.in_use == 0 && entry.turns < line.waiters / PARTS => entry.turns += 1,
+            Some(entry) if entry.in_use == 0 && entry.turns < line.waiters / parts => entry.turns += 1,
             _ => {
                 line.newest = Some(key);
                 self.entries.insert(key, Entry { id, turns: 1, in_use: 0 });
@@ -91,6 +96,22 @@ impl Turns {
         self.entries.entry(entry).and_modify(|entry| entry.in_use -= 1);
     }
 
+    /// The position of the turn that goes if a caller gives up, and those behind it move up. That is the last one.
+    /// But a congested queue first empties its surplus entries, and keeps the others, so that it need not write.
+    pub(super) fn turn_to_return(&self, priority: i32, is_congested: bool) -> Key {
+        let last = Key::last(priority);
+        if !is_congested {
+            return last;
+        }
+        let newest_first = || self.free_up_to(last).rev();
+        let chosen = if newest_first().nth(CONGESTED_ENTRIES).is_some() {
+            newest_first().skip(1).min_by_key(|key| self.entries[key].turns)
+        } else {
+            newest_first().find(|key| self.entries[key].turns > 1)
+        };
+        chosen.unwrap_or(last)
+    }
+
     /// Removes the last free turn up to `position`, or else the first. Returns its entry if that has no other.
     pub(super) fn remove(&mut self, position: Key) -> Option<EntryName> {
         let priority = position.priority();
@@ -129,7 +150,7 @@ mod tests {
         for waiters in [2_000, 20_000] {
             let mut turns = Turns::default();
             for arrival in 1..3 * waiters {
-                turns.add(Key::new(0, arrival), AttemptId::from_bytes([1; 16]));
+                turns.add(Key::new(0, arrival), AttemptId::from_bytes([1; 16]), false);
                 if arrival > waiters {
                     let used = turns.begin_use(0);
                     turns.end_use(used.key);

@@ -24,6 +24,8 @@ pub(super) struct Backlog {
     arrivals: u64,
     turns: u64,
     newest_first_until: Option<Instant>,
+    /// Since when the newest callers have gone first without a break.
+    newest_first_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -35,6 +37,16 @@ struct Caller {
 impl Backlog {
     pub(super) fn is_empty(&self) -> bool {
         self.callers.is_empty()
+    }
+
+    /// One caller that leaves, or several at one moment, make no lasting overload.
+    pub(super) fn has_lasting_overload(&self, now: Instant) -> bool {
+        self.are_callers_leaving(now)
+            && self.newest_first_since.is_some_and(|since| now - since > NEWEST_FIRST_FOR)
+    }
+
+    fn are_callers_leaving(&self, now: Instant) -> bool {
+        self.newest_first_until > Some(now)
     }
 
     /// Returns the number of the arrival.
@@ -49,9 +61,19 @@ impl Backlog {
 
     /// Does nothing if the caller has been started.
     pub(super) fn give_up(&mut self, arrival: u64, now: Instant) {
-        let Some(caller) = self.callers.remove(&arrival) else { return };
+        self.leave_queue(arrival);
+        if self.callers.remove(&arrival).is_none() {
+            return;
+        }
+        if !self.are_callers_leaving(now) {
+            self.newest_first_since = Some(now);
+        }
         self.newest_first_until = Some(now + NEWEST_FIRST_FOR);
-        if let Some(queue) = &caller.queue
+    }
+
+    /// The caller is no longer started with the others of its queue.
+    pub(super) fn leave_queue(&mut self, arrival: u64) {
+        if let Some(queue) = &self.callers.get_mut(&arrival).and_then(|caller| caller.queue.take())
             && let Some(arrivals) = self.by_queue.get_mut(queue)
         {
             arrivals.remove(&arrival);
@@ -64,7 +86,7 @@ impl Backlog {
     /// Starts the next caller with all others of its queue, because those are promised their order.
     pub(super) fn start_next(&mut self, now: Instant) {
         self.turns += 1;
-        let is_newest_next = self.newest_first_until > Some(now) && !self.turns.is_multiple_of(OLDEST_EVERY);
+        let is_newest_next = self.are_callers_leaving(now) && !self.turns.is_multiple_of(OLDEST_EVERY);
         let next =
             if is_newest_next { self.callers.last_key_value() } else { self.callers.first_key_value() };
         let Some((&arrival, caller)) = next else { return };

@@ -3,6 +3,7 @@
 mod deadlines;
 mod long_queues;
 mod readers;
+mod saturation;
 mod semaphores;
 
 use super::{metered::Metered, stage::Stage};

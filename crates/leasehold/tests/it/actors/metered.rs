@@ -30,6 +30,8 @@ pub(super) struct Metered {
     slow: Option<(Duration, Limits)>,
     /// The time of each request, however many there are.
     latency: Duration,
+    /// What each listed entry adds to the cost of a request.
+    entry_cost: Duration,
     has_digests: bool,
     /// Set if its subscriptions get no events.
     polling: Option<Capabilities>,
@@ -67,6 +69,7 @@ impl Metered {
             busy_until: None,
             slow: None,
             latency: Duration::ZERO,
+            entry_cost: Duration::ZERO,
             has_digests: true,
             polling: None,
         }
@@ -83,9 +86,17 @@ impl Metered {
 
     /// The same, at one cost for each request. It declares twice that as its time limit.
     pub(super) fn slow(self, cost: Duration) -> Self {
+        self.with_cost_and_limit(cost, cost * 2)
+    }
+
+    pub(super) fn with_cost_and_limit(self, cost: Duration, time_limit: Duration) -> Self {
         let mut limits = Limits::default();
-        limits.response_timeout = Some(cost * 2);
+        limits.response_timeout = Some(time_limit);
         Self { slow: Some((cost, limits)), ..self.queued() }
+    }
+
+    pub(super) fn with_entry_cost(self, entry_cost: Duration) -> Self {
+        Self { entry_cost, ..self }
     }
 
     /// Neither stores nor finds digests. So its replica publishes none and watches all shards, as releases up to 0.1.3 do.
@@ -119,10 +130,14 @@ impl Metered {
         if !self.latency.is_zero() {
             sleep(self.latency).await;
         }
+        self.wait_in_line(self.slow.as_ref().map_or(cost, |(cost, _)| *cost)).await;
+    }
+
+    async fn wait_in_line(&self, cost: Duration) {
         let Some(busy_until) = &self.busy_until else { return };
         let until = {
             let mut until = busy_until.lock().unwrap();
-            *until = Instant::now().max(*until) + self.slow.as_ref().map_or(cost, |(cost, _)| *cost);
+            *until = Instant::now().max(*until) + cost;
             *until
         };
         sleep_until(until).await;
@@ -175,6 +190,9 @@ impl Driver for Metered {
         self.occupy(MS).await;
         let mut listed = self.driver.list(collection, selection).await?;
         listed.retain(|(key, _)| !self.hides(&key.group));
+        if !self.entry_cost.is_zero() {
+            self.wait_in_line(self.entry_cost * listed.len() as u32).await;
+        }
         Ok(listed)
     }
 

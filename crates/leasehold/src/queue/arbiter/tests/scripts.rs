@@ -351,7 +351,7 @@ fn the_kth_waiter_of_all_nodes_gets_the_kth_free_place() {
     script.see_place(0, &vacant(0));
     script.see_place(2, &vacant(0));
     assert_eq!(script.offers(), [(keys[0], 1), (keys[1], 3)]);
-    assert_eq!(script.arbiter.free_places(id(ME, 1)), [0, 1, 2]);
+    assert_eq!(script.arbiter.free_places(keys[0]), [0, 1, 2]);
     script.expect_at(200, Action::Offer(keys[2], 0));
 }
 

@@ -4,10 +4,11 @@ use super::{Limit, arrive, start_nodes};
 use crate::actors::{
     metered::Metered,
     sharing::start,
-    stage::{MS, SECOND, Stage, TTL},
+    stage::{MS, SECOND, Stage, TTL, name_of},
 };
-use futures_util::future::join_all;
-use leasehold::{Node, Release};
+use futures_util::{FutureExt, future::join_all};
+use leasehold::{Node, Release, store::Verb};
+use leasehold_core::{Candidacy, Roster};
 use leasehold_testkit::Fault;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -54,11 +55,32 @@ async fn on_a_slow_store_the_shortest_waits_of_readers_succeed() {
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
 async fn forty_distant_nodes_that_try_together_all_join() {
+    for (latency, wait) in [(60 * MS, Duration::ZERO), (200 * MS, Duration::ZERO), (120 * MS, SECOND)] {
+        let stage = Stage::new();
+        let nodes = start_nodes(&stage, &Metered::new(&stage).distant(latency), 40).await;
+        let read = |node: &Node| Limit::Wait(wait).hold(node.lease("l").shared(), SECOND);
+        // The second caller of a node waits for the join of the first.
+        let reads = join_all(nodes.iter().chain(&nodes).map(read)).await;
+        assert_eq!(reads.iter().flatten().count(), 80, "I19: {latency:?}, {wait:?}");
+    }
+}
+
+/// A server has 5 s for an answer. Callers that stayed for so long would load it long after the peak.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn in_a_lasting_overload_a_caller_leaves_at_the_end_of_its_wait() {
     let stage = Stage::new();
-    let nodes = start_nodes(&stage, &Metered::new(&stage).distant(60 * MS), 40).await;
-    let read = |node: &Node| Limit::Wait(Duration::ZERO).hold(node.lease("l").shared(), SECOND);
-    let reads = join_all(nodes.iter().map(read)).await;
-    assert_eq!(reads.iter().flatten().count(), 40, "I19");
+    let nodes = start_nodes(&stage, &Metered::new(&stage).with_cost_and_limit(10 * MS, TTL), 1).await;
+    let mut number = 0;
+    let call = |node: &Node| {
+        number += 1;
+        let hold = Limit::Wait(2 * SECOND).hold(node.lease(format!("order/{number}")), MS);
+        let begun = Instant::now();
+        hold.map(move |_| begun.elapsed())
+    };
+    let calls = arrive(&nodes, 200, 12 * SECOND, call).await;
+    let longest = calls.iter().rev().take(600).max().unwrap();
+    assert!(*longest < 3 * SECOND, "{longest:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,5 +97,28 @@ async fn a_reader_that_releases_nothing_waits_a_second_for_a_silent_store() {
         let read = read.await.unwrap();
         assert_eq!(read.output.unwrap().elapsed(), SECOND);
         assert!(matches!(read.release, Some(Release::Unknown(_))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_contended_join_outlives_readers_that_keep_leaving() {
+    let stage = Stage::new();
+    let nodes = [stage.node("a").await];
+    stage.memory.announce(&Candidacy::lull(&name_of("l")), 60 * SECOND).await.unwrap();
+    stage.faults.always(Verb::Candidates, Fault::Late(120 * MS));
+    stage.faults.always(Verb::Acquire, Fault::Slow(3 * SECOND));
+    let read = |node: &Node| Limit::Cancel(SECOND).hold(node.lease("l").shared(), 10 * MS);
+    let reads = arrive(&nodes, 50, 12 * SECOND, read).await;
+    assert!(reads.iter().flatten().count() >= 40, "I19");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_ends_during_its_own_join_still_joins() {
+    for wait in [3 * SECOND, 5 * SECOND] {
+        let stage = Stage::new();
+        let _other = start(stage.sound("b").await.lease("l").shared(), 3 * TTL).await;
+        let node = stage.node("a").await;
+        stage.faults.everything(&Fault::Late(1_600 * MS));
+        assert!(Limit::Wait(wait).hold(node.lease("l").shared(), MS).await.is_some(), "{wait:?}");
     }
 }

@@ -1,0 +1,53 @@
+//! Notices when the roster of an overloaded lease takes up the store.
+//!
+//! Each waiter then costs two writes and makes every read longer, although it will probably give up. A congested
+//! queue keeps only a few entries, and pays for that with a looser order between the nodes.
+
+use leasehold_core::Moment;
+use std::time::Duration;
+
+/// An overload is a run of so many callers that give up, each within [`LONGEST_GAP`] of the one before.
+const SHORTEST_RUN: u32 = 8;
+const LONGEST_GAP: Duration = Duration::from_secs(1);
+/// A read is slow if it takes so many times as long as the quickest one. So a distant store does not count.
+const SLOWDOWN: u32 = 3;
+/// A quicker read hardly delays a hold.
+const SLOW_READ: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Congestion {
+    /// When an exclusive caller has last given up.
+    pub(super) gave_up_at: Option<Moment>,
+    run: u32,
+    quickest_read: Option<Duration>,
+    /// This stays set until the run ends, because fewer entries make the reads quick again.
+    was_roster_costly: bool,
+}
+
+impl Congestion {
+    pub(super) fn on_read(&mut self, latency: Duration) {
+        self.quickest_read = Some(self.quickest_read.map_or(latency, |quickest| quickest.min(latency)));
+    }
+
+    pub(super) fn is_slow(&self, read: Duration) -> bool {
+        self.quickest_read.is_some_and(|quickest| read > SLOW_READ.max(quickest * SLOWDOWN))
+    }
+
+    pub(super) fn on_given_up(&mut self, now: Moment, is_roster_costly: bool) {
+        self.end_stale_run(now);
+        self.gave_up_at = Some(now);
+        self.run = self.run.saturating_add(1);
+        self.was_roster_costly |= is_roster_costly;
+    }
+
+    pub(super) fn end_stale_run(&mut self, now: Moment) {
+        if self.gave_up_at.is_some_and(|at| now.since(at) > LONGEST_GAP) {
+            self.run = 0;
+            self.was_roster_costly = false;
+        }
+    }
+
+    pub(super) const fn is_congested(&self) -> bool {
+        self.run >= SHORTEST_RUN && self.was_roster_costly
+    }
+}
