@@ -325,7 +325,9 @@ impl Term {
     /// the task's spans are children of the current span, which is not kept open for that. Outside of any span, they are
     /// linked to the start of the term.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.work.children.spawn(Box::pin(task));
+        let work = Arc::downgrade(&self.work);
+        let is_stopping = move || work.upgrade().is_some_and(|work| work.quiesce.is_pending());
+        self.work.children.spawn(Box::pin(task), is_stopping);
     }
 
     /// Runs code that blocks, such as a synchronous database client, on its own thread, and waits for the result. The

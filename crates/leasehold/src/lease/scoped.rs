@@ -137,7 +137,7 @@ impl ScopedTerm {
         let returned = tokio::select! {
             biased;
             () = self.wait_for_kill() => return None,
-            returned = self.work.liveness.watch(paced(work)) => returned,
+            returned = self.work.liveness.watch(paced(work, || self.work.quiesce.is_pending())) => returned,
         };
         self.outcome = match &returned {
             Ok(Ok(_)) => WorkerOutcome::Finished,

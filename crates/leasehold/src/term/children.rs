@@ -115,13 +115,18 @@ impl Children {
         lock(&self.registry.on_failure).push(Callback::new(callback));
     }
 
-    pub(super) fn spawn(&self, task: BoxFuture<'static, ()>) {
+    pub(super) fn spawn(
+        &self,
+        task: BoxFuture<'static, ()>,
+        is_stopping: impl Fn() -> bool + Send + Unpin + 'static,
+    ) {
         let registry = Arc::downgrade(&self.registry);
         let origin = self.origin().or_here();
         let task = ElectedWorker::scope(self.elected_worker(), task);
         let watched = async move {
             let task = pin!(task);
-            let Err(panic) = AssertUnwindSafe(origin.poll(paced(task))).catch_unwind().await else {
+            let Err(panic) = AssertUnwindSafe(origin.poll(paced(task, is_stopping))).catch_unwind().await
+            else {
                 return;
             };
             if let Some(registry) = registry.upgrade() {

@@ -87,6 +87,11 @@ impl Quiesce {
         }
     }
 
+    /// Whether there is a request. Unlike [`is_asked`](Self::is_asked), this does not count as the worker's check.
+    pub(crate) fn is_pending(&self) -> bool {
+        lock(&self.request).within.is_some()
+    }
+
     pub(crate) fn is_asked(&self) -> bool {
         let mut request = lock(&self.request);
         request.confirm_resume();

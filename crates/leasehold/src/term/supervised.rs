@@ -87,7 +87,7 @@ impl<A> Supervised<A> {
 
     fn watch_links<F: Future>(&self, mut hook: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |context| {
-            let polled = self.pacer.poll(|| hook.as_mut().poll(context));
+            let polled = self.pacer.poll(context, &|| false, |context| hook.as_mut().poll(context));
             self.root.on_polled();
             polled
         })

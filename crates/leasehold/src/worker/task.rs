@@ -84,7 +84,8 @@ impl Actor for TaskWorker {
             // This task has just woken the renewer, and tokio schedules a woken task on the same thread. Without
             // this yield, work that blocks immediately would block its own renewal, even if other threads are idle.
             tokio::task::yield_now().await;
-            term.work.liveness.watch(term.work.children.origin().poll(paced(work))).await?;
+            let work = paced(work, || term.work.quiesce.is_pending());
+            term.work.liveness.watch(term.work.children.origin().poll(work)).await?;
         }
         me.stop(None);
         Ok(())

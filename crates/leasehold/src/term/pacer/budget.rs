@@ -17,7 +17,7 @@ fn take_unit() -> Option<RestoreOnPending> {
 }
 
 /// Spends at most `units`, and returns how many there were.
-pub(super) fn spend(units: u32) -> u32 {
+fn spend(units: u32) -> u32 {
     for spent in 0..units {
         let Some(unit) = take_unit() else { return spent };
         unit.made_progress();
@@ -31,9 +31,12 @@ pub(super) fn remaining() -> u32 {
     1 + spend(FULL - 1)
 }
 
-/// Runs `poll` with at most `units`. If it uses them up, the task has to yield. Otherwise it gets the withheld units back.
+/// Runs `poll` with about `units`. If it uses them up, the task has to yield. Otherwise it gets the withheld units back.
+///
+/// A multiple of `units` is withheld, so a loop whose operations divide `units` yields where it would have anyway.
 pub(super) fn limit<T>(units: u32, poll: impl FnOnce() -> T) -> T {
-    let withheld = remaining().saturating_sub(units);
+    let before = remaining();
+    let withheld = before.saturating_sub(units) / units * units;
     if withheld == 0 {
         return poll();
     }
@@ -42,7 +45,7 @@ pub(super) fn limit<T>(units: u32, poll: impl FnOnce() -> T) -> T {
     let polled = poll();
     let left = remaining();
     drop(restore);
-    spend(if left == 0 { FULL } else { units.saturating_sub(left) });
+    spend(if left == 0 { FULL } else { (before - withheld).saturating_sub(left) });
     polled
 }
 
@@ -62,7 +65,7 @@ mod tests {
         yield_now().await;
         assert_eq!(limit(8, || spend(3)), 3);
         assert_eq!(remaining(), FULL - 3);
-        assert_eq!(limit(8, || limit(20, || spend(FULL))), 8);
+        assert_eq!(limit(8, || limit(20, || spend(FULL))), 8 + (FULL - 3) % 8);
         assert_eq!(remaining(), 0);
     }
 
