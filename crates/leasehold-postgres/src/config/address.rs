@@ -203,6 +203,21 @@ mod tests {
         assert_eq!(config.tls.trust, Trust::Disable);
     }
 
+    #[test]
+    fn the_options_of_sqlx_are_added_to_those_of_libpq() {
+        for (query, options) in [
+            ("options[statement_timeout]=30s", "-c a=env -c statement_timeout=30s"),
+            ("options%5Bsearch_path%5D=a,%20b%5C&options=-c%20a%3D1", r"-c a=1 -c search_path=a,\ b\\"),
+            ("options[app.x]=1&options[app.y]=&options=", "-c app.x=1 -c app.y="),
+        ] {
+            let config = read(&format!("postgres://h?{query}"), &[("PGOPTIONS", "-c a=env")]).unwrap();
+            assert_eq!(config.server.get_options(), Some(options));
+        }
+        for name in ["options[]", "options[a", "options[a%20-c%20b]"] {
+            assert!(problem(&format!("postgres://h?{name}=1")).contains("parameter"), "{name}");
+        }
+    }
+
     /// No test may connect to the default port, so these are not compared with psql.
     #[test]
     fn the_default_port_comes_last() {

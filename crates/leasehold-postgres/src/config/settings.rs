@@ -109,6 +109,7 @@ impl Settings {
             settings.values.insert("sslmode", ("verify-full".into(), Source::Address));
         }
         settings.fill("sslmode", parameters.take("ssl"), Source::Address);
+        let options = parameters.take_map("options");
         parameters.finish()?;
         settings.read_body(body)?;
         settings.read_variable("service", "PGSERVICE", env);
@@ -126,6 +127,9 @@ impl Settings {
         for (name, variable) in all().filter(|(_, variable)| !variable.is_empty()) {
             settings.read_variable(name, variable, env);
         }
+        for (name, value) in options {
+            settings.add_option(&name, &value);
+        }
         let required = env("PGREQUIRESSL").filter(|value| value.starts_with('1'));
         settings.fill("sslmode", required.map(|_| "require".into()), Source::Variable("PGREQUIRESSL"));
         for (name, _, harmless) in UNSUPPORTED {
@@ -142,6 +146,21 @@ impl Settings {
     fn fill(&mut self, name: &'static str, value: Option<String>, source: Source) {
         if let Some(value) = value {
             self.values.entry(name).or_insert((value, source));
+        }
+    }
+
+    /// Adds sqlx's `options[name]=value` to `options`, which the server splits at white space.
+    fn add_option(&mut self, name: &str, value: &str) {
+        let (options, _) = self.values.entry("options").or_insert_with(|| (String::new(), Source::Address));
+        if !options.is_empty() {
+            options.push(' ');
+        }
+        options.extend(["-c ", name, "="]);
+        for c in value.chars() {
+            if c.is_whitespace() || c == '\\' {
+                options.push('\\');
+            }
+            options.push(c);
         }
     }
 

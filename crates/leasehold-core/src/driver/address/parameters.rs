@@ -108,6 +108,24 @@ impl Parameters {
         self.given.remove(name)
     }
 
+    /// Takes all parameters of the form `name[KEY]` whose key has only letters, digits, `_` and dots.
+    #[doc(hidden)]
+    pub fn take_map(&mut self, name: &str) -> BTreeMap<String, String> {
+        let key_of = |given: &str| {
+            let given = decode(given).ok()?;
+            let key = given.strip_prefix(name)?.strip_prefix('[')?.strip_suffix(']')?;
+            let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
+            (is_plain && !key.is_empty()).then(|| key.to_owned())
+        };
+        let mut map = BTreeMap::new();
+        self.given.retain(|given, value| {
+            let Some(key) = key_of(given) else { return true };
+            map.insert(key, value.clone());
+            false
+        });
+        map
+    }
+
     /// A [duration](duration()).
     ///
     /// # Errors
