@@ -27,6 +27,7 @@ mod outages;
 mod overload;
 #[cfg(feature = "_all-tests")]
 mod processes;
+mod renewal_thread;
 mod replica;
 mod shards;
 mod slow_links;

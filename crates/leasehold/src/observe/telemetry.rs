@@ -45,7 +45,8 @@ pub(crate) fn stalls(runtime: &str, timing: &Timing, every: Duration, longest: D
         runtime,
         ?every,
         "this runtime was blocked for {longest:?}, and a lease with a ttl of {ttl:?} is lost after {lost_after:?}: use \
-         a ttl of {advised:?}, or run renewals on a separate runtime"
+         a ttl of {advised:?}, or give renewals their own thread by `Node::with_renewal_thread` or \
+         LEASEHOLD_RENEWAL_THREAD=true"
     );
 }
 
