@@ -5,6 +5,7 @@
 //! ├─ cache    the last known state of each lease, which saves reads
 //! ├─ sharing  the same for the sharers of a term; `name_locks` orders those of one process
 //! │           `contention` pauses after lost swaps, or asks the others to
+//! │           `overlap` lets slow renewals count each other's writes
 //! ├─ prune    removes unused leases
 //! fences      fence marks of resources
 //! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
@@ -26,6 +27,7 @@ mod leases;
 mod ledgers;
 mod messages;
 mod name_locks;
+mod overlap;
 mod prune;
 mod shared_gates;
 mod sharing;
@@ -40,6 +42,7 @@ use cache::LeaseCache;
 use dyn_driver::DynDriver;
 use futures_util::TryStreamExt;
 use name_locks::NameLocks;
+use overlap::Overlaps;
 use shared_gates::SharedGates;
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 use subscriber::Subscribers;
@@ -69,6 +72,7 @@ struct Shared {
     cache: LeaseCache,
     gates: SharedGates,
     sharers: NameLocks,
+    overlaps: Overlaps,
 }
 
 impl<D: Driver> Clone for DriverStore<D> {
@@ -132,6 +136,7 @@ impl ErasedStore {
             cache: LeaseCache::default(),
             gates: SharedGates::default(),
             sharers: NameLocks::default(),
+            overlaps: Overlaps::default(),
         });
         Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
     }

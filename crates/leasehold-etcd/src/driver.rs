@@ -7,6 +7,7 @@ use crate::{
     keys::{Keys, Part},
     leases::{Grant, Leases},
     link::Link,
+    prefetch::Prefetch,
     rpc::{Compare, KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
     subscription::EtcdSubscription,
 };
@@ -19,7 +20,9 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, Connect, Driver, DriverError, Entry, Found, Key, Listed, Liveness,
-        PAGE, Pages, Selection, Swap, Swapped, Version, Write, link::Limits, pages_by_cursor,
+        PAGE, Pages, Selection, Swap, Swapped, Version, Write,
+        link::{Limits, is_renewal},
+        pages_by_cursor, renewal_patience,
     },
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
@@ -31,7 +34,8 @@ const MAX_CONCURRENT_REQUESTS: usize = 128;
 pub struct EtcdDriver {
     link: Arc<Link>,
     keys: Keys,
-    leases: Leases,
+    leases: Arc<Leases>,
+    prefetch: Prefetch,
     config: Config,
     address: String,
     capabilities: Capabilities,
@@ -138,6 +142,10 @@ impl EtcdDriver {
                 Prepared::Lease(lease) => prepared = Some(lease),
                 Prepared::Conflict(entry) => return Ok(Swapped::Conflict(entry)),
             }
+        } else if let Some(ttl) = swap.ttl
+            && is_renewal()
+        {
+            prepared = Some(Box::pin(self.lease_for_renewal(key, ttl)).await.map_err(read_error)?);
         }
         let version = entry::write(text, swap.ttl);
         let mut lives = swap.ttl;
@@ -178,6 +186,25 @@ impl EtcdDriver {
                 return Box::pin(self.confirm_after_election(key, version, ttl)).await;
             }
             return Ok(swapped);
+        }
+    }
+
+    /// Like [`Leases::lease_for`], but on a slow cluster, the etcd lease is [prefetched](crate::prefetch).
+    async fn lease_for_renewal(&self, key: &Key, ttl: Duration) -> Result<(Grant, bool), Failure> {
+        let asked = BootClock.now();
+        tokio::select! {
+            biased;
+            lease = self.prefetch.wait(ttl) => {
+                self.prefetch.request(ttl);
+                // It does not count as new, because it must be neither remembered nor revoked.
+                Ok((lease, false))
+            }
+            lease = self.leases.lease_for(key, ttl) => {
+                if lease.is_ok() && BootClock.now().since(asked) > renewal_patience(ttl) {
+                    self.prefetch.request(ttl);
+                }
+                lease
+            }
         }
     }
 
@@ -509,10 +536,11 @@ impl Connect for EtcdDriver {
         let access = link.call(keys.any()).map_err(read_error);
         let mut capabilities = Capabilities::new("etcd", Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = MIN_TTL;
-        let leases = Leases::new(link.clone());
+        let leases = Arc::new(Leases::new(link.clone()));
         let driver = Self {
             link: link.clone(),
             keys,
+            prefetch: Prefetch::new(leases.clone()),
             leases,
             config: config.clone(),
             address: config.address(),

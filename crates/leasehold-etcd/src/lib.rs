@@ -17,6 +17,7 @@
 //! driver         EtcdDriver: each change is one transaction
 //! keys, entry    the key and the format of an entry
 //! leases, epoch  the etcd leases by which entries expire, and the elections that outdate them
+//! prefetch       etcd leases for sharers on a slow cluster
 //! subscription   notifications, by watches
 //! link, rpc      the connection to a member, and etcd's API
 //! diagnose       settings that endanger leases
@@ -32,6 +33,7 @@ mod error;
 mod keys;
 mod leases;
 mod link;
+mod prefetch;
 mod rpc;
 mod subscription;
 

@@ -11,7 +11,7 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{
         address::Host,
-        link::{Credentials, LOGIN, Limits, backoff, first_ok},
+        link::{Credentials, LOGIN, Limits, backoff, either_ok, first_ok, is_renewal},
         or_doubt,
     },
 };
@@ -103,6 +103,56 @@ impl Link {
         request: R,
         patience: Option<Duration>,
     ) -> Result<R::Response, Failure> {
+        if is_renewal()
+            && request.is_repeatable()
+            && let Some(doubted) = self.doubted_connection()
+        {
+            // Boxed, because every request would have room for two.
+            return Box::pin(self.call_beside(&doubted, request, patience)).await;
+        }
+        self.call_with_retries(request, patience).await
+    }
+
+    fn doubted_connection(&self) -> Option<Connection> {
+        self.connection.borrow().as_ref().filter(|known| !self.is_latest(known)).cloned()
+    }
+
+    /// Also sends a request on the doubted connection, where a slow member answers before a new one is open.
+    async fn call_beside<R: Request>(
+        &self,
+        doubted: &Connection,
+        request: R,
+        patience: Option<Duration>,
+    ) -> Result<R::Response, Failure> {
+        // A login on a silent connection would hold up all requests.
+        let token = self.token.current().and_then(|token| Token::clone(&token));
+        let limits = self.limits();
+        let answer = unary(&doubted.channel, request.clone(), token);
+        let on_doubted = async {
+            // A member with a stalled disk answers some requests quickly, so the next one gets a head start.
+            let head_start = sleep(limits.renewal_patience());
+            let answer = with_timeout(limits.for_caller(limits.request()), answer).await?;
+            self.on_success::<R>(&answer);
+            head_start.await;
+            self.on_answer(doubted);
+            Ok::<_, Failure>(answer)
+        };
+        let answer = either_ok(self.call_with_retries(request, patience), on_doubted).await;
+        answer.map_err(|failure| failure.with_certain(false))
+    }
+
+    fn on_success<R: Request>(&self, answer: &R::Response) {
+        self.token.accepted();
+        if let Some(header) = R::header(answer) {
+            self.epoch.on_answer(header.raft_term);
+        }
+    }
+
+    async fn call_with_retries<R: Request>(
+        &self,
+        request: R,
+        patience: Option<Duration>,
+    ) -> Result<R::Response, Failure> {
         let (mut repeats, mut throttled, mut pauses) = (self.config.members.len(), 0, None);
         // Whether no attempt so far can have been carried out.
         let mut is_certain = true;
@@ -115,11 +165,7 @@ impl Link {
                 Err(failure) => Err(failure.clone()),
             };
             let Err(failure) = answer else {
-                self.token.accepted();
-                if let Some(header) = answer.as_ref().ok().and_then(R::header) {
-                    self.epoch.on_answer(header.raft_term);
-                }
-                return answer;
+                return answer.inspect(|answer| self.on_success::<R>(answer));
             };
             is_certain &= token.is_err() || failure.is_certain();
             if failure.is_throttled() && throttled < MAX_THROTTLED_RETRIES {
@@ -173,7 +219,7 @@ impl Link {
     /// Asks each member separately: the connected one over the shared connection, the others over new ones.
     pub(crate) async fn call_each<R: Request>(&self, request: R) -> Vec<Result<R::Response, Failure>> {
         let members = &self.config.members;
-        let latest = self.connection.borrow().clone();
+        let latest = self.connection.borrow().clone().filter(|known| self.is_latest(known));
         let asked = members.iter().enumerate().map(async |(at, member)| {
             let known = latest.as_ref().filter(|latest| latest.number % members.len() == at);
             if let Some(connection) = known
@@ -234,7 +280,6 @@ impl Link {
         if let Some(connection) = self.connection.borrow().clone().filter(|known| self.is_latest(known)) {
             return Ok(connection);
         }
-        self.connection.send_replace(None);
         // All callers that waited for this attempt share its error. Otherwise each of them would start another attempt,
         // one after another.
         if let (Some(failure), true) = (&latest.refused, refusals != self.refusals.load(Ordering::Acquire)) {

@@ -192,7 +192,10 @@ impl Pool {
     async fn seat_for_batch<P: Part>(&self, size: usize) -> Result<Seat<'_>, DriverError> {
         let statement = P::statement(&self.server.statements);
         let quick = self.quick();
-        let is_quick = statement.effect == Effect::None || self.may_share(size) && !quick.may_be_blocked();
+        // A sharer's renewal has no time for the login of another connection.
+        let is_quick = statement.effect == Effect::None
+            || is_renewal()
+            || self.may_share(size) && !quick.may_be_blocked();
         self.seat(if is_quick { quick } else { self.least_busy(1).unwrap_or(quick) }, P::LOGIN_WAIT).await
     }
 

@@ -18,7 +18,7 @@ use leasehold_core::{
     BootClock, Clock, Moment, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, DriverError, Entry, Liveness, Swap, Swapped, Version, Write,
-        or_doubt, renewal_patience,
+        link::is_renewal, or_doubt, renewal_patience,
     },
 };
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -68,7 +68,9 @@ impl PostgresDriver {
             swap.key.collection != Collection::Message && !matches!(swap.attachment, Attachment::Put(_));
         let caller = fits.then(|| self.pool.batchers.puts.enter());
         let Some(caller) = &caller else { return self.put_alone(swap, &put, None).await };
+        // The statement of a batch waits for no lock, and shows a conflict in the same round trip.
         if !caller.has_company()
+            && !is_renewal()
             && let Some(reserved) = self.pool.try_reserve()
         {
             return self.put_alone(swap, &put, Some(reserved)).await;

@@ -4,7 +4,7 @@ use crate::{
     Proxy,
     faults::Direction,
     outages::retry,
-    steps::{eventually, keep, request, win},
+    steps::{eventually, keep, request, win, within},
 };
 use futures_util::{
     StreamExt,
@@ -161,23 +161,56 @@ pub async fn slow_answers(proxy: &Proxy, store: &impl LeaseStore, is_shared: boo
     }
 }
 
+/// A renewal begins with a read, because `other` has acquired its lease, and finds the connections silent.
+/// `store` must connect through the proxy, and have the default time limits.
+///
+/// # Panics
+/// If the holder's further attempts wait for the time limit of the first.
+pub async fn silent_read_of_a_renewal(proxy: &Proxy, store: &impl LeaseStore, other: &impl LeaseStore) {
+    let renewal = [Renewal { claim: win(other, "unseen").await.claim, ttl: TTL * 6 }];
+    proxy.forget();
+    let further_attempts = async {
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                () = sleep(TTL / 5) => attempts.push(as_renewal(store.renew(&renewal))),
+                Some(answers) = attempts.next() => {
+                    if matches!(answers[..], [Renew::Renewed { .. }]) {
+                        return;
+                    }
+                }
+            }
+        }
+    };
+    tokio::select! {
+        answers = as_renewal(store.renew(&renewal)) => panic!("the first attempt has ended: {answers:?}"),
+        () = within(further_attempts) => {}
+    }
+}
+
 /// The connections are reset while the application occupies each blocking thread of the runtime. The store
 /// must connect through the proxy, by the name `localhost`.
 ///
 /// # Panics
 /// If the store does not connect again.
 pub async fn full_blocking_pool(proxy: &Proxy, store: &impl LeaseStore) {
+    let claim = win(store, "full-pool").await.claim;
+    let _guard = fill_blocking_pool();
+    let before = proxy.broken();
+    proxy.reset();
+    eventually("a connection is reset", async || proxy.broken() > before).await;
+    keep(store, &claim).await;
+}
+
+/// Occupies each blocking thread of the runtime, until the result is dropped.
+#[must_use]
+pub fn fill_blocking_pool() -> impl Sized {
     /// Tokio's default limit.
     const BLOCKING_THREADS: usize = 512;
-    let claim = win(store, "full-pool").await.claim;
     let occupy = |_| {
         let (guard, dropped) = mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || dropped.recv());
         guard
     };
-    let _guards: Vec<_> = (0..BLOCKING_THREADS).map(occupy).collect();
-    let before = proxy.broken();
-    proxy.reset();
-    eventually("a connection is reset", async || proxy.broken() > before).await;
-    keep(store, &claim).await;
+    (0..BLOCKING_THREADS).map(occupy).collect::<Vec<_>>()
 }

@@ -1,6 +1,7 @@
 //! Entries in ZooKeeper. They are read, compared here, and written if they have not changed since.
 
 mod listing;
+mod recent;
 
 use crate::{
     change,
@@ -21,6 +22,7 @@ use leasehold_core::{
         Swapped, Write, link::Limits, pages_by_keys,
     },
 };
+use recent::RecentEntries;
 use std::{fmt, sync::Arc, time::Duration};
 use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
@@ -36,6 +38,7 @@ const TRIES: usize = 64;
 pub struct ZooKeeperDriver {
     link: Arc<Link>,
     clock: Clock,
+    recent: RecentEntries,
     config: Config,
     address: String,
     capabilities: Capabilities,
@@ -120,6 +123,9 @@ impl ZooKeeperDriver {
         for _ in 0..TRIES {
             let entry = stored.as_ref().and_then(|stored| stored.existing_entry(&swap.key));
             if let Some(result) = swap.settle(&version, entry, lost.as_ref()) {
+                if let Some(stored) = &stored {
+                    self.recent.remember(swap, stored);
+                }
                 return result;
             }
             match self.apply(swap, stored.as_ref(), &version).await {
@@ -150,6 +156,9 @@ impl ZooKeeperDriver {
             Ok(written) => {
                 if let Some(stat) = written {
                     self.clock.on_write(&stat, asked);
+                    if let Some(before) = stored {
+                        self.recent.on_written(swap, before, version, stat, asked);
+                    }
                 }
                 Ok(true)
             }
@@ -234,6 +243,11 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        if let [swap] = swaps
+            && let Some(stored) = self.recent.get(swap)
+        {
+            return vec![self.swap(swap, Ok(Some(stored))).await];
+        }
         let keys: Vec<_> = swaps.iter().map(|swap| &swap.key).collect();
         let attachments = swaps.iter().any(|swap| swap.attachment != Attachment::Keep);
         let read = self.read(&keys, attachments).await;
@@ -286,7 +300,14 @@ impl Connect for ZooKeeperDriver {
         let leader_time = clock.read_leader_time(&link, &client, 0).await;
         leader_time.map_err(|error| failure(&error).with_unknown(false))?;
         let capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
-        let driver = Self { link, clock, config: config.clone(), address: config.address(), capabilities };
+        let driver = Self {
+            link,
+            clock,
+            recent: RecentEntries::default(),
+            config: config.clone(),
+            address: config.address(),
+            capabilities,
+        };
         leasehold_core::driver::check_layout(driver).await
     }
 }

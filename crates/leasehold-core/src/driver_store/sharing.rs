@@ -1,14 +1,19 @@
 //! The operations of sharers, who all write the one entry of their lease.
 
-use super::{Shared, cache::Snapshot, contention::Contention};
+use super::{Shared, cache::Snapshot, contention::Contention, overlap::Overlap};
 use crate::{
     Acquire, AcquireRequest, Claim, Fence, LeaseName, Release, ReleaseOptions, Renew, Renewal,
     StoreErrorKind, SystemWallClock, Verb, WallClock,
-    driver::{DriverError, Key, Liveness, Swap, Swapped},
+    driver::{DriverError, Key, Liveness, Swap, Swapped, renewal_patience},
     lease::{ChangeTime, Decision, Lease},
     store::ShareMode,
+    sync::lock,
 };
-use std::{sync::Arc, time::UNIX_EPOCH};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use std::{
+    sync::{Arc, Mutex},
+    time::UNIX_EPOCH,
+};
 use tokio::time::Instant;
 
 /// How often a change is decided again because another sharer wrote first.
@@ -42,11 +47,59 @@ impl Shared {
 
     /// Renews sharers of one lease. It does not wait for this process's other sharers, because their writes count for it.
     pub(super) async fn renew_shared(&self, name: &LeaseName, renewals: &[&Renewal]) -> Vec<Renew> {
+        let (overlap, mut confirmations) = self.overlaps.begin(name);
+        let mut writes = FuturesUnordered::new();
+        writes.push(self.write_renewals(name, renewals, &overlap));
+        loop {
+            tokio::select! {
+                biased;
+                write = confirmations.next() => {
+                    if overlap.precedes(&write)
+                        && let Some(answers) = write.lease.answer_covered(renewals)
+                    {
+                        return answers;
+                    }
+                    // The swaps in flight expect the former version. One more write answers all their renewals.
+                    if overlap.is_latest() {
+                        writes.push(self.write_renewals(name, renewals, &overlap));
+                    }
+                }
+                Some(answers) = writes.next() => match answers {
+                    Ok(answers) => return answers,
+                    Err(error) if writes.is_empty() => {
+                        return vec![self.failure_outcome(error, Verb::Renew, name); renewals.len()];
+                    }
+                    Err(_) => {}
+                },
+            }
+        }
+    }
+
+    async fn write_renewals(
+        &self,
+        name: &LeaseName,
+        renewals: &[&Renewal],
+        overlap: &Overlap,
+    ) -> Result<Vec<Renew>, DriverError> {
+        let begun = Instant::now();
+        let last_write = Mutex::new(None);
         let decide = |seen: &Snapshot, first_conflict: Option<&Lease>| {
-            seen.lease.renew_shared(seen.liveness, self.change_time(), renewals, first_conflict)
+            let decision =
+                seen.lease.renew_shared(seen.liveness, self.change_time(), renewals, first_conflict);
+            *lock(&last_write) = match &decision {
+                Decision::Write(next, _) => Some(overlap.begin_write(next.lease.clone())),
+                _ => None,
+            };
+            decision
         };
-        let answers = self.change_shared(name, Verb::Renew, decide).await;
-        answers.unwrap_or_else(|error| vec![self.failure_outcome(error, Verb::Renew, name); renewals.len()])
+        let answers = self.change_shared(name, Verb::Renew, decide).await?;
+        // On a quick store, each sharer has the time to write, which also shows that its seat is alive.
+        if renewals.iter().any(|renewal| begun.elapsed() > renewal_patience(renewal.ttl))
+            && let Some(write) = lock(&last_write).take()
+        {
+            overlap.confirm(write);
+        }
+        Ok(answers)
     }
 
     /// The counter is raised to `floor` only if the term ends, because it is the token of the other sharers.

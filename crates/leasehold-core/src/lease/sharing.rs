@@ -139,6 +139,17 @@ impl Lease {
         Decision::Write(self.keep_shared(term), answers)
     }
 
+    /// The answers to renewals that began before this state was sent to the store, if it covers all of them.
+    pub(crate) fn answer_covered(&self, renewals: &[&Renewal]) -> Option<Vec<Renew>> {
+        let term = self.shared.as_deref()?;
+        let answer = |Renewal { claim, ttl }: &Renewal| {
+            let is_covered =
+                self.is_shared_by(Liveness::Live(term.ttl()), claim) && term.ttl_of(claim.attempt) >= *ttl;
+            is_covered.then_some(Renew::Renewed { remaining: *ttl })
+        };
+        renewals.iter().copied().map(answer).collect()
+    }
+
     /// Decides the release of a sharer. The last one ends the term.
     pub(crate) fn leave_shared(
         &self,

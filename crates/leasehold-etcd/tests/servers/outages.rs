@@ -148,14 +148,23 @@ async fn an_encrypted_address_works_though_its_first_member_stands_still() {
     round(&store, "feed").await;
 }
 
-#[tokio::test]
-async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+async fn with_slow_answers(is_shared: bool) {
     let server = Etcd::new().start().await.unwrap();
     let proxy = Proxy::start(server.addr()).await.unwrap();
     // With several members, a new connection costs a round trip.
     let address = format!("etcd://{0},{0}", proxy.addr());
     let store = retry(async || EtcdStore::open(&address).await).await;
-    slow_answers(&proxy, &store, false).await;
+    slow_answers(&proxy, &store, is_shared).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    with_slow_answers(false).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_shared_lease_before_its_real_deadline() {
+    with_slow_answers(true).await;
 }
 
 #[tokio::test]

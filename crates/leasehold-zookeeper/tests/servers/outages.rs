@@ -123,13 +123,22 @@ async fn extended_a_frozen_leader_ends_no_trusted_term() {
     println!("terms that lasted: {lasted:?}");
 }
 
-#[tokio::test]
-async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+async fn with_slow_answers(is_shared: bool) {
     let server = ZooKeeper::new().start().await.unwrap();
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let address = format!("zookeeper://{}", proxy.addr());
     let store = retry(async || ZooKeeperStore::open(&address).await).await;
-    slow_answers(&proxy, &store, false).await;
+    slow_answers(&proxy, &store, is_shared).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    with_slow_answers(false).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_shared_lease_before_its_real_deadline() {
+    with_slow_answers(true).await;
 }
 
 #[tokio::test]

@@ -15,9 +15,10 @@ use leasehold_core::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Inbox, LeaseName, LeaseRecord,
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
     StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
+    driver::link::slow_lookup,
     store::{ShareMode, SharedRecord, Sharers},
 };
-use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{fmt, future::pending, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
@@ -144,7 +145,7 @@ impl StoreHandle {
         request: impl FnOnce() -> F,
     ) -> Result<F::Output, StoreError> {
         let about = |error| lease.into_iter().fold(error, StoreError::on);
-        let timed_out = |after| about(StoreError::new(StoreErrorKind::TimedOut(after), verb, self.address()));
+        let timed_out = |after| about(self.timeout_error(verb, after));
         let begun = Instant::now();
         let _count;
         let _permit = match verb {
@@ -166,6 +167,14 @@ impl StoreHandle {
         match timeout(within.saturating_sub(begun.elapsed()), caught).await {
             Ok(answer) => answer.map_err(|_| about(self.panic_error(verb))),
             Err(_) => Err(timed_out(within)),
+        }
+    }
+
+    fn timeout_error(&self, verb: Verb, after: Duration) -> StoreError {
+        let error = StoreError::new(StoreErrorKind::TimedOut(after), verb, self.address());
+        match slow_lookup(self.address()) {
+            Some(lookup) => error.because(lookup),
+            None => error,
         }
     }
 
@@ -226,11 +235,26 @@ impl StoreHandle {
 
     /// One answer for each renewal. Only the end of trust limits them, because a late success still counts.
     pub(crate) async fn renew(&self, renewals: &[Renewal], within: Duration) -> Vec<Renew> {
-        let (mut answers, error) =
-            match self.call(Verb::Renew, None, within, || self.store.renew(renewals)).await {
-                Ok(answers) => (answers, self.panic_error(Verb::Renew)),
-                Err(error) => (Vec::new(), error),
-            };
+        self.renew_until(renewals, within, pending()).await
+    }
+
+    /// Like [`renew`](Self::renew), but also times out when `give_up` is ready.
+    pub(crate) async fn renew_until(
+        &self,
+        renewals: &[Renewal],
+        within: Duration,
+        give_up: impl Future<Output = ()>,
+    ) -> Vec<Renew> {
+        let begun = Instant::now();
+        let answers = tokio::select! {
+            biased;
+            answers = self.call(Verb::Renew, None, within, || self.store.renew(renewals)) => answers,
+            () = give_up => Err(self.timeout_error(Verb::Renew, begun.elapsed())),
+        };
+        let (mut answers, error) = match answers {
+            Ok(answers) => (answers, self.panic_error(Verb::Renew)),
+            Err(error) => (Vec::new(), error),
+        };
         if answers.iter().any(|answer| matches!(answer, Renew::Renewed { .. })) {
             self.on_answer();
         }

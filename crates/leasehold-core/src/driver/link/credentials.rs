@@ -80,6 +80,12 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
         loading.await
     }
 
+    /// The credentials that were loaded last, unless the server has refused them. They may have expired.
+    #[must_use]
+    pub fn current(&self) -> Option<Arc<T>> {
+        lock(&self.0).current.clone()
+    }
+
     fn start(
         &self,
         at: Instant,

@@ -25,7 +25,13 @@ pub const fn is_refusal(status: u16) -> bool {
 
 /// The client that new requests use.
 #[derive(Debug)]
-pub struct Pool<C>(Mutex<Option<Arc<C>>>);
+pub struct Pool<C>(Mutex<Option<Latest<C>>>);
+
+#[derive(Debug)]
+struct Latest<C> {
+    client: Arc<C>,
+    has_answered: bool,
+}
 
 impl<C> Default for Pool<C> {
     fn default() -> Self {
@@ -41,19 +47,31 @@ impl<C> Pool<C> {
     pub fn get<E>(&self, make: impl FnOnce() -> Result<C, E>) -> Result<Arc<C>, E> {
         let mut latest = lock(&self.0);
         match &*latest {
-            Some(client) => Ok(client.clone()),
-            None => Ok(latest.insert(make()?.into()).clone()),
+            Some(latest) => Ok(latest.client.clone()),
+            None => Ok(latest.insert(Latest { client: make()?.into(), has_answered: false }).client.clone()),
         }
     }
 
     /// Whether this client is still in use.
     pub fn is_latest(&self, client: &Arc<C>) -> bool {
-        lock(&self.0).as_ref().is_some_and(|latest| Arc::ptr_eq(latest, client))
+        lock(&self.0).as_ref().is_some_and(|latest| Arc::ptr_eq(&latest.client, client))
     }
 
     /// Later requests use another client than this one. Those in progress go on.
     pub fn doubt(&self, client: &Arc<C>) {
-        lock(&self.0).take_if(|latest| Arc::ptr_eq(latest, client));
+        lock(&self.0).take_if(|latest| Arc::ptr_eq(&latest.client, client));
+    }
+
+    /// A doubted client that answers slowly is used again, unless its replacement has answered. On a slow
+    /// network, a handshake takes longer than the trust lasts. A quick answer proves nothing about the
+    /// client's other connections.
+    fn on_answer(&self, client: Arc<C>, is_slow: bool) {
+        match &mut *lock(&self.0) {
+            Some(latest) if Arc::ptr_eq(&latest.client, &client) => latest.has_answered = true,
+            Some(Latest { has_answered: true, .. }) => {}
+            latest if is_slow => *latest = Some(Latest { client, has_answered: true }),
+            _ => {}
+        }
     }
 
     /// Like [`Limits::send`], with a client that is doubted after `patience`. While the server throttles, the request is
@@ -75,7 +93,13 @@ impl<C> Pool<C> {
                 used = client.as_ref().ok().cloned();
                 async move {
                     let client = client?;
-                    or_doubt(Some(patience), ask(client.clone()), || self.doubt(&client)).await
+                    let asked = Instant::now();
+                    let reply = or_doubt(Some(patience), ask(client.clone()), || self.doubt(&client)).await?;
+                    // A gateway may answer for a server that is dead.
+                    if reply.status() < 500 {
+                        self.on_answer(client, asked.elapsed() >= patience);
+                    }
+                    Ok(reply)
                 }
             };
             let reply = match limits.send(is_repeatable, attempt).await {

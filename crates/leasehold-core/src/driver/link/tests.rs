@@ -109,3 +109,23 @@ async fn only_a_renewal_awaits_its_answer_for_a_ttl() {
     assert_eq!(as_renewal(send(false, &[(29, 200, None)])).await, (Some(200), 29, 1, 1));
     assert_eq!(as_renewal(send(false, &[(99, 200, None)])).await, (None, 30, 1, 1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_client_stays_in_use_unless_its_replacement_answers_first() {
+    for (status, replacement_takes, expected) in [(200, 5, 0), (200, 0, 1), (504, 5, 1)] {
+        let pool = Pool::default();
+        let limits = Limits::default();
+        let clients = Cell::new(0);
+        let make = || Ok::<_, ()>(clients.replace(clients.get() + 1));
+        let write = async |after: u32, takes: u32, status| {
+            sleep(after * S).await;
+            let ask = async |_| {
+                sleep(takes * S).await;
+                Ok(Answer(status, None))
+            };
+            pool.send(&limits, S, false, make, ask).await;
+        };
+        tokio::join!(write(0, 3, status), write(2, replacement_takes, 200));
+        assert_eq!(*pool.get(make).unwrap(), expected);
+    }
+}

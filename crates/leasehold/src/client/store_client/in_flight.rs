@@ -4,7 +4,7 @@ use super::{
     AcquireCall, AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire,
     leftovers::Leftovers,
     release,
-    renewals::{DueRenewal, Renewals},
+    renewals::{DueRenewal, Renewals, end_of_trust},
     settle::{self, MIN_TIMEOUT},
     undo::{self, AttemptState},
     urgent::{self, Urgent, UrgentSender},
@@ -15,7 +15,7 @@ use crate::{
 };
 use leasehold_core::{
     Acquire, AttemptId, Claim, LeaseName, LeaseRecord, Moment, StoreError, StoreErrorKind, Verb,
-    store::SharedRecord,
+    driver::link::as_renewal, store::SharedRecord,
 };
 use ractor::ActorRef;
 use std::{
@@ -227,13 +227,14 @@ impl InFlight {
     fn send_batch(&mut self, batch: Vec<DueRenewal>) {
         let (store, urgent) = (self.shared.store.clone(), self.to_urgent.clone());
         let span = self.shared.traces.renew_batch(batch.len());
+        let give_up = end_of_trust(&batch, self.shared.is_closing.subscribe());
         self.task(
             async move {
-                // Each tenure limits its own attempt. The request may take until the end of trust of the last claim.
-                let within = batch.iter().map(|due| due.within).max().unwrap_or_default();
+                // Each tenure limits its own attempt. An answer that takes a ttl extends no trust.
+                let within = batch.iter().map(|due| due.renewal.ttl).max().unwrap_or_default();
                 let (sent, renewals): (Vec<_>, Vec<_>) =
                     batch.into_iter().map(|due| ((due.id, due.sent), due.renewal)).unzip();
-                let answers = leasehold_core::driver::link::as_renewal(store.renew(&renewals, within)).await;
+                let answers = as_renewal(store.renew_until(&renewals, within, give_up)).await;
                 let answers = sent.into_iter().zip(answers);
                 let answered = answers.map(|((id, sent), answer)| (id, sent, answer));
                 urgent.send(Urgent::Renewed(answered.collect()));

@@ -16,7 +16,7 @@ use crate::{
     term::Term,
 };
 use leasehold_core::{
-    Clock, Moment, Renew, Renewal, Standing, Timing,
+    Clock, Grant, Moment, Renew, Renewal, Standing, Timing,
     tenure::{Action, Answer, Event, Tenure},
 };
 use std::{
@@ -25,6 +25,10 @@ use std::{
     ops::ControlFlow,
     sync::Arc,
     time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
 };
 
 /// The longest sleep without checking the clock. Timers stop while the machine is suspended, but trust does not (B03).
@@ -82,6 +86,26 @@ pub(super) struct DueRenewal {
     /// The time until the end of trust, because a late success still counts from its sending.
     pub(super) within: Duration,
     pub(super) renewal: Renewal,
+    pub(super) grant: Grant,
+}
+
+/// Waits until no claim of a batch is trusted. An earlier attempt may extend the trust meanwhile, and on a slow
+/// store, the holder then needs this answer too. A store client that closes waits for no such extension.
+pub(super) fn end_of_trust(
+    batch: &[DueRenewal],
+    mut is_closing: watch::Receiver<bool>,
+) -> impl Future<Output = ()> + use<> {
+    let within = batch.iter().map(|due| due.within).max().unwrap_or_default();
+    let grants: Vec<_> = batch.iter().map(|due| due.grant.clone()).collect();
+    async move {
+        sleep(within).await;
+        loop {
+            let left = grants.iter().map(Grant::remaining).max().unwrap_or_default();
+            if left.is_zero() || timeout(left, is_closing.wait_for(|is_closing| *is_closing)).await.is_ok() {
+                return;
+            }
+        }
+    }
 }
 
 pub(super) struct Renewals {
@@ -258,6 +282,7 @@ impl TrackedClaim {
                     sent,
                     within: keep.tenure.trusted_until().since(now),
                     renewal: Renewal { claim: grant.claim().clone(), ttl: keep.timing.ttl() },
+                    grant: grant.grant().clone(),
                 }),
                 Action::Extend(until) => grant.extend(until),
                 Action::WakeAt(at) => {

@@ -1,14 +1,21 @@
 //! Renewals that are refused, hang, panic, come late, or never succeed again.
 
-use super::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at, until};
+use super::{
+    metered::Metered,
+    stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at, until},
+};
 use futures_util::FutureExt;
 use leasehold::{
     HoldError,
     observe::Standing,
     store::{LostCause, Release, StoreErrorKind, campaign::Defeat},
 };
-use leasehold_core::Verb;
-use leasehold_testkit::{Fault, steps::ok};
+use leasehold_core::{AcquireRequest, Renew, Renewal, Verb, store::ShareMode};
+use leasehold_testkit::{
+    Fault,
+    conformance::won,
+    steps::{ok, request},
+};
 use std::future::Ready;
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -138,6 +145,32 @@ async fn a_slow_success_is_worth_only_what_is_left_of_it() {
     let lost = node.lease("l").hold(work).await.unwrap_err();
     assert!(matches!(lost, HoldError::Lost(_)), "{lost}");
     assert_at(drops.only().0, begun + TTL / 3 + TRUST);
+}
+
+/// The second attempt is answered after the trust with which it was sent, which the first has extended.
+#[tokio::test(start_paused = true)]
+async fn renewals_that_take_half_a_ttl_keep_the_lease() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    stage.faults.next(Verb::Renew, vec![Fault::Late(TTL / 2); 1_000]);
+    node.lease("l").hold_scoped(|_| sleep(TTL * 10).map(ok)).await.map(drop).unwrap();
+}
+
+/// I7: the first write was sent before the later attempts, so it must not answer them.
+#[tokio::test(start_paused = true)]
+async fn overlapping_renewals_of_a_sharer_are_answered_by_one_further_write() {
+    let store = Metered::new(&Stage::new()).distant(3 * SECOND).store();
+    let mut request = AcquireRequest { ttl: TTL, ..request("l", "a") };
+    request.attempt = request.attempt.into_shared();
+    let claim = won(store.share(&request, ShareMode::JoinOrBegin).await).claim;
+    let renewal = [Renewal { claim, ttl: TTL }];
+    let begun = Instant::now();
+    let renew = async |after: u32| {
+        sleep(after * SECOND).await;
+        assert!(matches!(store.renew(&renewal).await[..], [Renew::Renewed { .. }]));
+        begun.elapsed().as_secs()
+    };
+    assert_eq!(tokio::join!(renew(0), renew(1), renew(2)), (3, 6, 6));
 }
 
 /// B12: a grant that comes later than it is worth is undone, and is no grant.
