@@ -10,8 +10,9 @@ use k8s_openapi::api::{
     coordination::v1::Lease,
 };
 use kube::{Api, Error, api::PostParams};
-use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError};
+use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError, sync::spawn};
 use std::{cmp::Reverse, sync::Arc};
+use tokio::time::timeout;
 
 /// The verbs that the store needs.
 const VERBS: [&str; 6] = ["get", "list", "watch", "create", "update", "delete"];
@@ -33,16 +34,7 @@ pub(crate) async fn findings(link: &Arc<Link>) -> Result<Vec<Finding>, DriverErr
             ));
         }
     }
-    let missing = missing_verbs(link).await?;
-    if !missing.is_empty() {
-        let text = format!(
-            "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role with the verbs {}.",
-            missing.join(", "),
-            link.access().default_namespace,
-            VERBS.join(", "),
-        );
-        findings.push(finding(Severity::Danger, "missing-rights", text));
-    }
+    findings.extend(missing_rights(link).await?);
     if let Ok(client) = link.client().await
         && let Ok(version) = client.apiserver_version().await
         && is_old(&version.major, &version.minor)
@@ -72,6 +64,29 @@ pub(crate) async fn namespace(link: &Arc<Link>) -> Result<(), DriverError> {
         Err(Error::Api(status)) if matches!(status.code, 400 | 403 | 409 | 422) => Ok(()),
         Err(error) => Err(failure(&error).with_unknown(false)),
     }
+}
+
+/// Logs the missing rights, in the background. Without `delete`, handoffs would fail with no other sign.
+pub(crate) fn warn_of_missing_rights(link: Arc<Link>, address: String) {
+    spawn(async move {
+        if let Ok(Ok(Some(finding))) = timeout(link.limits().operation(), missing_rights(&link)).await {
+            finding.log(&address);
+        }
+    });
+}
+
+async fn missing_rights(link: &Arc<Link>) -> Result<Option<Finding>, DriverError> {
+    let missing = missing_verbs(link).await?;
+    if missing.is_empty() {
+        return Ok(None);
+    }
+    let text = format!(
+        "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role with the verbs {}.",
+        missing.join(", "),
+        link.access().default_namespace,
+        VERBS.join(", "),
+    );
+    Ok(Some(Finding { severity: Severity::Danger, code: "missing-rights", text }))
 }
 
 /// The verbs that the user may not use.

@@ -24,7 +24,11 @@ use leasehold_core::{
         Revision, Selection, link::Limits, pages_by_cursor,
     },
 };
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 /// A note is stored as text, which needs a third more space. The rest is for the lease, and for annotations of other
 /// programs.
@@ -38,6 +42,8 @@ pub struct KubernetesDocuments {
     link: Arc<Link>,
     address: String,
     capabilities: Capabilities,
+    /// The rights are checked after the first write, because a process that only reads needs fewer.
+    rights_check: Once,
 }
 
 impl KubernetesDocuments {
@@ -147,7 +153,12 @@ impl Documents for KubernetesDocuments {
                 None => leases.create(&post_params(), &object).await,
             }
         });
-        match written.await {
+        let written = written.await;
+        if matches!(written, Ok(_) | Err(Error::Api(_))) {
+            self.rights_check
+                .call_once(|| diagnose::warn_of_missing_rights(self.link.clone(), self.address.clone()));
+        }
+        match written {
             Ok(object) => {
                 let (_, document) = object::read(object);
                 // The object was written, but differs from the request, because the cluster may change objects.
@@ -235,6 +246,6 @@ impl Connect for KubernetesDocuments {
         capabilities.min_ttl = MIN_TTL;
         capabilities.max_note = MAX_NOTE;
         capabilities.wake_up = Duration::from_millis(20);
-        Ok(Self { link, address, capabilities })
+        Ok(Self { link, address, capabilities, rights_check: Once::new() })
     }
 }

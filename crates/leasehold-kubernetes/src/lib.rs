@@ -18,11 +18,13 @@
 //! spec, foreign       the fields that other clients read and write
 //! changes             notifications, by a watch
 //! link, plugin, time  requests to the API server, credential plugins, and the server's clock
+//! client              connections, by HTTP/2 if the server offers it
 //! diagnose            settings that endanger leases
 //! config, error       the address; failures, and whether a request may have taken effect
 //! ```
 
 mod changes;
+mod client;
 mod config;
 mod diagnose;
 mod documents;

@@ -1,15 +1,16 @@
 //! Sends requests to the API server, with the current credentials.
 
 use crate::{
+    client,
     config::{Config, access},
     error::{self, NoCredentials},
-    plugin, time,
+    plugin,
 };
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::{Api, Client, Error, api::PostParams, client::ClientBuilder};
+use kube::{Api, Client, Error, api::PostParams};
 use leasehold_core::driver::{
     ServerClock,
-    link::{Credentials, Limits, Pool, Reply},
+    link::{Credentials, Limits, Pool, Reply, is_renewal},
 };
 use std::{
     sync::{
@@ -115,9 +116,10 @@ impl Link {
         };
         loop {
             let login = self.login().await?;
-            // No sooner for a short lease, because handshakes add to the load of a busy server.
-            let answer =
-                login.pool.send(limits, limits.patience(), is_repeatable, || self.connect(&login), &ask);
+            // A holder's next attempt would share the silent connection. Other requests wait longer, because
+            // handshakes add to the load of a busy server.
+            let patience = if is_renewal() { limits.renewal_patience() } else { limits.patience() };
+            let answer = login.pool.send(limits, patience, is_repeatable, || self.connect(&login), &ask);
             let answer = answer.await.unwrap_or_else(|| Err(error::timed_out(limits.request())))?;
             if answer.status() != 401 {
                 self.login.accepted();
@@ -142,9 +144,9 @@ impl Link {
     }
 
     fn connect(&self, login: &Login) -> kube::Result<Client> {
-        let builder = ClientBuilder::try_from(login.access.clone())?;
+        let client = client::build(&login.access, self.clock.clone())?;
         self.clients.fetch_add(1, Ordering::Relaxed);
-        Ok(builder.with_layer(&time::clock_layer(self.clock.clone())).build())
+        Ok(client)
     }
 }
 

@@ -3,18 +3,17 @@
 use futures_util::future::BoxFuture;
 use http::{Response, header::DATE};
 use k8s_openapi::jiff::fmt::rfc2822::DateTimeParser;
-use kube::client::DynBody;
 use leasehold_core::{BootClock, Clock, driver::ServerClock};
 use std::{error::Error, sync::Arc, time::Duration};
 use tower::util::MapFutureLayer;
 
-type Answer = Result<Response<Box<DynBody>>, Box<dyn Error + Send + Sync>>;
+type Answer<B> = BoxFuture<'static, Result<Response<B>, Box<dyn Error + Send + Sync>>>;
 
 /// A layer around the client that reads the time from each answer.
-pub(crate) fn clock_layer(
+pub(crate) fn clock_layer<B: 'static>(
     clock: Arc<ServerClock>,
-) -> MapFutureLayer<impl Fn(BoxFuture<'static, Answer>) -> BoxFuture<'static, Answer> + Clone> {
-    MapFutureLayer::new(move |answer: BoxFuture<'static, Answer>| -> BoxFuture<'static, Answer> {
+) -> MapFutureLayer<impl Fn(Answer<B>) -> Answer<B> + Clone> {
+    MapFutureLayer::new(move |answer: Answer<B>| -> Answer<B> {
         let (clock, asked) = (clock.clone(), BootClock.now());
         Box::pin(async move {
             let answer = answer.await;

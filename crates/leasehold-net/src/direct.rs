@@ -19,7 +19,8 @@ const HEAD_START: Duration = Duration::from_millis(300);
 
 /// Gives its connector only IP addresses, because that would look up a name in tokio's blocking pool.
 #[derive(Debug, Clone)]
-pub(crate) struct Direct(pub(crate) HttpConnector);
+#[doc(hidden)]
+pub struct Direct(pub HttpConnector);
 
 impl Direct {
     async fn connect(self, server: Uri) -> ConnectResult {

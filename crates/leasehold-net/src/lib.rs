@@ -14,5 +14,10 @@ mod tls;
 mod verifier;
 
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub use direct::Direct;
+#[cfg(feature = "http")]
 pub use proxy::{Connector, Proxied, connector};
+#[doc(hidden)]
+pub use tls::ensure_provider;
 pub use tls::{TlsClient, Verify};

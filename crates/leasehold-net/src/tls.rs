@@ -87,6 +87,12 @@ impl TlsClient {
     pub fn config(&self) -> Result<ClientConfig, StoreErrorKind> {
         #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
         let provider = Arc::new(ring::default_provider());
+        self.config_with(&provider)
+    }
+
+    /// Like [`config`](Self::config), with another provider than *ring*.
+    #[doc(hidden)]
+    pub fn config_with(&self, provider: &Arc<CryptoProvider>) -> Result<ClientConfig, StoreErrorKind> {
         let algorithms = provider.signature_verification_algorithms;
         let verifier = Verifier { algorithms, roots: self.roots()?, verify: self.verify };
         let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -97,7 +103,7 @@ impl TlsClient {
         let mut config = match &self.files.client {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
-                builder.with_client_cert_resolver(Arc::new(identity(certificate, key, &provider)?))
+                builder.with_client_cert_resolver(Arc::new(identity(certificate, key, provider)?))
             }
         };
         config.alpn_protocols.extend(self.protocol.map(Vec::from));
@@ -119,6 +125,18 @@ impl TlsClient {
             _ => Ok(Some(roots)),
         }
     }
+}
+
+/// The process's provider of cryptography, which is *ring* unless one is installed. Call this before a client
+/// sets up TLS by itself, because rustls panics if the build has two providers, and none is installed.
+#[doc(hidden)]
+pub fn ensure_provider() -> &'static Arc<CryptoProvider> {
+    if CryptoProvider::get_default().is_none() {
+        // Another thread may have installed another one already, which works as well.
+        #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
+        ring::default_provider().install_default().ok();
+    }
+    CryptoProvider::get_default().expect("one is installed")
 }
 
 /// The library's own comparison of certificate and key does not read X.509 version 1, which servers accept.

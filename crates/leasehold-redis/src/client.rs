@@ -5,6 +5,7 @@
 //!        ├─ batch        calls of scripts that wait together
 //!        ├─ connection   to one server, or to a Cluster
 //!        ├─ cluster      what is followed there
+//!        ├─ pubsub       connections for messages
 //!        ├─ replicas     connections that are kept waiting for replicas
 //!        ├─ sentinels    which primary they name, before a connection and after each answer
 //!        ├─ servers      opens the connections
@@ -17,6 +18,7 @@
 mod batch;
 mod cluster;
 mod connection;
+mod pubsub;
 mod replicas;
 mod sentinels;
 mod servers;

@@ -23,8 +23,6 @@ pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKi
         context => of_context(config, kubeconfig, context, may_use_pod).await?,
     };
     access.connect_timeout = Some(config.limits.connect(2));
-    // Requests are not retried here, because only the callers know their time limits.
-    access.default_retry = false;
     access
         .headers
         .push((USER_AGENT, HeaderValue::from_static(concat!("leasehold/", env!("CARGO_PKG_VERSION")))));

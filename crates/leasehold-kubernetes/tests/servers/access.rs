@@ -7,7 +7,12 @@ use leasehold_testkit::{
     conformance::lease,
     kube_apiserver::KubeApiServer,
     server::free_port,
-    steps::{request, round, win},
+    steps::{eventually, request, round, win},
+};
+use std::fs::File;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
+    net::{TcpListener, TcpStream},
 };
 
 async fn refused(address: &str) -> StoreError {
@@ -63,6 +68,45 @@ pub(crate) async fn whoever_may_only_read_reads_and_is_told_what_he_may_not(serv
     assert!(told(&error).contains("cannot create resource \"leases\""), "{}", told(&error));
     let findings = reader.diagnose().await.unwrap();
     assert!(findings[0].text.contains("may not create, update, delete leases"), "{findings:?}");
+}
+
+pub(crate) async fn a_missing_right_is_logged_before_it_is_needed(server: &KubeApiServer) {
+    server.allow(&["get", "list", "watch", "create", "update"]).await.unwrap();
+    let log = server.dir().join("client.log");
+    let subscriber = tracing_subscriber::fmt().with_writer(File::create(&log).unwrap()).finish();
+    let _logging = tracing::subscriber::set_default(subscriber);
+    let store = open(&server.url()).await;
+    win(&store, "without-delete").await;
+    let is_named = async || std::fs::read_to_string(&log).unwrap().contains("may not delete leases");
+    eventually("the right is named", is_named).await;
+}
+
+pub(crate) async fn one_tunnel_serves_all_requests_and_no_log_has_the_token(server: &KubeApiServer) {
+    let log = server.dir().join("trace.log");
+    let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE);
+    let _logging =
+        tracing::subscriber::set_default(subscriber.with_writer(File::create(&log).unwrap()).finish());
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let direct = server.kubeconfig(server.addr(), KubeApiServer::TOKEN);
+    let proxied = direct.with_extension("proxied");
+    let proxy_url = format!("http://me:hunter%32@{}", proxy.local_addr().unwrap());
+    let settings = format!("proxy-url: '{proxy_url}', tls-server-name: localhost, server:");
+    std::fs::write(&proxied, std::fs::read_to_string(direct).unwrap().replace("server:", &settings)).unwrap();
+    let upstream = server.addr();
+    tokio::spawn(async move {
+        let (mut client, _) = proxy.accept().await.unwrap();
+        drop(proxy);
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head.push(client.read_u8().await.unwrap().into());
+        }
+        assert!(head.contains("Basic bWU6aHVudGVyMg=="), "{head}");
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        copy_bidirectional(&mut client, &mut TcpStream::connect(upstream).await.unwrap()).await.ok();
+    });
+    let store = open(&format!("kubernetes:default?kubeconfig={}", proxied.display())).await;
+    tokio::join!(round(&store, "tunnel-a"), round(&store, "tunnel-b"));
+    assert!(!std::fs::read_to_string(log).unwrap().contains(KubeApiServer::TOKEN));
 }
 
 pub(crate) async fn a_kubeconfig_that_cannot_be_used_is_told_and_not_shown(server: &KubeApiServer) {

@@ -32,11 +32,14 @@ async fn on_a_server_of_their_own_all_cases_hold() {
         access::whoever_is_not_known_is_told(&server),
         access::a_kubeconfig_that_cannot_be_used_is_told_and_not_shown(&server),
         access::a_server_that_cannot_be_reached_is_told(&server),
+        access::one_tunnel_serves_all_requests_and_no_log_has_the_token(&server),
         rival::each_waits_for_the_other_and_takes_over_under_a_higher_fence(&server),
         outages::of_the_network_and_the_server(&server),
+        outages::a_store_connects_again_although_the_blocking_pool_is_full(&server),
         outages::a_server_that_restarts_costs_no_lease_and_no_watch(&mut server),
-        // Last, because it takes rights away.
+        // Last, because these take rights away.
         access::whoever_may_only_read_reads_and_is_told_what_he_may_not(&server),
+        access::a_missing_right_is_logged_before_it_is_needed(&server),
     );
 }
 

@@ -6,13 +6,14 @@ use leasehold_kubernetes::KubernetesStore;
 use leasehold_testkit::{
     Proxy,
     conformance::won,
+    holders::{full_blocking_pool, slow_answers},
     kube_apiserver::KubeApiServer,
     kubernetes::KubernetesServer,
     outages::{lost_answers, lost_connections, retry, standstill},
     run_cases,
     steps::{keep, release, request, until, win},
 };
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 pub(crate) async fn of_the_network_and_the_server(server: &KubeApiServer) {
     let proxy = Proxy::start(server.addr()).await.unwrap();
@@ -58,4 +59,26 @@ async fn costs_nothing(address: &str, trouble: impl AsyncFnOnce()) {
     release(&other, &claim).await;
     let next = win(&other, "kept").await.claim;
     until(&mut watch, |seen| seen.claim() == Some(&next)).await;
+}
+
+#[tokio::test]
+async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
+    let server = KubeApiServer::start().await.unwrap();
+    let hold = async |is_shared, parameters: &str| {
+        let proxy = Proxy::start(server.addr()).await.unwrap();
+        let address = server.url_by(proxy.addr()) + parameters;
+        let store = retry(async || KubernetesStore::open(&address).await).await;
+        slow_answers(&proxy, &store, is_shared).await;
+    };
+    // A long limit must not delay the replacement of a silent connection.
+    tokio::join!(hold(false, "&response_timeout=20s"), hold(true, ""));
+}
+
+pub(crate) async fn a_store_connects_again_although_the_blocking_pool_is_full(server: &KubeApiServer) {
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let by_address = server.kubeconfig(proxy.addr(), KubeApiServer::TOKEN);
+    let by_name = by_address.with_extension("named");
+    fs::write(&by_name, fs::read_to_string(by_address).unwrap().replace("127.0.0.1", "localhost")).unwrap();
+    let store = open(&format!("kubernetes:default?kubeconfig={}", by_name.display())).await;
+    full_blocking_pool(&proxy, &store).await;
 }

@@ -1,17 +1,13 @@
 //! Finds the servers in charge, and connects to them.
 
-use super::{cluster::Cluster, connection::Connection};
+use super::{cluster::Cluster, connection::Connection, pubsub};
 use crate::{
     config::{Config, Target},
     error::{not_connected, timeout_error},
 };
 use leasehold_core::{
     StoreErrorKind,
-    driver::{
-        DriverError,
-        address::Host,
-        link::{first_ok, lookup},
-    },
+    driver::{DriverError, address::Host, link::lookup},
     sync::lock,
 };
 use redis::{
@@ -21,7 +17,7 @@ use redis::{
     cluster::{ClusterClient, ClusterConfig},
     io::{AsyncDNSResolver, tcp::TcpSettings},
 };
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// The number of slots of a Cluster.
@@ -60,10 +56,8 @@ pub(crate) struct Primaries {
 
 impl Servers {
     pub(super) fn new(config: &Config) -> Result<Self, DriverError> {
-        if config.tls.is_some() && rustls::crypto::CryptoProvider::get_default().is_none() {
-            // Another thread may have installed another one already, which works as well.
-            #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
-            rustls::crypto::ring::default_provider().install_default().ok();
+        if config.tls.is_some() {
+            leasehold_net::ensure_provider();
         }
         Ok(Self { config: config.clone(), known: CachedDiscovery::new(config)?.into() })
     }
@@ -135,7 +129,7 @@ impl Servers {
 
     /// A connection for messages from a server.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
-        self.with_connect_timeout(self.handshake(), || open_pubsub(server)).await
+        self.with_connect_timeout(self.handshake(), || pubsub::open(server, &self.config)).await
     }
 
     /// The server of an address that names only one.
@@ -235,20 +229,6 @@ impl AsyncDNSResolver for Resolver {
     ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
         Box::pin(async move { Ok(Box::new(lookup(host, port).await?.into_iter()) as _) })
     }
-}
-
-/// The client takes no resolver for such a connection, so it gets IP addresses. With TLS, it needs the name.
-async fn open_pubsub(server: &Client) -> Result<PubSub, RedisError> {
-    let info = server.get_connection_info();
-    let ConnectionAddr::Tcp(host, port) = info.addr() else { return server.get_async_pubsub().await };
-    let mut attempts = Vec::new();
-    for address in lookup(host, *port).await? {
-        let client =
-            Client::open(info.clone().set_addr(ConnectionAddr::Tcp(address.ip().to_string(), *port)))?;
-        attempts.push(async move { client.get_async_pubsub().await });
-    }
-    let opened = first_ok(Duration::ZERO, attempts, |error| !error.is_io_error()).await;
-    opened.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into()))
 }
 
 fn address(node: &Host, config: &Config) -> ConnectionAddr {

@@ -1,15 +1,15 @@
 //! What every store must outlive (B20, B33). Lost answers are in `wire`.
 
 use crate::common::{open, poll};
-use leasehold_core::{AcquireRequest, LeaseStore, Renew, Renewal, driver::link::as_renewal};
+use leasehold_core::{AcquireRequest, LeaseStore, Renew, Renewal, Scope, driver::link::as_renewal};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     Proxy,
     faults::Direction,
-    holders::{full_blocking_pool, slow_answers},
+    holders::{fill_blocking_pool, full_blocking_pool, silent_read_of_a_renewal, slow_answers},
     outages::{retry, retry_acquire},
     redis::{Redis, RedisServer},
-    steps::request,
+    steps::{request, within},
 };
 use std::{net::SocketAddr, time::Duration};
 
@@ -79,4 +79,20 @@ async fn a_batch_of_renewals_awaits_answers_that_are_too_late_for_other_requests
         assert!(answers.iter().all(|answer| matches!(answer, Renew::Renewed { .. })), "{answers:?}");
         store.inspect(&renewals[0].claim.name).await.ok();
     }
+}
+
+#[tokio::test]
+async fn a_store_subscribes_by_tls_although_the_blocking_pool_is_full() {
+    let server = Redis::new().tls().start().await.unwrap();
+    let store = open(&server.url()).await;
+    let _guard = fill_blocking_pool();
+    let _watch = within(store.watch(Scope::All)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_renewal_that_begins_with_a_read_doubts_a_silent_connection() {
+    let server = plain().await;
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = retry(async || RedisStore::open(&format!("redis://{}", proxy.addr())).await).await;
+    silent_read_of_a_renewal(&proxy, &store, &open(&server.url()).await).await;
 }

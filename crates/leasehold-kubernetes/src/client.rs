@@ -1,0 +1,95 @@
+//! Builds the HTTP client.
+//!
+//! kube's own would look up names in tokio's blocking pool. It also speaks only HTTP/1, so a renewal beside
+//! another request would need a new connection, for which a slow network leaves no time.
+
+use crate::time::clock_layer;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use futures_util::{FutureExt, TryFutureExt};
+use http::{HeaderValue, Uri};
+use hyper_rustls::{
+    DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector, MaybeHttpsStream, ResolveServerName,
+};
+use hyper_util::{
+    client::legacy::{
+        self,
+        connect::{HttpConnector, proxy::Tunnel},
+    },
+    rt::{TokioExecutor, TokioTimer},
+};
+use kube::{
+    Client, Config, Error,
+    client::{Body, ConfigExt, RustlsTlsError},
+};
+use leasehold_core::driver::ServerClock;
+use leasehold_net::{Direct, ensure_provider};
+use percent_encoding::percent_decode_str;
+use std::{io, sync::Arc, time::Duration};
+use tokio::time::timeout;
+use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn, util::BoxService};
+
+pub(crate) fn build(access: &Config, clock: Arc<ServerClock>) -> kube::Result<Client> {
+    ensure_provider();
+    let http = legacy::Builder::new(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .build::<_, Body>(connector(access)?);
+    let service = ServiceBuilder::new()
+        .layer(access.base_uri_layer())
+        .option_layer(access.auth_layer()?)
+        .layer(access.extra_headers_layer()?)
+        .map_err(BoxError::from)
+        .service(http);
+    Ok(Client::new(clock_layer(clock).layer(BoxService::new(service)), &access.default_namespace))
+}
+
+fn connector(access: &Config) -> kube::Result<impl legacy::connect::Connect + Clone + Send + Sync + use<>> {
+    let tunnel = access.proxy_url.as_ref().map(|proxy| tunnel(access, proxy)).transpose()?;
+    let transport = service_fn(move |server: Uri| {
+        let tunnel = tunnel.clone();
+        async move {
+            match tunnel {
+                Some(tunnel) => Ok(tunnel.oneshot(server).await?),
+                None => direct().oneshot(server).await.map(MaybeHttpsStream::Http),
+            }
+        }
+    });
+    let mut tls = access.rustls_client_config()?;
+    tls.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
+    let limit = access.connect_timeout.unwrap_or(Duration::MAX);
+    Ok(HttpsConnector::new(transport, tls, false, server_name(access)?).map_future(move |connecting| {
+        timeout(limit, connecting).unwrap_or_else(|_| Err(timed_out())).boxed()
+    }))
+}
+
+fn timed_out() -> BoxError {
+    io::Error::from(io::ErrorKind::TimedOut).into()
+}
+
+fn direct() -> Direct {
+    let mut tcp = HttpConnector::new();
+    // Requests share a connection. With Nagle's algorithm, one would wait for the answer to another.
+    tcp.set_nodelay(true);
+    Direct(tcp)
+}
+
+fn tunnel(access: &Config, proxy: &Uri) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
+    let tunnel = Tunnel::new(proxy.clone(), access.rustls_https_connector_with_connector(direct())?);
+    Ok(match proxy_login(proxy) {
+        Some(login) => tunnel.with_auth(login),
+        None => tunnel,
+    })
+}
+
+fn proxy_login(proxy: &Uri) -> Option<HeaderValue> {
+    let (login, _) = proxy.authority()?.as_str().rsplit_once('@')?;
+    let login: Vec<u8> = percent_decode_str(login).collect();
+    format!("Basic {}", STANDARD.encode(login)).parse().ok()
+}
+
+fn server_name(access: &Config) -> kube::Result<Arc<dyn ResolveServerName + Send + Sync>> {
+    let Some(name) = access.tls_server_name.clone() else {
+        return Ok(Arc::new(DefaultServerNameResolver::default()));
+    };
+    let name = name.try_into().map_err(|error| Error::RustlsTls(RustlsTlsError::InvalidServerName(error)))?;
+    Ok(Arc::new(FixedServerNameResolver::new(name)))
+}

@@ -1,0 +1,52 @@
+//! Opens connections for messages. The client takes no resolver for them, and would look up their names in
+//! tokio's blocking pool.
+
+use crate::config::Config;
+use leasehold_core::driver::link::{first_ok, lookup};
+use leasehold_net::{TlsClient, Verify, ensure_provider};
+use redis::{Client, ConnectionAddr, RedisError, aio::PubSub};
+use rustls::pki_types::ServerName;
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+pub(super) async fn open(server: &Client, config: &Config) -> Result<PubSub, RedisError> {
+    let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) =
+        server.get_connection_info().addr()
+    else {
+        return server.get_async_pubsub().await;
+    };
+    let mut attempts = Vec::new();
+    for address in lookup(host, *port).await? {
+        attempts.push(open_at(server, config, host, address));
+    }
+    let opened = first_ok(Duration::ZERO, attempts, |error| !error.is_io_error()).await;
+    opened.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into()))
+}
+
+async fn open_at(
+    server: &Client,
+    config: &Config,
+    host: &str,
+    address: SocketAddr,
+) -> Result<PubSub, RedisError> {
+    let settings = server.get_connection_info().redis_settings();
+    let tcp = TcpStream::connect(address).await?;
+    tcp.set_nodelay(true)?;
+    let Some(files) = &config.tls else { return PubSub::new(settings, tcp).await };
+    let mut tls = TlsClient::default();
+    tls.files = files.clone();
+    tls.verify = if config.skips_verify { Verify::Nothing } else { Verify::Full };
+    match encrypt(tcp, &tls, host).await {
+        Some(stream) => PubSub::new(settings, stream).await,
+        // The client may trust other authorities, by a feature that the program has enabled. If it fails too,
+        // its error reads like those of all other connections.
+        None => server.get_async_pubsub().await,
+    }
+}
+
+async fn encrypt(tcp: TcpStream, tls: &TlsClient, host: &str) -> Option<TlsStream<TcpStream>> {
+    let config = tls.config_with(ensure_provider()).ok()?;
+    let name = ServerName::try_from(host.to_owned()).ok()?;
+    TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()
+}
