@@ -16,6 +16,7 @@ mod leader;
 mod lifecycle;
 mod pacer;
 mod succession;
+mod warm_up;
 
 pub use builder::{ElectError, ElectionBuilder};
 pub use elector::{LeaderElector, LeaderGuard};
@@ -23,7 +24,7 @@ pub use handle::{Election, Position};
 pub use leader::Leader;
 pub(crate) use lifecycle::Involvement;
 pub(crate) use pacer::Pacer;
-pub(crate) use succession::WarmUp;
+pub(crate) use warm_up::{WarmUp, WarmUpObserver, WarmUpProgress};
 
 use crate::{
     acquisition::{AcquireOptions, Win},

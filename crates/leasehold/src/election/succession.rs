@@ -1,15 +1,16 @@
 //! The successor's side of a handoff: runs the state machine [`Successor`].
 
-use super::{ElectionArgs, ElectionMsg, Health, alarm};
+use super::{
+    ElectionArgs, ElectionMsg, Health, alarm,
+    warm_up::{Observation, WarmUp, WarmUpProgress},
+};
 use crate::{
     client::messenger::MessengerMsg,
     context::Context,
     observe::{event::Happening, failure::Failure, spans::PendingSpan, spans::integer, telemetry},
     support::alarm::Alarm,
-    term::{ClaimState, WarmUpOutput, panic_text},
-    worker::{BoxError, WorkResult},
+    term::{ClaimState, WarmUpOutput},
 };
-use futures_util::FutureExt;
 use leasehold_core::{
     Candidacy, Fence, LeaseName, LeaseRecord, Moment, ReplicaId, TraceContext,
     handoff::{
@@ -20,40 +21,12 @@ use leasehold_core::{
     sync::{AbortOnDrop, spawn_on},
 };
 use ractor::ActorRef;
-use std::{fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tracing::Instrument;
 
 /// How often a successor that leaves checks that another candidate could follow it.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The preparation of a replica before it reports that it is ready to lead.
-#[derive(Clone)]
-pub(crate) struct WarmUp(Arc<WarmUpFn>);
-
-type WarmUpFn =
-    dyn Fn() -> Pin<Box<dyn Future<Output = Result<WarmUpOutput, BoxError>> + Send>> + Send + Sync;
-
-impl WarmUp {
-    pub(crate) fn new<F, Fut>(warm_up: F) -> Self
-    where
-        F: Fn() -> Fut + Send + Sync + 'static,
-        Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
-    {
-        Self(Arc::new(move || {
-            let warming = warm_up();
-            Box::pin(
-                async move { warming.await.into_result().map(|warmed| Box::new(warmed) as WarmUpOutput) },
-            )
-        }))
-    }
-}
-
-impl fmt::Debug for WarmUp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("WarmUp")
-    }
-}
 
 #[derive(Debug)]
 pub(crate) enum SuccessionMsg {
@@ -67,6 +40,7 @@ pub(crate) enum SuccessionMsg {
 struct Warming {
     _task: AbortOnDrop,
     span: PendingSpan,
+    observation: Option<Observation>,
 }
 
 /// The leader that last asked this replica to take over.
@@ -145,6 +119,11 @@ impl Succession {
         }
         // The term may have begun without it.
         let Some(warming) = self.warming.take() else { return false };
+        if let Some(observation) = warming.observation {
+            observation.end(
+                warm.as_ref().map_or_else(|why| WarmUpProgress::failed(why), |_| WarmUpProgress::Succeeded),
+            );
+        }
         match warm {
             Ok(warmed) => {
                 warming.span.end("warm", None);
@@ -303,20 +282,16 @@ impl Succession {
     /// Starts the warm-up, which may run until the machine stands down. Returns false if there is none.
     fn start_warm_up(&mut self, handoff: HandoffId) -> bool {
         self.cancel_warm_up();
-        let Some(WarmUp(warm_up)) = self.warm_up.clone() else { return false };
+        let Some(warm_up) = self.warm_up.clone() else { return false };
         let me = self.me.clone();
         let span = self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, &self.trace);
+        let observation = warm_up.observer.as_ref().map(super::WarmUpObserver::begin);
         let work = async move {
-            let warming = AssertUnwindSafe(async { warm_up().await }).catch_unwind();
-            let warm: Result<_, Arc<str>> = match warming.await {
-                Ok(Ok(warmed)) => Ok(warmed),
-                Ok(Err(error)) => Err(error.to_string().into()),
-                Err(panic) => Err(panic_text("the warm-up", &*panic)),
-            };
+            let warm = warm_up.run().await;
             let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
         };
         let task = spawn_on(&self.ctx.app, work.instrument(span.clone()));
-        self.warming = Some(Warming { _task: task.into(), span });
+        self.warming = Some(Warming { _task: task.into(), span, observation });
         true
     }
 

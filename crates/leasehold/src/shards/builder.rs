@@ -1,97 +1,34 @@
 //! Setting up a replica as a member of a group.
 
 use super::{
-    Layout, Shards, ShardsError,
-    group::{GroupActor, GroupArgs, NEXT_MEMBER_WITHIN, Report, START_DELAY, Settings},
-    layout::Names,
-    loads::{LoadExchange, PublishedLoads},
-    local_shard::Starting,
-    marker::Marker,
-    membership::Membership,
+    Shards, ShardsError,
+    group::{GroupActor, Settings},
+    joining::{GroupOptions, Keys, Lead},
     message::GroupMsg,
-    quarantine::Quarantine,
-    reconciler::Reconciler,
-    requests::with_retries,
-    seat::SeatSettings,
-    sources::{Presence, leases_of},
-    starts::Start,
-    suspects::{SuspectExchange, Suspects},
-    view::{SMALL, View},
-    warm_ups::Observer,
 };
 use crate::{
-    election::{ElectionBuilder, Pacer, WarmUp},
-    health::{Health, NEW_FOR},
+    election::WarmUp,
+    health::Health,
     lease_options::LeaseOptions,
     node::Node,
-    presence::Share,
     support::early_drop::EarlyDrop,
     term::Term,
     worker::{Tree, WorkResult, Worker},
 };
-use leasehold_core::{AttemptId, BoxFuture, LeaseName, NameSet, Scope, timing::MAX_TTL};
-use ractor::ActorCell;
+use leasehold_core::{BoxFuture, timing::MAX_TTL};
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
-};
-
-/// The range of the ttl of a member's entry. Within it, it is that of the leases.
-const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
-/// How long the replicas of a large, idle group wait for each other at most, while more of them arrive.
-const LONGEST_START_DELAY: Duration = Duration::from_secs(10);
+use tokio::sync::watch;
 
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
 #[must_use = "a replica joins the group only once `lead`, `lead_actor` or `lead_tree` is called"]
 pub struct ShardsBuilder<K = u32> {
-    untyped: UntypedBuilder,
+    untyped: GroupOptions,
     key: fn(&str) -> K,
-}
-
-/// The part that is compiled once, whatever the types of keys and workers.
-struct UntypedBuilder {
-    node: Node,
-    group: String,
-    keys: Keys,
-    options: LeaseOptions,
-    weight: u16,
-    settle: Duration,
-    move_within: Duration,
-    warm_up: Option<Box<WarmUpFor>>,
-    health: Option<Health>,
-    replaces_lease: bool,
-    balances_by_load: bool,
-    pauses: bool,
-    keeps_note: bool,
-}
-
-type WarmUpFor = dyn Fn(&str, Observer) -> WarmUp + Send + Sync;
-type Lead = dyn Fn(&str, ElectionBuilder, TermSetup) -> Starting + Send + Sync;
-
-/// What the group does with each term before its worker gets it.
-#[derive(Clone)]
-struct TermSetup {
-    keeps_note: bool,
-    /// It is closed unless this replica balances by load.
-    sampled: mpsc::UnboundedSender<Term>,
-}
-
-impl TermSetup {
-    fn apply(&self, term: Term) -> Term {
-        let _ = self.sampled.send(term.clone());
-        term.keeping_note(self.keeps_note)
-    }
-}
-
-enum Keys {
-    Count(u32),
-    Named(watch::Receiver<BTreeSet<String>>),
 }
 
 impl Node {
     /// Sets up a group of `count` shards, numbered from 0, that are spread over the replicas. The count is 1 to
-    /// [`MAX_SHARDS`](super::MAX_SHARDS), and fixed once the group exists. [`Layout`] maps keys to shards.
+    /// [`MAX_SHARDS`](super::MAX_SHARDS), and fixed once the group exists. [`Layout`](super::Layout) maps keys to shards.
     pub fn shards(&self, name: impl AsRef<str>, count: u32) -> ShardsBuilder {
         ShardsBuilder::new(self, name.as_ref(), Keys::Count(count), |index| {
             index.parse().expect("written as a number")
@@ -103,7 +40,7 @@ impl Node {
     /// While the sets differ, a new name may wait for a few ttls, and a removed name runs until all replicas have removed it. Its
     /// note stays in the store.
     ///
-    /// A partition's lease is `GROUP/partition/NAME`. If that is no valid [`LeaseName`], an error is logged, and the
+    /// A partition's lease is `GROUP/partition/NAME`. If that is no valid [`LeaseName`](crate::LeaseName), an error is logged, and the
     /// partition gets no worker. A set of more than [`MAX_SHARDS`](super::MAX_SHARDS) names is refused at the start; later,
     /// it is logged and ignored.
     pub fn partitions(
@@ -117,7 +54,7 @@ impl Node {
 
 macro_rules! election_setters {
     ($($name:ident: $type:ty),*) => {$(
-        #[doc = concat!("[`ElectionBuilder::", stringify!($name), "`] for each shard.")]
+        #[doc = concat!("[`ElectionBuilder::", stringify!($name), "`](crate::ElectionBuilder::", stringify!($name), ") for each shard.")]
         pub fn $name(mut self, $name: $type) -> Self {
             self.untyped.options.$name = $name.into();
             self
@@ -141,7 +78,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 
     fn new(node: &Node, group: &str, keys: Keys, key: fn(&str) -> K) -> Self {
-        let untyped = UntypedBuilder {
+        let untyped = GroupOptions {
             node: node.clone(),
             group: group.to_owned(),
             keys,
@@ -251,7 +188,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         self
     }
 
-    /// Prepares this replica to take over a shard, like [`ElectionBuilder::warm_up`]. If it fails, the shard stays where it is,
+    /// Prepares this replica to take over a shard, like [`ElectionBuilder::warm_up`](crate::ElectionBuilder::warm_up). If it fails, the shard stays where it is,
     /// and the move is tried again after a pause that grows from 1 s to 60 s. After three failures in a row, this replica is in
     /// [quarantine](super#when-shards-move). The error is logged, and its beginning is stored for `leasehold status`.
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
@@ -261,19 +198,15 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     {
         let warm_up = Arc::new(warm_up);
         let key = self.key;
-        self.untyped.warm_up = Some(Box::new(move |shard, observer| {
+        self.untyped.warm_up = Some(Box::new(move |shard| {
             let warm_up = warm_up.clone();
             let shard = key(shard);
-            WarmUp::new(move || {
-                let warm_up = warm_up.clone();
-                let shard = shard.clone();
-                observer.clone().observe(async move { warm_up(shard).await.into_result() })
-            })
+            WarmUp::new(move || warm_up(shard.clone()))
         }));
         self
     }
 
-    /// Joins the group, and runs `work` for each shard while this replica leads it, like [`ElectionBuilder::lead`]. The work
+    /// Joins the group, and runs `work` for each shard while this replica leads it, like [`ElectionBuilder::lead`](crate::ElectionBuilder::lead). The work
     /// should return when [`Term::quiescing`] resolves; otherwise each move takes [its whole time](Self::move_within).
     ///
     /// # Errors
@@ -294,7 +227,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         }))
     }
 
-    /// Joins the group, and runs an actor for each shard while this replica leads it, like [`ElectionBuilder::lead_actor`].
+    /// Joins the group, and runs an actor for each shard while this replica leads it, like [`ElectionBuilder::lead_actor`](crate::ElectionBuilder::lead_actor).
     ///
     /// # Errors
     /// Like [`lead`](Self::lead).
@@ -313,7 +246,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 
     /// Joins the group, and runs any actor with its linked descendants for each shard while this replica leads it, like
-    /// [`ElectionBuilder::lead_tree`].
+    /// [`ElectionBuilder::lead_tree`](crate::ElectionBuilder::lead_tree).
     ///
     /// # Errors
     /// Like [`lead`](Self::lead).
@@ -361,173 +294,6 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
                 stop_within: None,
                 early_drop: EarlyDrop::from_now(),
             })
-        })
-    }
-}
-
-impl UntypedBuilder {
-    async fn join(self, lead: Box<Lead>) -> Result<GroupArgs, ShardsError> {
-        let Self {
-            node,
-            group,
-            keys,
-            options,
-            weight,
-            settle,
-            move_within,
-            warm_up,
-            health,
-            replaces_lease,
-            balances_by_load,
-            pauses,
-            keeps_note,
-        } = self;
-        let health = health.unwrap_or_default().fork();
-        let (names, leases, partitions) = match keys {
-            Keys::Count(count) => {
-                let layout = Layout::new(group, count)?;
-                let leases = (0..count).map(|shard| layout.lease(shard)).collect();
-                (layout.names, leases, None)
-            }
-            Keys::Named(mut partitions) => {
-                let names = Names::of_partitions(&group)?;
-                let leases = leases_of(&names, &partitions.borrow_and_update())?;
-                (names, leases, Some(partitions))
-            }
-        };
-        let limits = options.settings(node.context())?;
-        let seat =
-            replaces_lease.then(|| SeatSettings::new(&options, limits.join_within + limits.release_within));
-        let marker = Marker::new(&node, &names, options.ttl);
-        with_retries(|| marker.establish()).await?;
-
-        // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
-        let store = node.store_handle();
-        let watched = NameSet::default();
-        let is_small = leases.len() <= SMALL;
-        if is_small {
-            leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
-        }
-        let watch = with_retries(|| store.watch(Scope::Live(watched.clone()))).await?;
-        let records = with_retries(|| store.list(&names.prefix)).await?;
-        let is_idle = records.iter().flatten().all(|record| record.claim().is_none());
-        let shortest = store.capabilities().min_ttl;
-        let ttl = options.ttl.clamp(MEMBER_TTL.0, MEMBER_TTL.1).max(shortest);
-        let starting = is_idle.then(|| settle.max(shortest));
-        let process = AttemptId::random();
-        let start = with_retries(|| Start::record(&node, &names.group, process)).await?;
-        let quarantine = Quarantine::after(start.crashes(), Instant::now());
-        let is_quarantined = quarantine.is_on(Instant::now());
-        if is_quarantined {
-            tracing::warn!(group = %names.group, crashes = start.crashes(), "this replica keeps crashing; it takes no shards for a while");
-        }
-        let new_until = Instant::now() + if is_idle { Duration::ZERO } else { NEW_FOR };
-        let first_weight = if replaces_lease { 0 } else { weight };
-        let share = Share::new(first_weight, is_quarantined || !is_idle && health.is_unproven());
-        let enter = || async {
-            // Each try has its own id, because the entries of a failed one are withdrawn in the background.
-            let member = AttemptId::random();
-            let mut loads = None;
-            if balances_by_load {
-                loads = Some(LoadExchange::announce(&node, &names.group, member, ttl).await?);
-            }
-            let (presence, roster) = Presence::enter(&node, &names, member, share, ttl, starting).await?;
-            Ok::<_, ShardsError>((loads, presence, roster))
-        };
-        let (loads, presence, roster) = with_retries(enter).await?;
-        let mut published = PublishedLoads::default();
-        if balances_by_load {
-            published = with_retries(|| PublishedLoads::read(store, &names.group)).await?;
-        }
-
-        let me = node.replica();
-        let now = Instant::now();
-        let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);
-        if balances_by_load {
-            view.balance_by_load();
-        }
-        view.on_roster(&roster, now);
-        view.on_loads(&published, now);
-        view.set_leases(leases, now);
-        records.iter().flatten().for_each(|record| _ = view.on_read(record, now));
-        let mut suspects = None;
-        if pauses {
-            let read = with_retries(|| Suspects::read(store, &names.group)).await?;
-            view.on_suspects(Some(Arc::new(read)), now);
-            suspects = Some(SuspectExchange::new(
-                store,
-                &names.group,
-                presence.id(),
-                ttl,
-                options.ttl,
-                health.clone(),
-            ));
-        }
-        let before_work = suspects.clone().map(SuspectExchange::before_work).unwrap_or_default();
-        let (sampled, terms) = mpsc::unbounded_channel();
-        let setup = TermSetup { keeps_note, sampled };
-        let warms_up = warm_up.is_some();
-        let elect = {
-            let node = node.clone();
-            let names = names.clone();
-            let health = health.clone();
-            let pacer = Pacer::new(node.context().store_client.clone());
-            Box::new(move |lease: &LeaseName, group: ActorCell, seat| {
-                let key = names.key(lease);
-                let warm_up = warm_up.as_ref().map(|warm_up| {
-                    let group = group.clone();
-                    let lease = lease.clone();
-                    let report = move |progress| {
-                        drop(group.send_message(GroupMsg::WarmUp(lease.clone(), progress)));
-                    };
-                    warm_up(key, Observer::new(move_within, report))
-                });
-                lead(
-                    key,
-                    node.election(lease)
-                        .health(health.clone())
-                        .depending_on(seat)
-                        .before_work(before_work.clone())
-                        .under(group, pacer.clone(), options.clone(), warm_up),
-                    setup.clone(),
-                )
-            })
-        };
-        let (begin_at, begin_by) = match (is_idle, is_small) {
-            (false, _) => (now, now),
-            (true, true) => (now + START_DELAY, now + START_DELAY),
-            (true, false) => (now + NEXT_MEMBER_WITHIN, now + LONGEST_START_DELAY),
-        };
-        let reconciler = Reconciler::new(&node, &names.group, presence.id(), ttl);
-        let report = watch::Sender::new(Report::default());
-        let settings = Settings {
-            node,
-            names,
-            elect,
-            warms_up,
-            weight,
-            health,
-            new_until,
-            move_within,
-            begin_at,
-            begin_by,
-            seat,
-            watched,
-            suspects,
-            report,
-        };
-        Ok(GroupArgs {
-            settings,
-            view,
-            reconciler,
-            presence,
-            marker,
-            start,
-            quarantine,
-            watch,
-            loads,
-            terms,
-            partitions,
         })
     }
 }

@@ -5,26 +5,25 @@ mod moving;
 
 use super::{
     change_log::ChangeLog,
-    departures::Departures,
+    evidence::Change,
     invitation::Invitations,
     layout::Names,
     loads::LoadExchange,
     local_shard::{LocalShard, Starting},
     marker::Marker,
+    member_health::{Conditions, MemberHealth, Penalty, Verdict},
     message::{GroupMsg, News, SeatNews},
     moves::Moves,
-    quarantine::Quarantine,
     reconciler::Reconciler,
     seat::{self, Seat, SeatSettings, SeatState},
     sources::{self, Presence},
     starts::Start,
     suspects::SuspectExchange,
     view::{Role, View},
-    warm_ups::{Progress, WarmUps},
 };
 use crate::{
     client::handle::Subscription,
-    election::{Involvement, Position},
+    election::{Involvement, Position, WarmUpProgress},
     health::{Health, Ring, Witnesses},
     log_or_count,
     node::Node,
@@ -38,7 +37,7 @@ use crate::{
 use futures_util::FutureExt;
 use leasehold_core::{
     AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind, Verb,
-    campaign::Defeat, name::masked,
+    campaign::Defeat,
 };
 use moving::Leaving;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -111,7 +110,7 @@ pub(super) struct GroupArgs {
     pub(super) presence: Presence,
     pub(super) marker: Marker,
     pub(super) start: Start,
-    pub(super) quarantine: Quarantine,
+    pub(super) member_health: MemberHealth,
     pub(super) watch: Subscription,
     /// Set if this replica balances by load.
     pub(super) loads: Option<LoadExchange>,
@@ -130,9 +129,7 @@ pub(super) struct Group {
     /// The shards for which this replica runs an election.
     local: BTreeMap<LeaseName, LocalShard>,
     moves: Moves,
-    quarantine: Quarantine,
-    warm_ups: WarmUps,
-    departures: Departures,
+    member_health: MemberHealth,
     /// The id of this replica's entry in the roster.
     member: AttemptId,
     cause: Option<QuarantineCause>,
@@ -178,7 +175,7 @@ impl Actor for GroupActor {
             presence,
             marker,
             start,
-            quarantine,
+            member_health,
             watch,
             loads,
             terms,
@@ -228,11 +225,9 @@ impl Actor for GroupActor {
             reconciler,
             local: BTreeMap::new(),
             moves: Moves::default(),
-            quarantine,
+            member_health,
             member,
             cause: None,
-            warm_ups: WarmUps::default(),
-            departures: Departures::default(),
             paused: Vec::new(),
             start: Some(start),
             layout_doubt,
@@ -282,7 +277,7 @@ impl Group {
                         .iter()
                         .any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
                 }
-                self.departures.on_roster(&roster, self.member, now);
+                self.member_health.on_roster(&roster, self.member, now);
                 let has_changed = self.view.on_roster(&roster, now);
                 self.reconciler.on_roster(has_changed, now);
                 if has_changed {
@@ -295,11 +290,11 @@ impl Group {
                 }
             }
             GroupMsg::Observed(record) => {
-                let is_news = self.view.on_event(&record, now);
-                if is_news && !self.view.is_planned() {
+                let change = self.view.on_event(&record, now);
+                if change.is_some() && !self.view.is_planned() {
                     self.reconciler.on_surprise(now);
                 }
-                self.on_record(&record, is_news);
+                self.on_record(&record, change, now);
             }
             GroupMsg::Digests(digests) => {
                 if !self.reconciler.on_digests(&mut self.view, digests.as_deref(), now) {
@@ -310,8 +305,8 @@ impl Group {
                 self.reconciler.on_read(&answers, now);
                 for (name, record) in answers {
                     if let Some(record) = record {
-                        let is_news = self.view.on_read(&record, now);
-                        self.on_record(&record, is_news);
+                        let change = self.view.on_read(&record, now);
+                        self.on_record(&record, change, now);
                     } else {
                         self.view.on_read_failed(&name, now);
                     }
@@ -321,16 +316,14 @@ impl Group {
             GroupMsg::Suspects { read, begun } => self.view.on_suspects(read, begun),
             GroupMsg::Invited(shards) => self.invitations.receive(shards, now),
             GroupMsg::Leases(leases) => {
-                let watched = &self.settings.watched;
-                self.view
-                    .shards
-                    .keys()
-                    .filter(|name| !leases.contains(name))
-                    .for_each(|name| _ = watched.remove(name));
+                for removed in self.view.shards.keys().filter(|name| !leases.contains(name)) {
+                    self.settings.watched.remove(removed);
+                    self.member_health.on_shard_removed(removed);
+                }
                 self.view.set_leases(leases, now);
             }
             GroupMsg::Shard(name, news) => self.on_news(&name, *news, now),
-            GroupMsg::WarmUp(name, progress @ (Progress::Begun | Progress::Succeeded)) => {
+            GroupMsg::WarmUp(name, progress @ (WarmUpProgress::Begun | WarmUpProgress::Succeeded)) => {
                 return self.on_warm_up(&name, progress, now);
             }
             GroupMsg::WarmUp(name, progress) => self.on_warm_up(&name, progress, now),
@@ -386,10 +379,12 @@ impl Group {
         }
     }
 
-    fn on_record(&self, record: &LeaseRecord, is_news: bool) {
+    fn on_record(&mut self, record: &LeaseRecord, change: Option<Change>, now: Instant) {
         self.settings.node.context().floors.raise(&record.name, record.counter);
+        let Some(change) = change else { return };
+        self.member_health.on_change(&change, now);
         // After a loss of data, each shard has a first term again.
-        if is_news && record.predecessor == Predecessor::None {
+        if record.predecessor == Predecessor::None {
             self.layout_doubt.notify_one();
         }
     }
@@ -457,42 +452,22 @@ impl Group {
         self.change_log.record(led_before, report.borrow().leading.len(), now);
     }
 
-    fn on_warm_up(&mut self, name: &LeaseName, progress: Progress, now: Instant) {
-        match progress {
-            // A leaver asks several members, and cancels all but the quickest.
-            Progress::Overdue(_) if self.departures.is_under_way() => {
-                self.warm_ups.on_progress(name, Progress::Cancelled, now);
-            }
-            Progress::Failed(error) | Progress::Overdue(error) => {
-                self.on_warm_up_failed(name, &masked(&error), now);
-            }
-            Progress::Succeeded => {
-                self.quarantine.on_warmed_up(now);
-                self.warm_ups.on_progress(name, progress, now);
-            }
-            Progress::Begun | Progress::Cancelled => self.warm_ups.on_progress(name, progress, now),
+    fn on_warm_up(&mut self, name: &LeaseName, progress: WarmUpProgress, now: Instant) {
+        if let Some(error) = self.member_health.on_warm_up(name, progress, now).as_deref() {
+            let incidents = self.settings.node.store_handle().incidents();
+            log_or_count!(warn, target: module_path!(), incidents, name, cause: error, "the warm-up for a shard has failed on this replica", error);
         }
     }
 
-    fn on_warm_up_failed(&mut self, name: &LeaseName, error: &str, now: Instant) {
-        let incidents = self.settings.node.store_handle().incidents();
-        log_or_count!(warn, target: module_path!(), incidents, name, cause: error, "the warm-up for a shard has failed on this replica", error);
-        self.warm_ups.on_progress(name, Progress::Failed(error.into()), now);
-    }
-
-    /// Whether a quarantine is on, and not suspended for [`Departures`].
-    fn is_quarantined(&self, now: Instant) -> bool {
-        let is_suspended = self.quarantine.is_for_warm_ups(now) && self.departures.is_under_way();
-        self.quarantine.is_on(now) && !is_suspended
-    }
-
-    fn judge_warm_ups(&mut self, now: Instant) {
-        self.departures.update(self.warm_ups.is_running(), now);
-        if let Some(error) = self.warm_ups.take_blame(self.settings.move_within / 2, now).as_deref()
-            && let Some(pause) = self.quarantine.blame_warm_ups(error, now)
-        {
-            let group = &self.settings.names.group;
-            tracing::warn!(%group, ?pause, error, "this replica cannot warm up; for a while, it is offered only the shards of members that leave");
+    fn warn_of(&self, penalty: &Penalty) {
+        let group = &self.settings.names.group;
+        match penalty {
+            Penalty::Faults { length, cause } => {
+                tracing::warn!(%group, pause = ?length, "{cause}; this one takes no more for a while");
+            }
+            Penalty::WarmUps { length, error } => {
+                tracing::warn!(%group, pause = ?length, error = &**error, "this replica cannot warm up; for a while, it is offered only the shards of members that leave");
+            }
         }
     }
 
@@ -512,9 +487,7 @@ impl Group {
                 self.view.membership.processes().filter(|(id, _)| self.view.members.contains_key(*id));
             ring.set_entries(self.settings.node.replica(), living.map(|(id, entry)| (id, Some(entry))));
         }
-        self.settings
-            .health
-            .set_has_successor(self.view.has_other(|share| matches!(share, Share::Active(_))));
+        self.settings.health.set_has_successor(self.view.peers().active > 0);
         let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
         self.measure(vacant, now);
         if with_standbys {
@@ -558,7 +531,8 @@ impl Group {
 
     /// Watches the shards that concern this replica, and reads those of the others that may have changed.
     fn follow_shards(&mut self, now: Instant) {
-        self.view.choose_watched(&self.settings.watched, |name| self.local.contains_key(name), now);
+        let is_needed = |name: &LeaseName| self.local.contains_key(name) || self.member_health.follows(name);
+        self.view.choose_watched(&self.settings.watched, is_needed, now);
         let digests_at = self.reconciler.read_digests(&self.view, &self.me, now);
         let shards_at = self.reconciler.read_shards(&mut self.view, &self.me, now);
         if let Some(at) = digests_at.into_iter().chain(shards_at).min() {
@@ -586,26 +560,17 @@ impl Group {
 
     /// Returns this replica's share.
     fn announce(&mut self, now: Instant) -> Share {
-        self.judge_warm_ups(now);
-        for strike in self.view.take_strikes(now) {
-            if let Some(pause) = self.quarantine.strike(strike, now)
-                && let Some(cause) = self.quarantine.cause(now)
-            {
-                let group = &self.settings.names.group;
-                tracing::warn!(%group, ?pause, "{cause}; this one takes no more for a while");
-            }
+        let Settings { health, new_until, weight, .. } = &self.settings;
+        let conditions = Conditions {
+            weight: if self.leaving.is_some() || !self.may_lead() { 0 } else { *weight },
+            unfit: health.refusal(),
+            is_unproven: now < *new_until && health.is_unproven(),
+            peers: (!self.view.members.is_empty()).then(|| self.view.peers()),
+        };
+        let Verdict { share, cause, penalty } = self.member_health.judge(conditions, now);
+        if let Some(penalty) = penalty {
+            self.warn_of(&penalty);
         }
-        let weight = if self.leaving.is_some() || !self.may_lead() { 0 } else { self.settings.weight };
-        let Settings { health, new_until, .. } = &self.settings;
-        // The members are not known before the first steering.
-        let has_better =
-            self.view.members.is_empty() || self.view.has_other(|share| matches!(share, Share::Active(_)));
-        let is_shared = !has_better && self.view.has_other(|share| matches!(share, Share::Quarantined(_)));
-        self.quarantine.on_members(is_shared, now);
-        let is_new = has_better && now < *new_until && health.is_unproven();
-        let share = Share::new(weight, !health.is_fit() || is_new || self.is_quarantined(now));
-        let cause =
-            health.refusal().or_else(|| self.quarantine.cause(now).map(Arc::from)).filter(|_| weight > 0);
         if cause.as_ref() != self.cause.as_ref().map(|announced| &announced.text) {
             self.cause =
                 cause.map(|text| QuarantineCause::announce(self.settings.node.context(), self.member, text));
@@ -629,9 +594,9 @@ impl Group {
             count,
             led,
             vacant,
-            quarantined: self.is_quarantined(now),
+            quarantined: self.member_health.is_quarantined(now),
             crashes: self.start.as_ref().map_or(0, Start::crashes),
-            fails_warm_ups: self.quarantine.is_for_warm_ups(now),
+            fails_warm_ups: self.member_health.fails_warm_ups(now),
             lacks_database: health.unmet_need().is_some(),
             load: self.view.load_of(node.replica()),
             paused: &self.paused,
@@ -643,8 +608,9 @@ impl Group {
             self.departure("the partition was removed", StopPlan::new(now, self.settings.move_within));
         let view = &self.view;
         let taker = self.view.taker();
-        let is_reserve =
-            self.quarantine.is_on(now) && self.settings.weight > 0 && self.settings.health.is_fit();
+        let is_reserve = self.member_health.is_quarantined(now)
+            && self.settings.weight > 0
+            && self.settings.health.is_fit();
         let role = |name: &LeaseName, shard| match taker {
             Some(_) if self.invitations.is_invited(name, now) => Role::Claim,
             Some(taker) => view.role(shard, taker, now),

@@ -1,8 +1,8 @@
 //! The messages to the actor of a group.
 
-use super::{loads::PublishedLoads, suspects::Suspects, warm_ups::Progress};
+use super::{loads::PublishedLoads, suspects::Suspects};
 use crate::{
-    election::Position,
+    election::{Position, WarmUpProgress},
     handoff::{Ending, HandOffError},
     stop_plan::StopPlan,
     stopped::Stopped,
@@ -36,7 +36,7 @@ pub(super) enum GroupMsg {
     Invite(LeaseName, ReplicaId),
     SendInvitations,
     Shard(LeaseName, Box<News>),
-    WarmUp(LeaseName, Progress),
+    WarmUp(LeaseName, WarmUpProgress),
     Weight(u16),
     /// The store has another layout, for this reason.
     Replaced(String),

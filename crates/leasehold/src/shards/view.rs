@@ -9,15 +9,16 @@ mod tests;
 
 use super::{
     assignment::{self, Member, Stickiness, by_load, score},
-    expiries::Expiries,
+    evidence::{Change, PROBATION, Peers, TermEnd},
     layout::hash,
     loads::{LoadTable, PublishedLoads},
     membership::Membership,
-    quarantine::Strike,
     suspects::{Pause, is_lost},
 };
 use crate::presence::Share;
-use leasehold_core::{Candidacy, Fence, LeaseName, LeaseRecord, LeaseState, Predecessor, ReplicaId, WorkEnd};
+use leasehold_core::{
+    Candidacy, Ended, Fence, LeaseName, LeaseRecord, LeaseState, Predecessor, ReplicaId, WorkEnd,
+};
 use pauses::KnownSuspects;
 use std::{
     cmp::Reverse,
@@ -26,14 +27,6 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A shard whose worker failed is not moved for balance until it has worked for this long.
-const PROBATION: Duration = Duration::from_secs(30);
-/// A shard that failed here works elsewhere if it runs there twice as long, and this much longer.
-const PROOF: Duration = Duration::from_secs(2);
-/// How long no shard is moved to a replica after a worker failed there. It finds out meanwhile whether it is the cause.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
-/// The same after it gave up a shard that it should keep.
-const PAUSE_AFTER_RELEASE: Duration = Duration::from_secs(1);
 /// A plan by load is made anew once no shard has moved for so long, because members that planned at other times may disagree.
 const REPLAN_AFTER: Duration = Duration::from_secs(3);
 /// A group with at most so many shards is small: each replica watches all of them.
@@ -50,13 +43,8 @@ pub(super) struct View {
     pub(super) members: BTreeMap<ReplicaId, Share>,
     /// The members that take shards, in the order of their ids.
     takers: Vec<(ReplicaId, Member)>,
-    /// Until when no shard is moved to these members for balance.
-    avoided: HashMap<ReplicaId, Instant>,
     /// When these members last won a vacant shard. They are working through their share, and need no help.
     claiming: HashMap<ReplicaId, Instant>,
-    /// When a worker last failed on these members, of a shard that had not failed elsewhere.
-    failures: HashMap<ReplicaId, Instant>,
-    expiries: Expiries,
     /// Set if this replica has the setting to balance by load.
     loads: Option<LoadTable>,
     /// Set if this replica has the setting to pause shards.
@@ -90,8 +78,6 @@ pub(super) struct Shard {
     since: Instant,
     /// Since when no member holds it.
     vacant_since: Option<Instant>,
-    /// Set if it last failed here alone: how long it must run elsewhere to show that this replica is the cause.
-    trial: Option<Duration>,
     /// The replicas on which it has failed since it last worked; at most two.
     failed_on: Vec<ReplicaId>,
     /// Whether its last worker has failed, and the present one has not worked for long.
@@ -134,7 +120,6 @@ impl Shard {
             pause: None,
             since: now,
             vacant_since: Some(now),
-            trial: None,
             failed_on: Vec::new(),
             is_on_probation: false,
             target: None,
@@ -149,6 +134,24 @@ impl Shard {
 
     fn holder(&self) -> Option<&ReplicaId> {
         if self.is_taken { self.owner.as_ref() } else { None }
+    }
+
+    fn record_end(&mut self, ended: &Ended, has_failed: bool, now: Instant) -> TermEnd {
+        let lasted = if self.holder() == Some(&ended.replica) { now - self.since } else { Duration::ZERO };
+        let has_failed_early = has_failed && lasted < PROBATION;
+        if !has_failed_early {
+            self.failed_on.clear();
+        }
+        if has_failed && self.failed_on.len() < 2 && !self.failed_on.contains(&ended.replica) {
+            self.failed_on.push(ended.replica.clone());
+        }
+        TermEnd {
+            replica: ended.replica.clone(),
+            lasted,
+            has_failed_early,
+            has_failed_alone: self.failed_on.len() == 1,
+            is_against_plan: self.target.as_ref() == Some(&ended.replica),
+        }
     }
 
     /// Such a shard passes from member to member, so its load counts nowhere.
@@ -171,10 +174,7 @@ impl View {
             shards: BTreeMap::new(),
             members: BTreeMap::new(),
             takers: Vec::new(),
-            avoided: HashMap::new(),
             claiming: HashMap::new(),
-            failures: HashMap::new(),
-            expiries: Expiries::new(patience * 2),
             loads: None,
             suspects: None,
             is_by_load: false,
@@ -231,20 +231,19 @@ impl View {
         self.has_targets = false;
     }
 
-    /// Applies a record from the watch. Returns whether it is news.
-    pub(super) fn on_event(&mut self, record: &LeaseRecord, now: Instant) -> bool {
-        let Some(shard) = self.shards.get_mut(&record.name) else { return false };
-        shard.has_event = true;
+    /// Applies a record from the watch. Returns `None` unless it is news.
+    pub(super) fn on_event(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
+        self.shards.get_mut(&record.name)?.has_event = true;
         self.observe(record, now)
     }
 
-    /// Applies a record that was read. Returns whether it is news.
-    pub(super) fn on_read(&mut self, record: &LeaseRecord, now: Instant) -> bool {
-        self.shards.get(&record.name).is_some_and(|shard| !shard.has_event) && self.observe(record, now)
+    /// Applies a record that was read. Returns `None` unless it is news.
+    pub(super) fn on_read(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
+        if self.shards.get(&record.name)?.has_event { None } else { self.observe(record, now) }
     }
 
-    fn observe(&mut self, record: &LeaseRecord, now: Instant) -> bool {
-        let Some(shard) = self.shards.get_mut(&record.name) else { return false };
+    fn observe(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
+        let shard = self.shards.get_mut(&record.name)?;
         shard.known_at = now;
         let ended = record.predecessor.ended();
         let (owner, is_taken) = match &record.state {
@@ -262,63 +261,27 @@ impl View {
         if (&owner, is_taken, fence, stickiness)
             == (&shard.owner, shard.is_taken, shard.ended, shard.stickiness)
         {
-            return false;
+            return None;
         }
-        let expired = match &record.predecessor {
-            Predecessor::Expired(ended) => Some(ended),
-            // A holder that wakes within the margin of its lease kills the worker, and is still in time to release.
-            Predecessor::Released(ended) if ended.work == WorkEnd::Killed => Some(ended),
-            _ => None,
+        let mut change = Change {
+            shard: record.name.clone(),
+            holder: if is_taken { owner.clone() } else { None },
+            expired_on: expired_on(&record.predecessor).cloned(),
+            end: None,
+            is_current: shard.target.is_some(),
         };
-        // Terms before the first plan are long past, or those of an earlier process.
-        if let Some(expired) = expired
-            && shard.target.is_some()
-        {
-            self.expiries.on_expiry(&expired.replica, now);
-            if let Some(next) = &owner
-                && expired.replica == self.me
-                && *next != self.me
-            {
-                self.expiries.on_loss(next, now);
-            }
-        }
         let mut crashed = None;
         if let Some(ended) = ended
             && fence != shard.ended
         {
-            let was_held = shard.holder() == Some(&ended.replica);
-            let lasted = if was_held { now - shard.since } else { Duration::ZERO };
-            let has_failed = stickiness == Stickiness::Failed && lasted < PROBATION;
-            // Terms before the first plan are those of an earlier process.
-            let was_here = ended.replica == self.me && shard.target.is_some();
-            if !has_failed {
-                shard.failed_on.clear();
-            }
-            if stickiness == Stickiness::Failed
-                && shard.failed_on.len() < 2
-                && !shard.failed_on.contains(&ended.replica)
-            {
-                shard.failed_on.push(ended.replica.clone());
-            }
+            change.end = Some(shard.record_end(ended, stickiness == Stickiness::Failed, now));
             // The shard may not stay where it lands, so it must not displace others yet.
             let is_handed_off = matches!(record.predecessor, Predecessor::HandedOff(_));
             if self.is_by_load && !is_handed_off && shard.failed_on.len() < 2 {
                 self.membership
                     .record_small_change(format!("{} has lost {}", ended.replica, record.name), now);
             }
-            // A shard that fails on several replicas says nothing about any of them.
-            let is_alone = shard.failed_on.len() == 1;
-            self.failures.extend(is_alone.then(|| (ended.replica.clone(), now)));
-            shard.trial = (has_failed && was_here && is_alone).then(|| lasted * 2 + PROOF);
-            // A member that loses shards against the plan may be dead or leaving, which the roster shows later.
-            let pause = match record.predecessor {
-                _ if has_failed => Some(PAUSE_AFTER_FAILURE),
-                _ if shard.target.as_ref() != Some(&ended.replica) => None,
-                _ if expired.is_some() => Some(self.patience * 2),
-                _ => Some(PAUSE_AFTER_RELEASE),
-            };
-            self.avoided.extend(pause.map(|pause| (ended.replica.clone(), now + pause)));
-            let is_recent = was_held || !is_taken && ended.replica != self.me;
+            let is_recent = shard.holder() == Some(&ended.replica) || !is_taken && ended.replica != self.me;
             if matches!(record.predecessor, Predecessor::Crashed(_)) && is_recent {
                 crashed = self.membership.record_crash(&ended.replica, now).then_some(&ended.replica);
             }
@@ -344,35 +307,7 @@ impl View {
         if crashed.is_some() {
             self.mark_outdated(now, |shard| shard.holder() == crashed);
         }
-        true
-    }
-
-    /// The strikes against this replica since the last call.
-    pub(super) fn take_strikes(&mut self, now: Instant) -> Vec<Strike> {
-        let mut strikes = vec![Strike::Failure; self.take_failures(now)];
-        if self.expiries.take_stall(now) {
-            strikes.push(Strike::Stall);
-        }
-        strikes
-    }
-
-    /// Counts the shards that failed here, and have worked since the last call on a replica that had no failures of its own.
-    fn take_failures(&mut self, now: Instant) -> usize {
-        let proven = self.shards.values_mut().filter(|shard| {
-            shard.trial.is_some_and(|trial| now >= shard.since + trial)
-                && shard.holder().is_some_and(|holder| *holder != self.me)
-        });
-        self.failures.retain(|_, at| now < *at + PROBATION);
-        let is_shared =
-            |shard: &Shard| shard.holder().is_some_and(|holder| self.failures.contains_key(holder));
-        let mut failures = 0;
-        for shard in proven {
-            shard.trial = None;
-            if !is_shared(shard) {
-                failures += 1;
-            }
-        }
-        failures
+        Some(change)
     }
 
     /// Brings the members and the vacancies up to date. `share` is this replica's.
@@ -384,7 +319,6 @@ impl View {
             self.set_members(members, now);
         }
         self.update_pauses(now);
-        self.avoided.retain(|_, until| now < *until);
         self.claiming.retain(|_, at| now < *at + self.patience);
         for shard in self.shards.values_mut() {
             let is_led =
@@ -590,8 +524,16 @@ impl View {
             || has_failed && shard.vacant_since.is_some_and(|since| now >= since + self.patience)
     }
 
-    pub(super) fn has_other(&self, with: impl Fn(Share) -> bool) -> bool {
-        self.members.iter().any(|(replica, share)| *replica != self.me && with(*share))
+    pub(super) fn peers(&self) -> Peers {
+        let mut peers = Peers::default();
+        for (_, share) in self.members.iter().filter(|(replica, _)| **replica != self.me) {
+            match share {
+                Share::Active(_) => peers.active += 1,
+                Share::Quarantined(_) => peers.quarantined += 1,
+                Share::Draining => {}
+            }
+        }
+        peers
     }
 
     /// The other replica that should lead a shard.
@@ -650,7 +592,6 @@ impl View {
             && self.suspects.as_ref().is_none_or(|suspects| !suspects.has(shard))
             && (!self.is_by_load || self.loads.as_ref().is_some_and(are_loads_known))
             && self.membership.has_settled(to, now)
-            && !self.avoided.contains_key(to)
             && self.membership.reliable_since(now).is_some()
     }
 
@@ -660,6 +601,15 @@ impl View {
             shard.vacant_since = Some(now);
             shard.known_at = now;
         }
+    }
+}
+
+fn expired_on(term: &Predecessor) -> Option<&ReplicaId> {
+    match term {
+        Predecessor::Expired(ended) => Some(&ended.replica),
+        // A holder that wakes within the margin of its lease kills the worker, and is still in time to release.
+        Predecessor::Released(ended) if ended.work == WorkEnd::Killed => Some(&ended.replica),
+        _ => None,
     }
 }
 

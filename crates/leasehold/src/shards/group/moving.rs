@@ -5,7 +5,6 @@ use super::{DEBOUNCE, Group, TICK};
 use crate::{
     departure::{Departure, Hedging, Inviter, Successors},
     log_or_count,
-    presence::Share,
     shards::{
         local_shard::LocalShard,
         message::{GroupMsg, MoveError},
@@ -62,7 +61,9 @@ impl Group {
         let Some(purpose) = self.purpose_of_moves() else { return };
         let may_begin = |name: &LeaseName, to: Option<&ReplicaId>| {
             let is_worth_it = match (purpose, to) {
-                (Purpose::Balance { .. }, Some(to)) => self.view.may_move(&self.view.shards[name], to, now),
+                (Purpose::Balance { .. }, Some(to)) => {
+                    !self.member_health.avoids(to) && self.view.may_move(&self.view.shards[name], to, now)
+                }
                 _ => true,
             };
             is_worth_it && self.local.get(name).is_some_and(LocalShard::leads)
@@ -160,8 +161,7 @@ impl Group {
             departure,
             hedging: Hedging::default(),
             is_announced: false,
-            expects_taker: self.settings.warms_up
-                && self.view.has_other(|share| matches!(share, Share::Quarantined(_))),
+            expects_taker: self.settings.warms_up && self.view.peers().quarantined > 0,
             worst: Stopped::Clean,
         });
         leaving.departure.plan = leaving.departure.plan.min(plan);

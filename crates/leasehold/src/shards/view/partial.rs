@@ -61,7 +61,7 @@ impl View {
     pub(in crate::shards) fn choose_watched(
         &mut self,
         watched: &NameSet,
-        has_election: impl Fn(&LeaseName) -> bool,
+        is_needed: impl Fn(&LeaseName) -> bool,
         now: Instant,
     ) {
         let is_partial = self.is_partial();
@@ -74,9 +74,8 @@ impl View {
             wanted.push(
                 !is_partial
                     || [shard.holder(), shard.target.as_ref(), shard.standby.as_ref()].contains(&me)
-                    || shard.trial.is_some()
                     || shard.holder().is_some_and(|holder| self.without_digest.contains(holder))
-                    || has_election(name),
+                    || is_needed(name),
             );
             if let Some(member) = shard.holder().or(shard.target.as_ref()) {
                 let sample = (shard.is_taken, wanted[at], score(shard.hash, salt), at);

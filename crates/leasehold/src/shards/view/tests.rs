@@ -1,5 +1,5 @@
 use super::*;
-use leasehold_core::{AttemptId, Claim, Ended, TraceContext};
+use leasehold_core::{AttemptId, Claim, TraceContext};
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -52,7 +52,9 @@ impl Script {
         let state =
             LeaseState::Held { claim, remaining: TTL, held_for: Duration::ZERO, crash_witness: false };
         assert!(
-            self.view.on_event(&LeaseRecord { name, counter: Some(fence), state, predecessor }, self.now)
+            self.view
+                .on_event(&LeaseRecord { name, counter: Some(fence), state, predecessor }, self.now)
+                .is_some()
         );
     }
 
@@ -89,11 +91,6 @@ impl Script {
         receivers.sort_unstable();
         receivers.concat()
     }
-
-    fn strikes_after(&mut self, seconds: u32) -> Vec<Strike> {
-        self.receivers_after(seconds);
-        self.view.take_strikes(self.now)
-    }
 }
 
 #[test]
@@ -128,29 +125,6 @@ fn a_replica_that_only_passes_through_delays_no_move() {
     assert_eq!(script.receivers_after(20), "");
     script.members = "ab";
     assert_eq!(script.receivers_after(11), "bbb");
-}
-
-#[test]
-fn a_stall_is_one_strike_however_many_shards_it_costs() {
-    let mut script = Script::at_rest("ab", "aaabbb");
-    script.pass(0, 'b', Predecessor::Expired);
-    assert_eq!(script.strikes_after(2), [Strike::Stall]);
-    script.pass(1, 'b', Predecessor::Expired);
-    assert_eq!(script.strikes_after(10), []);
-    script.pass(2, 'b', Predecessor::Expired);
-    assert_eq!(script.strikes_after(2), [Strike::Stall]);
-}
-
-#[test]
-fn an_outage_is_no_strike_in_whatever_order_its_records_arrive() {
-    for shards in [[0, 1], [1, 0]] {
-        let mut script = Script::at_rest("ab", "ab");
-        for shard in shards {
-            script.pass(shard, 'b', Predecessor::Expired);
-            assert_eq!(script.strikes_after(0), []);
-        }
-        assert_eq!(script.strikes_after(2), []);
-    }
 }
 
 #[test]

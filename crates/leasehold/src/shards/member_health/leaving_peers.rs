@@ -13,13 +13,13 @@ const SHORTEST: Duration = Duration::from_secs(30);
 const LONGEST: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
-pub(super) struct Departures {
+pub(super) struct LeavingPeers {
     draining: Vec<AttemptId>,
     /// When the last one began, until it is over.
     begun_at: Option<Instant>,
 }
 
-impl Departures {
+impl LeavingPeers {
     pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: AttemptId, now: Instant) {
         let draining =
             roster.iter().filter(|entry| entry.id != me && Share::of(entry) == Some(Share::Draining));

@@ -1,0 +1,142 @@
+//! The user's warm-up, and the reports on it that a group judges its member by.
+
+use crate::{
+    support::reply::Callback,
+    term::{WarmUpOutput, panic_text},
+    worker::{BoxError, WorkResult},
+};
+use futures_util::FutureExt;
+use leasehold_core::{BoxFuture, name::masked};
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// The preparation of a replica before it reports that it is ready to lead.
+#[derive(Clone)]
+pub(crate) struct WarmUp {
+    run: Arc<WarmUpFn>,
+    /// Set for a shard.
+    pub(crate) observer: Option<WarmUpObserver>,
+}
+
+type WarmUpFn = dyn Fn() -> BoxFuture<'static, Result<WarmUpOutput, BoxError>> + Send + Sync;
+
+impl WarmUp {
+    pub(crate) fn new<F, Fut>(warm_up: F) -> Self
+    where
+        F: Fn() -> Fut + Send + Sync + 'static,
+        Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
+    {
+        let run: Arc<WarmUpFn> = Arc::new(move || {
+            let warming = warm_up();
+            Box::pin(
+                async move { warming.await.into_result().map(|warmed| Box::new(warmed) as WarmUpOutput) },
+            )
+        });
+        Self { run, observer: None }
+    }
+
+    pub(super) async fn run(self) -> Result<WarmUpOutput, Arc<str>> {
+        match AssertUnwindSafe(async { (self.run)().await }).catch_unwind().await {
+            Ok(result) => result.map_err(|error| error.to_string().into()),
+            Err(panic) => Err(panic_text("the warm-up", &*panic)),
+        }
+    }
+}
+
+impl fmt::Debug for WarmUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("WarmUp")
+    }
+}
+
+/// A step of a warm-up that a leader waits for.
+pub(crate) enum WarmUpProgress {
+    Begun,
+    Succeeded,
+    Failed(Arc<str>),
+    /// The leader has given up after most of the time that a move for balance allows.
+    Overdue(Arc<str>),
+    Cancelled,
+}
+
+impl WarmUpProgress {
+    pub(super) fn failed(error: &str) -> Self {
+        Self::Failed(masked(error).into())
+    }
+
+    pub(crate) const fn error(&self) -> Option<&Arc<str>> {
+        if let Self::Failed(error) | Self::Overdue(error) = self { Some(error) } else { None }
+    }
+}
+
+/// Reports how the warm-ups for the handoffs of one shard begin and end.
+#[derive(Clone)]
+pub(crate) struct WarmUpObserver {
+    report: Callback<WarmUpProgress>,
+    overdue_after: Duration,
+}
+
+impl WarmUpObserver {
+    pub(crate) fn new(move_within: Duration, report: Callback<WarmUpProgress>) -> Self {
+        Self { report, overdue_after: Self::overdue_after(move_within) }
+    }
+
+    /// A warm-up is also cancelled if another member is quicker, or if a shutdown is short. So it is overdue
+    /// only when it has used most of its time in a move for balance, which is half of `move_within`.
+    pub(crate) fn overdue_after(move_within: Duration) -> Duration {
+        move_within / 5 * 2
+    }
+
+    pub(super) fn begin(&self) -> Observation {
+        self.report.call(WarmUpProgress::Begun);
+        Observation { observer: self.clone(), begun: Instant::now(), outcome: None }
+    }
+}
+
+/// Reports the end of a warm-up when it is dropped, so also if the election is killed.
+pub(super) struct Observation {
+    observer: WarmUpObserver,
+    begun: Instant,
+    outcome: Option<WarmUpProgress>,
+}
+
+impl Observation {
+    pub(super) fn end(mut self, outcome: WarmUpProgress) {
+        self.outcome = Some(outcome);
+    }
+}
+
+impl Drop for Observation {
+    fn drop(&mut self) {
+        let WarmUpObserver { report, overdue_after } = &self.observer;
+        if let Some(outcome) = self.outcome.take() {
+            report.call(outcome);
+        } else if self.begun.elapsed() >= *overdue_after {
+            let error = format!(
+                "the warm-up has not ended after {overdue_after:?}; if it needs longer, raise `move_within`"
+            );
+            report.call(WarmUpProgress::Overdue(error.into()));
+        } else {
+            report.call(WarmUpProgress::Cancelled);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cancelled_warm_up_counts_only_if_it_was_overdue() {
+        let (sender, steps) = mpsc::channel();
+        let report = Callback::new(move |step| sender.send(step).unwrap());
+        let observer = WarmUpObserver::new(Duration::from_secs(30), report);
+        for (seconds, failures) in [(11, 0), (14, 1)] {
+            let observation = observer.begin();
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            drop(observation);
+            assert_eq!(steps.try_iter().filter(|step| step.error().is_some()).count(), failures);
+        }
+    }
+}

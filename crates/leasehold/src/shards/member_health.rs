@@ -1,0 +1,212 @@
+//! The judge of members. Evidence goes in, and this replica's share and its cause come out. It does no I/O.
+//!
+//! Each replica judges itself, and announces its share, so that all members compute the same plan. Of another
+//! member, it decides only whether moves to it should wait.
+//!
+//! | file | its question |
+//! |---|---|
+//! | `failures` | do workers fail here that work elsewhere? |
+//! | `expiries` | do terms expire here, and not elsewhere? |
+//! | `warm_ups` | is this replica the cause of failed warm-ups? |
+//! | `leaving_peers` | does a member that leaves need this one? |
+//! | `quarantine` | how long does the penalty last? |
+
+mod expiries;
+mod failures;
+mod leaving_peers;
+mod quarantine;
+#[cfg(test)]
+mod tests;
+mod warm_ups;
+
+use super::evidence::{Change, Peers, TermEnd};
+use crate::{election::WarmUpProgress, presence::Share};
+use expiries::Expiries;
+use failures::Failures;
+use leasehold_core::{AttemptId, Candidacy, LeaseName, ReplicaId};
+use leaving_peers::LeavingPeers;
+use quarantine::{Fault, Quarantine};
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
+use warm_ups::WarmUps;
+
+/// How long no shard is moved to a member after a worker failed there. The member finds out meanwhile whether
+/// it is the cause.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// How long no shard is moved to a member after it gave up a shard that it should keep.
+const PAUSE_AFTER_RELEASE: Duration = Duration::from_secs(1);
+
+/// What holds for this replica when it is judged.
+#[derive(Default)]
+pub(super) struct Conditions {
+    /// Zero while this replica leaves, or may not lead.
+    pub(super) weight: u16,
+    /// Why a check of its address, certificate or database fails.
+    pub(super) unfit: Option<Arc<str>>,
+    /// Whether it has just joined a service, and no other process has reached it.
+    pub(super) is_unproven: bool,
+    /// `None` until the members are known.
+    pub(super) peers: Option<Peers>,
+}
+
+pub(super) struct Verdict {
+    pub(super) share: Share,
+    /// What is wrong with this replica, for people.
+    pub(super) cause: Option<Arc<str>>,
+    /// Set once for each penalty, when it begins.
+    pub(super) penalty: Option<Penalty>,
+}
+
+pub(super) enum Penalty {
+    Faults { length: Duration, cause: Arc<str> },
+    WarmUps { length: Duration, error: Arc<str> },
+}
+
+pub(super) struct MemberHealth {
+    me: ReplicaId,
+    ttl: Duration,
+    /// The time that a move for balance gives a warm-up.
+    warm_up_within: Duration,
+    failures: Failures,
+    expiries: Expiries,
+    warm_ups: WarmUps,
+    leaving_peers: LeavingPeers,
+    quarantine: Quarantine,
+    /// Until when no shard is moved to these members for balance.
+    avoided: HashMap<ReplicaId, Instant>,
+}
+
+impl MemberHealth {
+    /// `crashes` counts the processes with this replica id that have crashed in a row before this one.
+    pub(super) fn new(
+        me: ReplicaId,
+        ttl: Duration,
+        move_within: Duration,
+        crashes: usize,
+        now: Instant,
+    ) -> Self {
+        Self {
+            me,
+            ttl,
+            warm_up_within: move_within / 2,
+            failures: Failures::default(),
+            expiries: Expiries::new(ttl),
+            warm_ups: WarmUps::default(),
+            leaving_peers: LeavingPeers::default(),
+            quarantine: Quarantine::after(crashes, now),
+            avoided: HashMap::new(),
+        }
+    }
+
+    pub(super) fn on_change(&mut self, change: &Change, now: Instant) {
+        if let Some(expired) = &change.expired_on
+            && change.is_current
+        {
+            self.expiries.on_expiry(expired, now);
+            if let Some(next) = &change.holder
+                && *expired == self.me
+                && *next != self.me
+            {
+                self.expiries.on_loss(next, now);
+            }
+        }
+        self.failures.on_change(change, &self.me, now);
+        if let Some(end) = &change.end
+            && let Some(pause) = self.pause_after(end, change.expired_on.is_some())
+        {
+            self.avoided.insert(end.replica.clone(), now + pause);
+        }
+    }
+
+    /// A member that loses shards against the plan may be dead or leaving, which the roster shows later.
+    const fn pause_after(&self, end: &TermEnd, has_expired: bool) -> Option<Duration> {
+        if end.has_failed_early {
+            Some(PAUSE_AFTER_FAILURE)
+        } else if !end.is_against_plan {
+            None
+        } else if has_expired {
+            Some(self.ttl)
+        } else {
+            Some(PAUSE_AFTER_RELEASE)
+        }
+    }
+
+    pub(super) fn on_shard_removed(&mut self, shard: &LeaseName) {
+        self.failures.forget(shard);
+    }
+
+    /// `own_entry` is the id of this replica's entry.
+    pub(super) fn on_roster(&mut self, roster: &[Candidacy], own_entry: AttemptId, now: Instant) {
+        self.leaving_peers.on_roster(roster, own_entry, now);
+    }
+
+    /// Returns the error if the warm-up counts as failed.
+    pub(super) fn on_warm_up(
+        &mut self,
+        shard: &LeaseName,
+        mut progress: WarmUpProgress,
+        now: Instant,
+    ) -> Option<Arc<str>> {
+        // A leaver asks several members, and cancels all but the quickest.
+        if matches!(progress, WarmUpProgress::Overdue(_)) && self.leaving_peers.is_under_way() {
+            progress = WarmUpProgress::Cancelled;
+        }
+        if matches!(progress, WarmUpProgress::Succeeded) {
+            self.quarantine.on_warmed_up(now);
+        }
+        let error = progress.error().cloned();
+        self.warm_ups.on_progress(shard, progress, now);
+        error
+    }
+
+    pub(super) fn judge(&mut self, conditions: Conditions, now: Instant) -> Verdict {
+        let Conditions { weight, unfit, is_unproven, peers } = conditions;
+        self.avoided.retain(|_, until| now < *until);
+        let for_warm_ups = self.judge_warm_ups(now);
+        let penalty = self.judge_terms(now).or(for_warm_ups);
+        self.quarantine.on_peers(peers.unwrap_or_default(), now);
+        let is_new = is_unproven && peers.is_none_or(|peers| peers.active > 0);
+        let share = Share::new(weight, unfit.is_some() || is_new || self.is_quarantined(now));
+        let cause = if weight > 0 { unfit.or_else(|| self.cause(now)) } else { None };
+        Verdict { share, cause, penalty }
+    }
+
+    fn judge_terms(&mut self, now: Instant) -> Option<Penalty> {
+        let mut faults = vec![Fault::Failure; self.failures.take_proven(now)];
+        if self.expiries.take_stall(now) {
+            faults.push(Fault::Stall);
+        }
+        let length = faults.into_iter().filter_map(|fault| self.quarantine.add_fault(fault, now)).max()?;
+        Some(Penalty::Faults { length, cause: self.cause(now)? })
+    }
+
+    fn judge_warm_ups(&mut self, now: Instant) -> Option<Penalty> {
+        self.leaving_peers.update(self.warm_ups.is_running(), now);
+        let error = self.warm_ups.take_blame(self.warm_up_within, now)?;
+        let length = self.quarantine.blame_warm_ups(&error, now)?;
+        Some(Penalty::WarmUps { length, error })
+    }
+
+    fn cause(&self, now: Instant) -> Option<Arc<str>> {
+        self.quarantine.cause(now).map(Arc::from)
+    }
+
+    pub(super) fn is_quarantined(&self, now: Instant) -> bool {
+        let is_suspended = self.fails_warm_ups(now) && self.leaving_peers.is_under_way();
+        self.quarantine.is_on(now) && !is_suspended
+    }
+
+    pub(super) fn fails_warm_ups(&self, now: Instant) -> bool {
+        self.quarantine.is_for_warm_ups(now)
+    }
+
+    /// Whether moves for balance to this member should wait.
+    pub(super) fn avoids(&self, member: &ReplicaId) -> bool {
+        self.avoided.contains_key(member)
+    }
+
+    /// Whether a verdict depends on how this shard fares elsewhere.
+    pub(super) fn follows(&self, shard: &LeaseName) -> bool {
+        self.failures.follows(shard)
+    }
+}
