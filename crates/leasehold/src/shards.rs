@@ -37,17 +37,27 @@
 //! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |
 //! | a standby is gone too | with a crash witness, others take over at once. Otherwise it takes up to 1⅓ ttls, and up to three on a store without a clock |
 //! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 20 s, and displaces no other |
-//! | three times, a shard fails on a replica within 30 s and then works on one that had no failure | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets only those that have failed and stay vacant for half a ttl. If all members are in quarantine for 5 s, it ends |
-//! | terms of a replica expire, and a member whose own terms have not takes over | that counts like such a failure, at most once in a ttl |
-//! | three warm-ups in a row fail on a replica, or are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within) | it is in quarantine, and again after each further failure. One shard counts once in 10 s, and only once if a warm-up has succeeded there within ten minutes |
-//! | a replica leaves while another is in quarantine for its warm-ups | that quarantine is suspended for 30 s, or up to 5 minutes while warm-ups run. A cancelled warm-up does not count meanwhile, and one that succeeds ends the quarantine |
-//! | a replica has crashed twice in a row under one id | it starts in quarantine, which doubles with each further crash. A crash counts for 20 to 30 minutes, or until the replica leaves the group in order |
-//! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), it stays vacant for a growing time |
 //! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
 //!
 //! A move is a handoff, so on a slow store it needs a longer [`move_within`](ShardsBuilder::move_within).
 //! Moves do not count as flapping. A worker that cannot begin can call
 //! [`Term::pass_on`](crate::Term::pass_on), so that its note is not lost.
+//!
+//! # Who is blamed
+//!
+//! A member is blamed for what fails with different shards, or works on another member. A shard is blamed for what
+//! fails on different members. A member in *quarantine* keeps its shards, and gets only those that have failed and
+//! stay vacant for half a ttl. If all members are in quarantine, all take shards.
+//!
+//! | evidence | consequence | its end |
+//! |---|---|---|
+//! | three times, a shard fails on a member within 30 s, and then works on one that had no failure | quarantine | after 1 minute, doubling up to 16; after 5 s if all members are in quarantine |
+//! | terms of a member expire, and one whose own terms have not takes over | that counts like one such failure, at most once in a ttl | as above |
+//! | a member has crashed twice in a row under one id. A crash counts for 20 to 30 minutes, or until an orderly stop | it starts in quarantine | as above; after about a minute if it and others in quarantine are half of the members |
+//! | the warm-up for a move fails, or is too slow | the holder offers another shard of about that load. With the weight 0, it asks another member | with the term |
+//! | warm-ups of three different shards fail in a row on a member | quarantine, and again after each further failure | after 1 minute, or a success. When another member leaves, it is suspended for 30 s, or up to 5 minutes while warm-ups run |
+//! | they are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within), while no member leaves | `status` and a metric say so. A quarantine follows only if the others could balance or drain without this member | as above |
+//! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), the shard stays vacant | after a ttl and 15 to 30 s, doubling up to 16 minutes |
 //!
 //! # Large groups
 //!

@@ -154,7 +154,7 @@ pub enum Measurement<'a> {
         crashes: usize,
         /// Whether this replica is unfit because it cannot use the database of the group's entities.
         lacks_database: bool,
-        /// Whether this replica is in quarantine because its warm-ups fail, or would be if no member were leaving.
+        /// Whether the warm-ups of several shards have lately failed on this replica, or were too slow.
         fails_warm_ups: bool,
         /// The sum of the published loads of the shards that this replica leads; `None` unless it has the setting
         /// [`balance_by_load`](crate::shards::ShardsBuilder::balance_by_load).

@@ -130,8 +130,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// meanwhile gives it a strike. After the second strike, it stays vacant for a ttl and 15 to 30 s. Each further one doubles those
     /// seconds, up to 16 minutes, unless most shards have as many. The strikes are kept in the store. `leasehold resume` ends a pause.
     ///
-    /// The worker of a suspect starts after two further requests to the store, for which it waits at most 2 s. A suspect is not moved
-    /// for balance, and with a strike it has no standby. A death in a warm-up is no strike.
+    /// The worker of a suspect starts after two further requests to the store, for which it waits at most 2 s. A suspect moves
+    /// for balance only if no other shard can, and is then a suspect no longer. With a strike, it does not move for balance,
+    /// and has no standby. A death in a warm-up is no strike.
     ///
     /// Strikes last an hour. Deploys add none, and replicas that are lost together count once. A term that is lost in an outage of the store
     /// makes its shard a suspect. Three replicas that die one after the other can briefly pause a healthy shard that passed from each to the
@@ -189,8 +190,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 
     /// Prepares this replica to take over a shard, like [`ElectionBuilder::warm_up`](crate::ElectionBuilder::warm_up). If it fails, the shard stays where it is,
-    /// and the move is tried again after a pause that grows from 1 s to 60 s. After three failures in a row, this replica is in
-    /// [quarantine](super#when-shards-move). The error is logged, and its beginning is stored for `leasehold status`.
+    /// and its holder offers another. Each shard is tried again after a pause that grows from 1 s to 60 s. If three different
+    /// shards fail in a row, this replica is in [quarantine](super#who-is-blamed).
+    /// The error is logged, and its beginning is stored for `leasehold status`.
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
     where
         F: Fn(K) -> Fut + Send + Sync + 'static,

@@ -567,7 +567,8 @@ impl Group {
             is_unproven: now < *new_until && health.is_unproven(),
             peers: (!self.view.members.is_empty()).then(|| self.view.peers()),
         };
-        let Verdict { share, cause, penalty } = self.member_health.judge(conditions, now);
+        let Verdict { share, cause, penalty } =
+            self.member_health.judge(conditions, || self.view.blocks_others(), now);
         if let Some(penalty) = penalty {
             self.warn_of(&penalty);
         }
@@ -596,7 +597,7 @@ impl Group {
             vacant,
             quarantined: self.member_health.is_quarantined(now),
             crashes: self.start.as_ref().map_or(0, Start::crashes),
-            fails_warm_ups: self.member_health.fails_warm_ups(now),
+            fails_warm_ups: self.member_health.fails_warm_ups(),
             lacks_database: health.unmet_need().is_some(),
             load: self.view.load_of(node.replica()),
             paused: &self.paused,

@@ -33,8 +33,8 @@ use warm_ups::WarmUps;
 /// How long no shard is moved to a member after a worker failed there. The member finds out meanwhile whether
 /// it is the cause.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
-/// How long no shard is moved to a member after it gave up a shard that it should keep.
-const PAUSE_AFTER_RELEASE: Duration = Duration::from_secs(1);
+/// How long no shard is moved to a member after it gave up or refused a shard that it should lead.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
 
 /// What holds for this replica when it is judged.
 #[derive(Default)]
@@ -62,6 +62,14 @@ pub(super) enum Penalty {
     WarmUps { length: Duration, error: Arc<str> },
 }
 
+/// This replica cannot warm up. The penalty never grows, because a failed warm-up interrupts no worker.
+struct WarmUpFinding {
+    until: Instant,
+    cause: Arc<str>,
+    /// Without a quarantine, the finding is only announced.
+    has_quarantine: bool,
+}
+
 pub(super) struct MemberHealth {
     me: ReplicaId,
     ttl: Duration,
@@ -72,6 +80,7 @@ pub(super) struct MemberHealth {
     warm_ups: WarmUps,
     leaving_peers: LeavingPeers,
     quarantine: Quarantine,
+    warm_up_finding: Option<WarmUpFinding>,
     /// Until when no shard is moved to these members for balance.
     avoided: HashMap<ReplicaId, Instant>,
 }
@@ -94,6 +103,7 @@ impl MemberHealth {
             warm_ups: WarmUps::default(),
             leaving_peers: LeavingPeers::default(),
             quarantine: Quarantine::after(crashes, now),
+            warm_up_finding: None,
             avoided: HashMap::new(),
         }
     }
@@ -127,7 +137,7 @@ impl MemberHealth {
         } else if has_expired {
             Some(self.ttl)
         } else {
-            Some(PAUSE_AFTER_RELEASE)
+            Some(PAUSE_AFTER_REFUSAL)
         }
     }
 
@@ -152,17 +162,28 @@ impl MemberHealth {
             progress = WarmUpProgress::Cancelled;
         }
         if matches!(progress, WarmUpProgress::Succeeded) {
-            self.quarantine.on_warmed_up(now);
+            self.warm_up_finding = None;
         }
         let error = progress.error().cloned();
         self.warm_ups.on_progress(shard, progress, now);
         error
     }
 
-    pub(super) fn judge(&mut self, conditions: Conditions, now: Instant) -> Verdict {
+    /// A giver has many shards to offer, and must not try them all in a moment.
+    pub(super) fn on_move_failed(&mut self, to: &ReplicaId, now: Instant) {
+        self.avoided.entry(to.clone()).or_insert(now + PAUSE_AFTER_REFUSAL);
+    }
+
+    /// `blocks_others` tells whether other members would move shards among themselves if this one took none.
+    pub(super) fn judge(
+        &mut self,
+        conditions: Conditions,
+        blocks_others: impl FnOnce() -> bool,
+        now: Instant,
+    ) -> Verdict {
         let Conditions { weight, unfit, is_unproven, peers } = conditions;
         self.avoided.retain(|_, until| now < *until);
-        let for_warm_ups = self.judge_warm_ups(now);
+        let for_warm_ups = self.judge_warm_ups(blocks_others, now);
         let penalty = self.judge_terms(now).or(for_warm_ups);
         self.quarantine.on_peers(peers.unwrap_or_default(), now);
         let is_new = is_unproven && peers.is_none_or(|peers| peers.active > 0);
@@ -180,24 +201,38 @@ impl MemberHealth {
         Some(Penalty::Faults { length, cause: self.cause(now)? })
     }
 
-    fn judge_warm_ups(&mut self, now: Instant) -> Option<Penalty> {
+    fn judge_warm_ups(&mut self, blocks_others: impl FnOnce() -> bool, now: Instant) -> Option<Penalty> {
         self.leaving_peers.update(self.warm_ups.is_running(), now);
-        let error = self.warm_ups.take_blame(self.warm_up_within, now)?;
-        let length = self.quarantine.blame_warm_ups(&error, now)?;
-        Some(Penalty::WarmUps { length, error })
+        self.warm_up_finding.take_if(|finding| now >= finding.until);
+        let blame = self.warm_ups.take_blame(self.warm_up_within, now)?;
+        if self.has_quarantine_for_warm_ups() {
+            return None;
+        }
+        // All members may be as slow, and a slow one is still good for vacant shards.
+        let has_quarantine = !blame.is_slow || blocks_others();
+        let length = quarantine::SHORTEST;
+        let cause = format!("its warm-ups fail: {}", blame.error).into();
+        self.warm_up_finding = Some(WarmUpFinding { until: now + length, cause, has_quarantine });
+        has_quarantine.then_some(Penalty::WarmUps { length, error: blame.error })
     }
 
     fn cause(&self, now: Instant) -> Option<Arc<str>> {
-        self.quarantine.cause(now).map(Arc::from)
+        self.quarantine
+            .cause(now)
+            .map(Arc::from)
+            .or_else(|| Some(self.warm_up_finding.as_ref()?.cause.clone()))
+    }
+
+    fn has_quarantine_for_warm_ups(&self) -> bool {
+        self.warm_up_finding.as_ref().is_some_and(|finding| finding.has_quarantine)
     }
 
     pub(super) fn is_quarantined(&self, now: Instant) -> bool {
-        let is_suspended = self.fails_warm_ups(now) && self.leaving_peers.is_under_way();
-        self.quarantine.is_on(now) && !is_suspended
+        self.quarantine.is_on(now) || self.has_quarantine_for_warm_ups() && !self.leaving_peers.is_under_way()
     }
 
-    pub(super) fn fails_warm_ups(&self, now: Instant) -> bool {
-        self.quarantine.is_for_warm_ups(now)
+    pub(super) const fn fails_warm_ups(&self) -> bool {
+        self.warm_up_finding.is_some()
     }
 
     /// Whether moves for balance to this member should wait.

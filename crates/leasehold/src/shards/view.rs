@@ -2,6 +2,7 @@
 //!
 //! In a large group, the view is `partial`.
 
+mod failed_moves;
 mod partial;
 mod pauses;
 #[cfg(test)]
@@ -73,6 +74,8 @@ pub(super) struct Shard {
     follows_loss: bool,
     /// Whether its holder is gone, and has left a repeated strike. A new process with that id does not hold it.
     is_abandoned: bool,
+    /// Whether a strike is stored for it.
+    is_suspect: bool,
     pause: Option<Pause>,
     /// Since when it has this state.
     since: Instant,
@@ -84,6 +87,10 @@ pub(super) struct Shard {
     is_on_probation: bool,
     target: Option<ReplicaId>,
     standby: Option<ReplicaId>,
+    /// How often this replica has tried in vain to move it in the present term.
+    failed_moves: u32,
+    /// Whether this replica has chosen it in place of another in the present term.
+    is_substitute: bool,
     is_watched: bool,
     /// When its state was last known, if it is not watched.
     known_at: Instant,
@@ -117,6 +124,7 @@ impl Shard {
             ended: None,
             follows_loss: false,
             is_abandoned: false,
+            is_suspect: false,
             pause: None,
             since: now,
             vacant_since: Some(now),
@@ -124,6 +132,8 @@ impl Shard {
             is_on_probation: false,
             target: None,
             standby: None,
+            failed_moves: 0,
+            is_substitute: false,
             is_watched: false,
             known_at: now,
             outdated_since: None,
@@ -134,6 +144,15 @@ impl Shard {
 
     fn holder(&self) -> Option<&ReplicaId> {
         if self.is_taken { self.owner.as_ref() } else { None }
+    }
+
+    /// `index` finds a replica among the members of the plan.
+    fn for_plan(&self, index: impl Fn(&ReplicaId) -> Option<usize>) -> assignment::Shard {
+        assignment::Shard {
+            hash: self.hash,
+            owner: self.owner.as_ref().and_then(index),
+            stickiness: self.stickiness,
+        }
     }
 
     fn record_end(&mut self, ended: &Ended, has_failed: bool, now: Instant) -> TermEnd {
@@ -299,6 +318,8 @@ impl View {
         shard.owner = owner;
         shard.is_taken = is_taken;
         shard.ended = fence;
+        shard.failed_moves = 0;
+        shard.is_substitute = false;
         shard.follows_loss = is_lost(&record.predecessor);
         shard.stickiness = stickiness;
         shard.since = now;
@@ -436,14 +457,9 @@ impl View {
             shard.standby = id(best);
         }
         let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
-        let shards = assigned.iter().map(|shard| assignment::Shard {
-            hash: shard.hash,
-            owner: shard.owner.as_ref().and_then(index),
-            stickiness: shard.stickiness,
-        });
-        let shards: Vec<_> = shards.collect();
+        let shards: Vec<_> = assigned.iter().map(|shard| shard.for_plan(index)).collect();
         let costs = match &self.loads {
-            Some(loads) if self.is_by_load => Some(costs_of(&assigned, loads)),
+            Some(loads) if self.is_by_load => Some(costs_of(assigned.iter().map(|shard| &**shard), loads)),
             _ => None,
         };
         let targets = match &costs {
@@ -464,6 +480,12 @@ impl View {
                 None => assignment::standbys(&members, &shards, &targets),
             };
             assigned.iter_mut().zip(standbys).for_each(|(shard, standby)| shard.standby = id(standby));
+        }
+        match &costs {
+            Some(costs) => {
+                failed_moves::substitute(&mut assigned, &self.me, by_load::can_replace(&members, costs))
+            }
+            None => failed_moves::substitute(&mut assigned, &self.me, |_, _| true),
         }
         self.separate_suspects();
         self.has_targets = true;
@@ -551,10 +573,6 @@ impl View {
         takers.into_iter().map(|(taker, _)| taker.clone()).collect()
     }
 
-    pub(super) const fn is_by_load(&self) -> bool {
-        self.is_by_load
-    }
-
     /// The sum of the published loads of a member's shards; `None` without the setting.
     pub(super) fn load_of(&self, member: &ReplicaId) -> Option<f64> {
         let loads = self.loads.as_ref()?;
@@ -589,7 +607,7 @@ impl View {
             |loads: &LoadTable| !loads.is_stale(now) && now >= shard.since + self.patience * 2;
         shard.holder() == Some(&self.me)
             && !shard.is_on_probation
-            && self.suspects.as_ref().is_none_or(|suspects| !suspects.has(shard))
+            && self.suspects.as_ref().is_none_or(|suspects| !suspects.is_pinned(shard))
             && (!self.is_by_load || self.loads.as_ref().is_some_and(are_loads_known))
             && self.membership.has_settled(to, now)
             && self.membership.reliable_since(now).is_some()
@@ -613,8 +631,8 @@ fn expired_on(term: &Predecessor) -> Option<&ReplicaId> {
     }
 }
 
-fn costs_of(shards: &[&mut Shard], table: &LoadTable) -> Vec<u64> {
-    let loads: Vec<_> = shards.iter().map(|shard| table.load_of(shard.hash)).collect();
+fn costs_of<'a>(shards: impl Iterator<Item = &'a Shard> + Clone, table: &LoadTable) -> Vec<u64> {
+    let loads: Vec<_> = shards.clone().map(|shard| table.load_of(shard.hash)).collect();
     let costs = by_load::costs(&loads).into_iter().zip(shards);
     costs.map(|(cost, shard)| if shard.keeps_failing() { 0 } else { cost }).collect()
 }

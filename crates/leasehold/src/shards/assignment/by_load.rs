@@ -35,15 +35,34 @@ pub(in crate::shards) fn costs(loads: &[Option<f64>]) -> Vec<u64> {
 /// The member that should lead each shard; `None` only if there are no members. A shard without a cost stays with its owner.
 pub(in crate::shards) fn targets(members: &[Member], shards: &[Shard], costs: &[u64]) -> Vec<Option<usize>> {
     let mut plan = Plan { members, shards, costs, targets: shards.iter().map(|shard| shard.owner).collect() };
-    let Some(lightest) = members.iter().map(|member| member.weight).min() else { return plan.targets };
+    if members.is_empty() {
+        return plan.targets;
+    }
     plan.place_orphans();
     let fair = plan.fair_level(None);
+    let largest_small = largest_small_cost(members, costs);
     let movable = (0..shards.len()).filter(|&at| costs[at] > 0);
-    let (large, small): (Vec<_>, Vec<_>) =
-        movable.partition(|&at| costs[at] as f64 > fair * f64::from(lightest) / 4.0);
+    let (large, small): (Vec<_>, Vec<_>) = movable.partition(|&at| costs[at] as f64 > largest_small);
     plan.balance(&large, plan.sums(large.iter().copied()), fair);
     plan.balance(&small, plan.sums(0..shards.len()), 0.0);
     plan.targets
+}
+
+/// A shard is large if it costs more than a quarter of the smallest share.
+fn largest_small_cost(members: &[Member], costs: &[u64]) -> f64 {
+    let weights = members.iter().map(|member| f64::from(member.weight));
+    let fair = costs.iter().sum::<u64>() as f64 / weights.clone().sum::<f64>();
+    fair * weights.fold(f64::INFINITY, f64::min) / 4.0
+}
+
+/// Tells by their positions whether one shard can move in place of another. No later plan undoes that move.
+pub(in crate::shards) fn can_replace(members: &[Member], costs: &[u64]) -> impl Fn(usize, usize) -> bool {
+    let largest_small = largest_small_cost(members, costs);
+    let is_large = move |at: usize| costs[at] as f64 > largest_small;
+    move |substitute, planned| {
+        is_large(substitute) == is_large(planned)
+            && (costs[planned] / 2..=costs[planned]).contains(&costs[substitute])
+    }
 }
 
 /// Where each shard would go if its target crashed. Scores choose among the members with room, so that a change of one load

@@ -4,6 +4,7 @@
 use super::{DEBOUNCE, Group, TICK};
 use crate::{
     departure::{Departure, Hedging, Inviter, Successors},
+    handoff::{Ending, Kept},
     log_or_count,
     shards::{
         local_shard::LocalShard,
@@ -47,6 +48,9 @@ impl Group {
     pub(super) fn balance(&mut self, now: Instant) -> bool {
         let mut due = self.destinations();
         due.retain(|(_, to)| to.is_some());
+        if self.settings.weight == 0 {
+            due.iter_mut().for_each(|(name, to)| *to = self.view.next_receiver(name));
+        }
         let is_balanced = due.is_empty();
         if !self.view.membership.is_settled(now, is_balanced) && self.settings.weight > 0 {
             due.clear();
@@ -93,8 +97,7 @@ impl Group {
     }
 
     fn move_to(&mut self, name: &LeaseName, to: ReplicaId) {
-        // Members that count shards agree without it.
-        if self.view.is_by_load() {
+        if self.view.needs_invitation(name) {
             self.invite(&to, name);
         }
         let reason = self.view.reason_to_move(&to);
@@ -127,7 +130,14 @@ impl Group {
             Err(error) => {
                 let to = self.moves.on_failed(name, now);
                 // It is no fault that a member declines when it leaves.
-                if self.leaving.is_none() && to.is_some_and(|to| self.view.is_taker(&to)) {
+                if self.leaving.is_none()
+                    && let Some(to) = to
+                    && self.view.is_taker(&to)
+                {
+                    if matches!(error, MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), .. }) {
+                        self.view.on_move_failed(name);
+                        self.member_health.on_move_failed(&to, now);
+                    }
                     let why = error.to_string();
                     let incidents = self.settings.node.store_handle().incidents();
                     log_or_count!(warn, target: TARGET, incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);

@@ -1,17 +1,17 @@
-//! Keeps further shards from a replica that keeps crashing or stalling, that cannot warm up, or whose workers fail where those of others do not.
+//! How long a replica takes no shards after it has crashed or stalled, or its workers have failed.
 
 use crate::shards::evidence::Peers;
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::time::Instant;
 
 const FAULTS: u32 = 3;
 /// One crash may be bad luck.
 const CRASHES: usize = 2;
-const SHORTEST: Duration = Duration::from_secs(60);
+pub(super) const SHORTEST: Duration = Duration::from_secs(60);
 const LONGEST: Duration = Duration::from_secs(16 * 60);
 /// After this long without a fault or a quarantine, the earlier ones no longer count.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10 * 60);
-/// A quarantine ends if all members have been in one for so long.
+/// Members that are in quarantine together for so long share its cause.
 const SHARED_FOR: Duration = Duration::from_secs(5);
 
 /// Evidence that this replica is worse than the others.
@@ -29,8 +29,6 @@ enum Cause {
     Crashes,
     /// With the last of them.
     Faults(Fault),
-    /// In words, with the user's error.
-    WarmUps(Arc<str>),
 }
 
 #[derive(Default)]
@@ -64,47 +62,32 @@ impl Quarantine {
             Cause::Crashes => "it has crashed several times in a row",
             Cause::Faults(Fault::Failure) => "shards fail here that work on other replicas",
             Cause::Faults(Fault::Stall) => "its leases keep expiring, while those of other replicas do not",
-            Cause::WarmUps(text) => text,
         })
     }
 
-    pub(super) fn is_for_warm_ups(&self, now: Instant) -> bool {
-        self.is_on(now) && matches!(self.begun_by, Cause::WarmUps(_))
-    }
-
-    pub(super) fn on_warmed_up(&mut self, now: Instant) {
-        if self.is_for_warm_ups(now) {
-            self.until = Some(now);
-        }
-    }
-
-    /// If the other members are in quarantine too, they may be unfit, and this one is then the best.
+    /// A quarantine ends if all members are in one. The others may be unfit, and this one is then the best.
+    ///
+    /// Crashes were never compared with other members. If half of them are in quarantine, the cause is probably a
+    /// release or a shard, so the quarantine is the shortest.
     pub(super) fn on_peers(&mut self, peers: Peers, now: Instant) {
-        let is_shared = peers.active == 0 && peers.quarantined > 0;
+        let is_widespread = matches!(self.begun_by, Cause::Crashes) && peers.quarantined + 1 >= peers.active;
+        let is_shared = peers.quarantined > 0 && (peers.active == 0 || is_widespread);
         self.shared_since = (is_shared && self.is_on(now)).then(|| self.shared_since.unwrap_or(now));
         if self.shared_since.is_some_and(|since| now >= since + SHARED_FOR) {
-            self.until = Some(now);
+            let end = if peers.active == 0 { now } else { now + SHORTEST };
+            self.until = self.until.min(Some(end));
         }
     }
 
     /// Returns the length of the quarantine that this begins.
     pub(super) fn add_fault(&mut self, fault: Fault, now: Instant) -> Option<Duration> {
-        self.add_faults(1, Cause::Faults(fault), now)
-    }
-
-    /// Like [`Self::add_fault`], after several warm-ups have failed in a row.
-    pub(super) fn blame_warm_ups(&mut self, error: &str, now: Instant) -> Option<Duration> {
-        self.add_faults(FAULTS, Cause::WarmUps(format!("its warm-ups fail: {error}").into()), now)
-    }
-
-    fn add_faults(&mut self, count: u32, cause: Cause, now: Instant) -> Option<Duration> {
         if self.last_fault.max(self.until).is_some_and(|last| now > last + FORGOTTEN_AFTER) {
             *self = Self::default();
         }
         self.last_fault = Some(now);
-        self.faults = self.faults.saturating_add(count);
+        self.faults = self.faults.saturating_add(1);
         (self.faults >= FAULTS && !self.is_on(now)).then(|| {
-            self.begun_by = cause;
+            self.begun_by = Cause::Faults(fault);
             self.length = Self::double(self.length);
             self.until = Some(now + self.length);
             self.length

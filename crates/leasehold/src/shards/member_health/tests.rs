@@ -16,6 +16,7 @@ fn lease(shard: usize) -> LeaseName {
 struct Script {
     health: MemberHealth,
     peers: Peers,
+    blocks_others: bool,
     now: Instant,
 }
 
@@ -23,7 +24,7 @@ impl Script {
     fn after_crashes(crashes: usize) -> Self {
         let now = Instant::now();
         let health = MemberHealth::new(id('a'), 10 * SECOND, 30 * SECOND, crashes, now);
-        Self { health, peers: Peers { active: 3, quarantined: 0 }, now }
+        Self { health, peers: Peers { active: 3, quarantined: 0 }, blocks_others: false, now }
     }
 
     fn takeover_by_b(shard: usize) -> Change {
@@ -53,7 +54,7 @@ impl Script {
 
     fn verdict(&mut self) -> Verdict {
         let conditions = Conditions { weight: 1, peers: Some(self.peers), ..Conditions::default() };
-        self.health.judge(conditions, self.now)
+        self.health.judge(conditions, || self.blocks_others, self.now)
     }
 
     fn share_after(&mut self, seconds: u32) -> Share {
@@ -127,4 +128,37 @@ fn a_quarantine_for_warm_ups_names_the_error_and_ends_with_a_success() {
     assert_eq!(script.verdict().cause.as_deref(), Some("its warm-ups fail: no route"));
     script.health.on_warm_up(&lease(3), WarmUpProgress::Succeeded, script.now);
     assert_eq!(script.share_after(0), ACTIVE);
+}
+
+#[test]
+fn only_failures_of_different_shards_count_and_their_quarantine_does_not_grow() {
+    let mut script = Script::after_crashes(0);
+    for _ in 0..100 {
+        script.fail_warm_ups(&[0, 1], WarmUpProgress::Failed);
+        assert_eq!(script.share_after(20), ACTIVE);
+    }
+    for _ in 0..3 {
+        script.fail_warm_ups(&[2], WarmUpProgress::Failed);
+        assert_eq!(script.seconds_in_quarantine(), 60);
+    }
+}
+
+#[test]
+fn a_slow_member_says_so_and_is_in_quarantine_only_if_it_blocks_others() {
+    let mut script = Script::after_crashes(0);
+    for (blocks_others, share) in [(false, ACTIVE), (true, QUARANTINED)] {
+        script.blocks_others = blocks_others;
+        script.fail_warm_ups(&[0, 1, 2], WarmUpProgress::Overdue);
+        assert_eq!(script.share_after(1), share);
+        assert!(script.verdict().cause.is_some() && script.health.fails_warm_ups());
+    }
+}
+
+#[test]
+fn crashes_that_half_of_the_members_share_cost_a_minute() {
+    for (active, seconds) in [(2, 65), (3, 960)] {
+        let mut script = Script::after_crashes(6);
+        script.peers = Peers { active, quarantined: 1 };
+        assert_eq!(script.seconds_in_quarantine(), seconds);
+    }
 }

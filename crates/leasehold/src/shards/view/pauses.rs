@@ -36,7 +36,12 @@ impl KnownSuspects {
         (self.tried_at < at && (shard.follows_loss || self.has(shard))).then_some(at)
     }
 
-    pub(super) fn has(&self, shard: &Shard) -> bool {
+    /// Whether no member would campaign for the shard, because the death of its holder would pause it.
+    pub(super) fn is_pinned(&self, shard: &Shard) -> bool {
+        self.suspects.of(shard.hash).iter().any(Entry::is_repeated_strike)
+    }
+
+    fn has(&self, shard: &Shard) -> bool {
         !self.suspects.of(shard.hash).is_empty()
     }
 }
@@ -84,6 +89,8 @@ impl View {
             let is_abandoned = known.latest(shard).filter(is_gone).any(|entry| entry.is_repeated_strike());
             self.has_targets &=
                 is_abandoned == shard.is_abandoned && pause.is_some() == shard.pause.is_some();
+            self.has_targets &= shard.is_suspect == known.has(shard);
+            shard.is_suspect = known.has(shard);
             shard.is_abandoned = is_abandoned;
             shard.pause = pause;
         }

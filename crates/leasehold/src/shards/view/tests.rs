@@ -151,7 +151,7 @@ fn only_a_later_read_shows_that_a_new_member_lacks_the_setting() {
     for (begun, is_by_load) in [(before, true), (script.now, false)] {
         script.view.on_loads(&published, begun);
         script.receivers_after(1);
-        assert_eq!(script.view.is_by_load(), is_by_load);
+        assert_eq!(script.view.is_by_load, is_by_load);
     }
 }
 
@@ -173,7 +173,7 @@ fn a_member_that_returns_before_its_flag_still_has_the_setting() {
         script.members = members;
         script.publish(&[9.0, 1.0], with_flag);
         script.receivers_after(1);
-        assert!(script.view.is_by_load());
+        assert!(script.view.is_by_load);
     }
 }
 

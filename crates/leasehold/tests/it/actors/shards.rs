@@ -1,6 +1,7 @@
 //! Groups of shards. Each replica has a connection of its own to one store, with its own faults.
 
 mod balance;
+mod blame;
 mod departures;
 mod failures;
 mod fleet;

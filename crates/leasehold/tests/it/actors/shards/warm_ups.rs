@@ -32,7 +32,7 @@ async fn join_beside_bad_shards(count: usize) -> (usize, bool) {
 
 #[tokio::test(start_paused = true)]
 async fn shards_that_fail_quickly_do_not_keep_the_others_from_a_new_member() {
-    assert_eq!(join_beside_bad_shards(3).await, (5, false));
+    assert_eq!(join_beside_bad_shards(3).await, (8, false));
 }
 
 #[tokio::test(start_paused = true)]
