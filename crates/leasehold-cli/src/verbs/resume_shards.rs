@@ -12,7 +12,7 @@ use leasehold::{
     store::{LeaseRecord, Verb},
 };
 
-/// Returns whether a pause was ended.
+/// Returns whether the name is that of a group or a shard.
 pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, Exit> {
     for owner in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
         let Ok(owner) = LeaseName::from_stored(owner) else { continue };
@@ -28,24 +28,24 @@ pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, 
             }
         }
         if owner == *name || !shards.is_empty() {
-            return end_pauses(&owner, &shards, session).await;
+            end_pauses(&owner, &shards, session).await?;
+            return Ok(true);
         }
     }
     Ok(false)
 }
 
-async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session) -> Result<bool, Exit> {
+async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session) -> Result<(), Exit> {
     let suspects = Suspects::read(&session.handle, group).await.map_err(|error| store_failed(&error))?;
     let paused: Vec<_> =
         shards.iter().filter_map(|shard| Some((&shard.name, suspects.pause_of(shard)?))).collect();
     if paused.is_empty() {
         say::note("no shard was resumed, because none of that name is paused");
-        return Ok(false);
     }
     for (lease, pause) in paused {
         let ended = pause.end(&session.handle, group).await;
         ended.map_err(|error| change_failed(&error, format_args!("{lease} was resumed")))?;
         say::out(&format!("{lease} is resumed\n")).ok();
     }
-    Ok(true)
+    Ok(())
 }

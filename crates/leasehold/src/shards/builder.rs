@@ -138,7 +138,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// makes its shard a suspect. Three replicas that die one after the other can briefly pause a healthy shard that passed from each to the
     /// next. The pauses are random, which separates the fatal shard from its neighbours.
     ///
-    /// `leasehold resume` takes the group or the lease of one shard, and exits with 64 if none is paused. The shard starts within a third of the
+    /// `leasehold resume` takes the group or the lease of one shard, and also succeeds if none is paused. The shard starts within a third of the
     /// ttl, and keeps its strikes.
     pub const fn pause_after_crashes(mut self, pauses: bool) -> Self {
         self.untyped.pauses = pauses;

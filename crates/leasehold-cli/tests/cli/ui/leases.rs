@@ -128,7 +128,8 @@ fn a_shard_whose_holders_die_is_paused_and_named_until_it_is_resumed() {
     assert_eq!(store.ok("resume job/shard/0").trim(), "job/shard/0 is resumed");
     assert_eq!(store.status()["paused"], json!(null));
     last.expect_line("ready");
-    assert_eq!(output(&mut store.command("resume job")).0, 64);
+    assert_eq!(output(&mut store.command("resume job")).0, 0);
+    assert_eq!(output(&mut store.command("resume other")).0, 64);
 }
 
 fn announce(store: &Store, roster: &str, text: &str, priority: i32) {
