@@ -137,7 +137,9 @@ async fn a_reader_starts_warm_at_the_checkpoint_of_the_one_before() {
     let mut first = start();
     first.line("shard 0 sends", PATIENCE).await;
     let mut second = start();
-    second.line("joined", PATIENCE).await;
+    second.line("shard 0 stands by", PATIENCE).await;
+    std::fs::write(dir.path().join("subscribers-0.log"), "eve\n").unwrap();
+    second.line("shard 0 learns of eve", PATIENCE).await;
     let sent = numbers(&interrupt(first).await, "shard 0 sends");
     second.line("shard 0 sends", PATIENCE).await;
     assert_eq!(numbers(&interrupt(second).await, "shard 0 starts warm"), [sent.len() as u64]);

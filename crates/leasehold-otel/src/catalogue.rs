@@ -50,6 +50,7 @@ pub(crate) struct Catalogue {
     pub(crate) worker_stop_duration: Histogram<f64>,
     pub(crate) runtime_lag: Histogram<f64>,
     pub(crate) call_duration: Histogram<f64>,
+    pub(crate) cold_standbys: UpDownCounter<i64>,
     pub(crate) calls_waiting: UpDownCounter<i64>,
     pub(crate) call_queue_duration: Histogram<f64>,
     pub(crate) calls_refused: Counter<u64>,
@@ -123,6 +124,7 @@ impl Catalogue {
             ),
             runtime_lag: seconds("leasehold.runtime.lag", "How late timers fire."),
             call_duration: seconds("leasehold.call.duration", "Calls to an elected actor, at the caller."),
+            cold_standbys: level("leasehold.standbys.cold", "{standby}", "Standbys that would start cold."),
             calls_waiting: level("leasehold.calls.waiting", "{call}", "Calls that wait in a leader's line."),
             call_queue_duration: seconds(
                 "leasehold.call.queue.duration",

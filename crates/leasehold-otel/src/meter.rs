@@ -153,6 +153,9 @@ impl Meter {
                 let labels = [self.label(lease), KeyValue::new("outcome", *outcome), error_type];
                 to.call_duration.record(took.as_secs_f64(), &labels[..if error.is_some() { 3 } else { 2 }]);
             }
+            Measurement::ColdStandbys { lease, change, .. } => {
+                to.cold_standbys.add(*change, &[self.label(lease)]);
+            }
             Measurement::CallsWaiting { lease, change, .. } => {
                 to.calls_waiting.add(*change, &[self.label(lease)]);
             }

@@ -17,6 +17,8 @@ mod lifecycle;
 mod pacer;
 mod succession;
 mod warm_up;
+mod warm_up_pool;
+mod warmer;
 
 pub use builder::{ElectError, ElectionBuilder};
 pub use elector::{LeaderElector, LeaderGuard};
@@ -25,6 +27,8 @@ pub use leader::Leader;
 pub(crate) use lifecycle::Involvement;
 pub(crate) use pacer::Pacer;
 pub(crate) use warm_up::{WarmUp, WarmUpObserver, WarmUpProgress};
+pub(crate) use warm_up_pool::WarmUpPool;
+pub(crate) use warmer::{StandbyMode, WarmerMsg};
 
 use crate::{
     acquisition::{AcquireOptions, Win},
@@ -44,7 +48,7 @@ use crate::{
     term::{ElectedWorker, Leadership, Term, WorkState},
     worker::WorkerFactory,
 };
-use candidate::{CampaignMsg, Candidate};
+use candidate::{CampaignMsg, Candidate, Fitness};
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leasehold_core::{
@@ -105,6 +109,12 @@ impl From<CampaignMsg> for ElectionMsg {
     }
 }
 
+impl From<WarmerMsg> for ElectionMsg {
+    fn from(msg: WarmerMsg) -> Self {
+        Self::Succession(SuccessionMsg::Warmer(msg))
+    }
+}
+
 #[cfg(feature = "cluster")]
 impl ractor::Message for ElectionMsg {}
 
@@ -120,6 +130,8 @@ pub(crate) struct ElectionArgs {
     pub(crate) position: watch::Sender<Position>,
     pub(crate) leader: watch::Sender<Option<Leader>>,
     pub(crate) warm_up: Option<WarmUp>,
+    /// Set with `keep_warm`.
+    pub(crate) warm_up_pool: Option<WarmUpPool>,
     pub(crate) preference: Option<Preference>,
     pub(crate) health: Health,
     pub(crate) last_end: WorstEnd,
@@ -156,6 +168,7 @@ pub(crate) struct Electing {
     lifecycle_alarm: Alarm<Instant>,
     // Whether this replica was asked to step down and let others lead.
     has_stepped_down: bool,
+    has_led: bool,
     // Grows while terms end quickly, so that a worker that fails on every replica does not cause a hot loop.
     rest: Backoff,
     rest_alarm: Alarm,
@@ -207,6 +220,7 @@ impl Actor for ElectionActor {
             lifecycle: Lifecycle::Running,
             lifecycle_alarm,
             has_stepped_down: false,
+            has_led: false,
             rest,
             rest_alarm,
         })
@@ -289,6 +303,7 @@ impl Actor for ElectionActor {
             ElectionMsg::Wake => election.lifecycle_alarm.clear(),
         }
         election.follow_lifecycle(&me, SHUTTING_DOWN);
+        election.keep_warm();
         Ok(())
     }
 
@@ -314,6 +329,9 @@ impl Actor for ElectionActor {
         // Drops the candidate now, because ractor may keep the state alive for longer.
         election.phase = Phase::Resting;
         election.roster_check = None;
+        if let Some(mut warmer) = election.succession.warmer.take() {
+            warmer.discard();
+        }
         election.publish_stopped();
         let lease = &election.args.options.name;
         let ctx = &election.args.ctx;
@@ -328,7 +346,28 @@ impl Electing {
             (Phase::Leading(_), _) => Involvement::Leading,
             (_, Some(Readiness::Ready)) => Involvement::Ready,
             (_, Some(Readiness::WarmingUp)) => Involvement::WarmingUp,
+            (_, None) if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.has_copy()) => {
+                Involvement::Warm
+            }
             (_, None) => Involvement::None,
+        }
+    }
+
+    /// Whether this replica has the value of a warm-up; `None` unless it keeps warm.
+    fn is_warm(&self) -> Option<bool> {
+        self.args.warm_up_pool.as_ref()?;
+        Some(self.succession.warmer.as_ref()?.is_warm())
+    }
+
+    fn keep_warm(&mut self) {
+        let Some(is_warm) = self.is_warm() else { return };
+        let mut is_standing_by = false;
+        if let Phase::Campaigning(candidate) = &mut self.phase {
+            candidate.set_warm(is_warm);
+            is_standing_by = candidate.is_standing_by();
+        }
+        if let Some(warmer) = &mut self.succession.warmer {
+            warmer.reconcile(is_standing_by);
         }
     }
 
@@ -400,7 +439,8 @@ impl Electing {
         let me = me.clone();
         let me = Callback::new(move |msg: CampaignMsg| drop(me.cast(msg.into())));
         let ElectionArgs { ctx, priority, health, pacer, .. } = &self.args;
-        let candidate = Candidate::begin(ctx.clone(), me, options, *priority, health.clone(), pacer.clone());
+        let fitness = Fitness { health: health.clone(), is_warm: self.is_warm(), has_led: self.has_led };
+        let candidate = Candidate::begin(ctx.clone(), me, options, *priority, fitness, pacer.clone());
         self.phase = Phase::Campaigning(Box::new(candidate));
         // The new campaign has its own subscription.
         self.following = None;
@@ -476,7 +516,7 @@ impl Electing {
         self.record_change(fence, win.claim.predecessor.end_reason());
         let ctx = &self.args.ctx;
         let warmed = self.succession.take_warmed();
-        let assumed_in = self.succession.on_acquired(&win.claim, warmed.is_some());
+        let assumed_in = self.succession.on_acquired(&win.claim, &warmed);
         let owner = me.clone();
         let on_started =
             Callback::new(move |()| drop(owner.cast(ElectionMsg::Term(TermNews::Started(fence)))));
@@ -503,6 +543,7 @@ impl Electing {
         };
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
+        self.has_led = true;
         self.roster_check = None;
         self.start_preference_checks(me);
         self.start_health_checks(me, term.claim);
@@ -515,7 +556,8 @@ impl Electing {
         Ok(())
     }
 
-    fn on_term_ending(&self, fence: Fence) {
+    fn on_term_ending(&mut self, fence: Fence) {
+        self.succession.on_term_ending();
         self.publish_leader(None, Some(fence));
         let ending = Position::Ending(fence);
         if matches!(self.phase, Phase::Leading(_)) && *self.args.position.borrow() != ending {
@@ -530,6 +572,7 @@ impl Electing {
         self.phase = Phase::Resting;
         self.preference_check = None;
         self.health_check = None;
+        self.succession.on_term_ending();
         self.succession.on_not_started("its term ended first".into());
         self.args.last_end.forget();
         self.args.last_end.add(report.as_deref().map_or(Stopped::Unconfirmed, TermReport::stopped));

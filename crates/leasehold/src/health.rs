@@ -139,6 +139,10 @@ impl Health {
         self.witnesses().is_some_and(|witnesses| !witnesses.was_reached())
     }
 
+    pub(crate) fn has_successor(&self) -> bool {
+        *self.0.has_successor.borrow()
+    }
+
     pub(crate) fn set_has_successor(&self, has: bool) {
         self.0.has_successor.send_if_modified(|had| std::mem::replace(had, has) != has);
     }

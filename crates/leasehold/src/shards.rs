@@ -58,6 +58,7 @@
 //! | warm-ups of three different shards fail in a row on a member | quarantine, and again after each further failure | after 1 minute, or a success. When another member leaves, it is suspended for 30 s, or up to 5 minutes while warm-ups run |
 //! | they are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within), while no member leaves | `status` and a metric say so. A quarantine follows only if the others could balance or drain without this member | as above |
 //! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), the shard stays vacant | after a ttl and 15 to 30 s, doubling up to 16 minutes |
+//! | two standbys of a shard in a row are lost within two minutes each | with that setting and [`keep_warm`](ShardsBuilder::keep_warm), the members that saw it stand by cold | after 16 minutes |
 //!
 //! # Large groups
 //!
@@ -81,6 +82,7 @@
 mod assignment;
 mod builder;
 mod change_log;
+mod copies;
 mod error;
 mod evidence;
 mod group;

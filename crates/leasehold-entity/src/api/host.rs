@@ -229,6 +229,8 @@ impl ErasedHost {
         let Self { storage, settings, is_strict, comparer, make_runner, lead } = self;
         // Entities find the fatal message, and the other keys of its shard go on.
         let shards = shards.pause_after_crashes(false);
+        // The warm-up of entities is a check, which must be repeated for each move.
+        let shards = shards.keep_warm(false);
         let kind = settings.kind;
         storage.require_writable()?;
         extension::check(network, shards.node())?;

@@ -316,3 +316,21 @@ async fn only_a_member_that_balances_by_load_has_a_load() {
     let load = |group| value(&text, "leasehold_shards_load", &[("lease", group), ("replica", "a")]);
     assert_eq!(["weighed", "counted"].map(load), [Some(7.5), None]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn standbys_count_as_cold_until_they_have_warmed_up_or_left() {
+    let rig = Rig::with_page();
+    let mut members = Vec::new();
+    for (id, seconds) in [("a", 20), ("b", 500)] {
+        let group = rig.node(id).await.shards("feeds", 4).keep_warm(true);
+        let group = group.warm_up(move |_| tokio::time::sleep(seconds * SECOND));
+        members.push(group.lead(|_, term| async move { _ = term.quiescing().await }).await.unwrap());
+    }
+    for cold in [4.0, 2.0, 0.0] {
+        if cold == 0.0 {
+            members.pop();
+        }
+        let text = rig.metrics_after(15 * SECOND).await;
+        assert_eq!(value(&text, "leasehold_standbys_cold", &[("lease", "feeds")]), Some(cold));
+    }
+}

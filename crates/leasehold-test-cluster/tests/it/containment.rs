@@ -2,6 +2,7 @@
 
 mod balance;
 mod fatal_shards;
+mod standbys;
 mod tenants;
 mod warm_ups;
 

@@ -40,6 +40,7 @@ struct Settings {
     crash_witness: bool,
     /// Two replicas may then work at once, and only a process that has seen a token can keep it from being issued again.
     loses_data: bool,
+    keeps_warm: bool,
     /// Whether the replicas take guards, and have no worker.
     has_guards: bool,
 }
@@ -89,10 +90,16 @@ impl Record {
 #[test]
 #[ignore = "takes long"]
 fn terms_follow_each_other_and_each_replica_can_lead_alone() {
-    run(crate::seeds(24), simulate);
+    run(crate::seeds(24), async |cluster| simulate(cluster, false).await);
 }
 
-async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
+#[test]
+#[ignore = "takes long"]
+fn each_replica_that_keeps_warm_can_lead_alone_although_warm_ups_fail() {
+    run(crate::seeds(6), async |cluster| simulate(cluster, true).await);
+}
+
+async fn simulate(cluster: &Cluster, keeps_warm: bool) -> Result<(), BoxError> {
     let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 5);
     let loses_data = rng.random_bool(0.3);
     let settings = Settings {
@@ -100,6 +107,7 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         ttl: *[3, 6, 10].choose(rng).unwrap() * SECOND,
         crash_witness: rng.random(),
         loses_data,
+        keeps_warm,
         has_guards: cluster.seed() % 3 == 2,
     };
     cluster.note(format_args!("{settings:?}"));
@@ -158,7 +166,10 @@ async fn leads_alone(
 }
 
 async fn start(replica: &Replica, settings: Settings, record: Arc<Mutex<Record>>) -> Result<(), BoxError> {
-    let election = replica.node.election("duty").ttl(settings.ttl).crash_witness(settings.crash_witness);
+    let mut election = replica.node.election("duty").ttl(settings.ttl).crash_witness(settings.crash_witness);
+    if settings.keeps_warm {
+        election = election.warm_up(warm_up).keep_warm(true);
+    }
     if settings.has_guards {
         let elector = election.campaign().await?;
         tokio::spawn(async move {
@@ -171,6 +182,11 @@ async fn start(replica: &Replica, settings: Settings, record: Arc<Mutex<Record>>
     let election = election.lead(move |term| work(term, settings, shared.clone(), own_fence.clone())).await?;
     tokio::spawn(async move { hand_over(&election, &record).await });
     Ok(())
+}
+
+async fn warm_up() -> Result<(), BoxError> {
+    sleep(rand::random_range(0..8000) * MS).await;
+    if rand::random_bool(0.3) { Err("no cache".into()) } else { Ok(()) }
 }
 
 async fn hand_over(election: &Election, record: &Mutex<Record>) {

@@ -29,6 +29,8 @@ pub(crate) struct Hedging {
     members: Arc<Mutex<BTreeMap<ReplicaId, Member>>>,
     guess: Arc<Semaphore>,
     has_hedge_won: Arc<AtomicBool>,
+    /// Set if the group keeps warm: when a proposal is late, by the warm-ups of this replica.
+    late_after: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -51,11 +53,22 @@ impl Member {
 
 impl Default for Hedging {
     fn default() -> Self {
-        Self { members: Arc::default(), guess: Arc::new(Semaphore::new(1)), has_hedge_won: Arc::default() }
+        Self {
+            members: Arc::default(),
+            guess: Arc::new(Semaphore::new(1)),
+            has_hedge_won: Arc::default(),
+            late_after: None,
+        }
     }
 }
 
 impl Hedging {
+    /// A warm standby wins every race, so in a deploy the shards would pile up on the old members. Its speed is
+    /// therefore no evidence, and nothing is guessed.
+    pub(crate) fn beside_warm_standbys(late_after: Duration) -> Self {
+        Self { late_after: Some(late_after + TOLERANCE), ..Self::default() }
+    }
+
     /// The member is [busy](Self::is_busy) until the result is dropped.
     pub(crate) fn add_first_choice(&self, member: &ReplicaId) -> Arc<()> {
         lock(&self.members).entry(member.clone()).or_default().first_choices.clone()
@@ -88,6 +101,9 @@ impl Hedging {
     /// that a quicker one does not need, because a new process is often slower than those with full caches.
     pub(crate) fn is_due(&self, waited: Duration, left: Duration) -> bool {
         let is_urgent = |took| left <= took * RESERVED_WARM_UPS + RESERVED_TIME || waited >= LONGEST_WAIT;
+        if let Some(late_after) = self.late_after {
+            return waited > late_after && is_urgent(late_after / 2);
+        }
         let slowest = lock(&self.members).values().filter_map(|member| member.slowest_warm_up).max();
         self.is_late(waited) && slowest.is_some_and(is_urgent)
     }
@@ -95,6 +111,9 @@ impl Hedging {
     /// Whether the member is late, and has not warmed up for any shard. If that is true of most members, the quick
     /// ones have probably had small shards, unless a hedge has won.
     pub(crate) fn may_hang(&self, member: &ReplicaId, waited: Duration) -> bool {
+        if let Some(late_after) = self.late_after {
+            return waited > late_after;
+        }
         let is_late = self.is_late(waited);
         let members = lock(&self.members);
         let proven = members.values().filter(|member| member.was_ready()).count();
@@ -106,7 +125,7 @@ impl Hedging {
 
     /// The right to hedge without evidence, unless another shard has it, or has already brought the evidence.
     pub(crate) fn try_guess(&self) -> Option<OwnedSemaphorePermit> {
-        if self.has_hedge_won.load(Relaxed) {
+        if self.has_hedge_won.load(Relaxed) || self.late_after.is_some() {
             return None;
         }
         self.guess.clone().try_acquire_owned().ok()

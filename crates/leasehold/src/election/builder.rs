@@ -1,7 +1,8 @@
 //! Setting up an election.
 
 use super::{
-    Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp, handle::Observations,
+    Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp, WarmUpPool,
+    handle::Observations,
 };
 use crate::{
     acquisition::AcquireOptions,
@@ -20,7 +21,7 @@ use crate::{
 };
 use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
 use ractor::{Actor, ActorCell};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// An election before its start. Created by [`Node::election`].
@@ -31,6 +32,7 @@ pub struct ElectionBuilder {
     name: Result<LeaseName, NameError>,
     options: LeaseOptions,
     warm_up: Option<WarmUp>,
+    warm_up_pool: Option<WarmUpPool>,
     preference: Option<Preference>,
     health: Option<Health>,
     group: Option<(ActorCell, Pacer)>,
@@ -70,6 +72,7 @@ impl ElectionBuilder {
             name,
             options,
             warm_up: None,
+            warm_up_pool: None,
             preference: None,
             health: None,
             group: None,
@@ -96,6 +99,10 @@ impl ElectionBuilder {
         Self { options, warm_up, group: Some((group, pacer)), ..self }
     }
 
+    pub(crate) fn keeping_warm_in(self, warm_up_pool: Option<WarmUpPool>) -> Self {
+        Self { warm_up_pool, ..self }
+    }
+
     pub(crate) fn before_work(self, before_work: BeforeWork) -> Self {
         Self { before_work, ..self }
     }
@@ -113,7 +120,8 @@ impl ElectionBuilder {
     /// future is dropped.
     ///
     /// The warm-up runs on the runtime of the workers, and again for each handoff. It does not run before a term that
-    /// begins without a handoff. The worker gets its result from [`Term::take_warmed`].
+    /// begins without a handoff, unless the election [keeps warm](Self::keep_warm).
+    /// The worker gets its result from [`Term::take_warmed`].
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -121,6 +129,42 @@ impl ElectionBuilder {
     {
         self.warm_up = Some(WarmUp::new(warm_up));
         self
+    }
+
+    /// Whether this replica runs its [`warm_up`](Self::warm_up) as soon as it waits for the lease, so that it also
+    /// starts warm after a crash of the leader. Default: off. Without a warm-up, it has no effect.
+    ///
+    /// ```
+    /// # use leasehold::{BoxError, Node};
+    /// # struct Prices;
+    /// # async fn load() -> Result<Prices, BoxError> { Ok(Prices) }
+    /// # async fn elect(node: Node) -> Result<(), BoxError> {
+    /// let election = node.election("prices").warm_up(load).keep_warm(true);
+    /// let election = election.lead(|term| async move {
+    ///     let prices = match term.take_warmed::<Prices>() {
+    ///         Some(prices) => prices,
+    ///         None => load().await?,
+    ///     };
+    ///     // Catch up with the changes since the load, and then serve.
+    ///     term.quiescing().await;
+    ///     Ok::<_, BoxError>(())
+    /// }).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The value is kept until this replica's next term, which may be months away. So let it own a task that follows
+    /// the changes. A term uses the value up, and the next campaign warms up again.
+    ///
+    /// # Times
+    /// * A warm-up that fails is logged, and repeated after a pause that grows from 1 s to 60 s. One that takes over
+    ///   10 minutes is dropped, and the next gets twice that time.
+    /// * A cold candidate leaves a vacant lease to the others for 2 s, and for 12 s after an outage of the store, whatever
+    ///   its priority. A new election takes a free lease at once, and starts cold.
+    /// * If a term begins during a warm-up, its worker waits for that. It starts cold if it is asked to stop, or if the
+    ///   warm-up fails, or has run for a minute and for twice as long as the slowest that succeeded here.
+    pub fn keep_warm(self, keeps: bool) -> Self {
+        self.keeping_warm_in(keeps.then(|| WarmUpPool::new(Duration::ZERO)))
     }
 
     /// Campaigns from now on, and runs `work` whenever this replica leads.
@@ -222,6 +266,7 @@ impl ElectionBuilder {
             position,
             leader,
             warm_up: self.warm_up,
+            warm_up_pool: self.warm_up_pool,
             preference: self.preference,
             health,
             last_end: last_end.clone(),

@@ -14,13 +14,17 @@ use crate::{
     support::{alarm::Alarm, reply::Callback},
 };
 use leasehold_core::{
-    Acquire, AttemptId, Candidacy, Fence, LeaseRecord, StoreError, TraceContext,
+    Acquire, AttemptId, Candidacy, Fence, LeaseName, LeaseRecord, LeaseState, Predecessor, Retry, StoreError,
+    TraceContext,
     campaign::{Action, Defeat, Event, Obstacle},
 };
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
-/// The shortest head start that an unfit replica gives the others.
+/// The shortest head start that an unfit or cold replica gives the others.
 const HEAD_START: Duration = Duration::from_secs(2);
+/// After an outage, a warm candidate may need this much longer: for a read that hangs, and the pause after it.
+const RECOVERY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) enum CampaignMsg {
@@ -35,11 +39,20 @@ pub(crate) enum CampaignMsg {
     Waited,
 }
 
+/// What decides whether a candidate lets others go first.
+pub(super) struct Fitness {
+    pub(super) health: Health,
+    /// `None` unless the election keeps warm.
+    pub(super) is_warm: Option<bool>,
+    /// Whether the election has had a term.
+    pub(super) has_led: bool,
+}
+
 pub(super) struct Candidate {
     acquisition: Acquisition,
     me: Callback<CampaignMsg>,
     priority: i32,
-    health: Health,
+    fitness: Fitness,
     /// Set for the shards of a group.
     pacer: Option<Pacer>,
     /// Whether the last request is the first of its attempt.
@@ -48,7 +61,7 @@ pub(super) struct Candidate {
     following: Option<Following>,
     rank: Rank,
     alarm: Alarm,
-    /// The request of an unfit replica, while the others have their head start.
+    /// The request of an unfit or cold replica, while the others have their head start.
     held_back: Option<Box<HeldBack>>,
 }
 
@@ -58,13 +71,13 @@ struct HeldBack {
 }
 
 impl Candidate {
-    /// While `health` says that this replica is unfit, it gets only a lease that no other candidate takes.
+    /// While this replica is unfit or cold, it gets only a lease that no other candidate takes.
     pub(super) fn begin(
         ctx: Context,
         me: Callback<CampaignMsg>,
         options: AcquireOptions,
         priority: i32,
-        health: Health,
+        fitness: Fitness,
         pacer: Option<Pacer>,
     ) -> Self {
         let (acquisition, actions) = Acquisition::begin(ctx, options, AttemptId::random());
@@ -72,7 +85,7 @@ impl Candidate {
             acquisition,
             me: me.clone(),
             priority,
-            health,
+            fitness,
             pacer,
             is_fresh: false,
             following: None,
@@ -108,6 +121,19 @@ impl Candidate {
     /// Whether this attempt is one of this campaign. Another election may have the same replica id.
     pub(super) fn has_made(&self, attempt: AttemptId) -> bool {
         queue::is_attempt_of(attempt, self.acquisition.id)
+    }
+
+    /// False until the first request of a new election has found the lease held. If it is free, a warm-up or a
+    /// head start would only delay the first term.
+    pub(super) const fn is_standing_by(&self) -> bool {
+        self.following.is_some() || self.fitness.has_led
+    }
+
+    pub(super) fn set_warm(&mut self, is_warm: bool) {
+        let was_warm = self.fitness.is_warm.replace(is_warm);
+        if is_warm && was_warm == Some(false) && !self.is_unfit() {
+            self.send_held_back();
+        }
     }
 
     /// Later requests begin traces of their own.
@@ -178,24 +204,41 @@ impl Candidate {
         // A plain request is always answered.
         let done = self.me.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
         let request = self.acquisition.request(is_fresh, floor, AcquireMode::Plain, done);
-        if !is_fresh || !self.gives_way() {
+        let is_unfit = self.is_unfit();
+        if !is_fresh || !is_unfit && !self.may_have_warmer_rival() {
             return self.send(request);
         }
         let ctx = &self.acquisition.ctx;
         let me = self.me.clone();
         let mut alarm = Alarm::calling(move || me.call(CampaignMsg::Waited));
         // The others ask one after the other, and an unfit replica may be ahead of them in line.
-        ctx.set_alarm(&mut alarm, ctx.now().after(HEAD_START.max(ctx.stride() * 4)));
+        let head_start = HEAD_START.max(ctx.stride() * 4);
+        if is_unfit {
+            // A cold replica can do the work, and so goes before this one.
+            let turns = if self.fitness.is_warm.is_some() { 2 } else { 1 };
+            ctx.set_alarm(&mut alarm, ctx.now().after(head_start * turns));
+        } else {
+            let name = self.acquisition.options.name.clone();
+            let wait = wait_for_warm_candidates(ctx.clone(), name, head_start, self.is_standing_by());
+            alarm.ring_after(&ctx.own, wait);
+        }
         self.held_back = Some(Box::new(HeldBack { request, _alarm: alarm }));
     }
 
-    /// A replica that has joined others gives way too, until one of them has reached it.
-    fn gives_way(&self) -> bool {
+    /// A replica that has joined others counts as unfit, until one of them has reached it.
+    fn is_unfit(&self) -> bool {
         let Acquisition { ctx, options, .. } = &self.acquisition;
-        let health = &self.health;
+        let health = &self.fitness.health;
         let is_new = self.following.is_some() && ctx.now().since(options.begun) < NEW_FOR;
         !health.is_fit()
             || is_new && health.is_unproven() && health.witnesses().is_some_and(Witnesses::has_peers)
+    }
+
+    /// A group also starts elections during an outage, so even the first request for a shard may have one.
+    fn may_have_warmer_rival(&self) -> bool {
+        self.fitness.is_warm == Some(false)
+            && self.fitness.health.has_successor()
+            && (self.is_standing_by() || self.pacer.is_some())
     }
 
     fn send_held_back(&mut self) {
@@ -237,6 +280,25 @@ impl Candidate {
         let me = self.me.clone();
         let observe = move |record| me.call(CampaignMsg::Observed(record));
         self.following = Some(Following::begin(&ctx.watcher, &options.name, observe));
+    }
+}
+
+/// The head start counts from when the store shows the lease vacant. It would otherwise pass during an outage, and
+/// the former holder, whose state has ended with its term, would race its warm standby.
+async fn wait_for_warm_candidates(ctx: Context, name: LeaseName, head_start: Duration, is_standing_by: bool) {
+    let begun = Instant::now();
+    let predecessor = loop {
+        match ctx.store.inspect(&name).await {
+            Ok(record) if record.state == LeaseState::Vacant => break record.predecessor,
+            Err(error) if error.retry() == Retry::Soon => sleep(head_start).await,
+            // The request learns of the holder, or reports the error.
+            _ => return,
+        }
+    };
+    let is_lost = matches!(predecessor, Predecessor::Expired(_) | Predecessor::Crashed(_));
+    if is_standing_by || is_lost {
+        let follows_outage = begun.elapsed() >= head_start;
+        sleep(if follows_outage { head_start + RECOVERY } else { head_start }).await;
     }
 }
 

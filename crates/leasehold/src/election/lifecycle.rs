@@ -11,6 +11,8 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Involvement {
     None,
+    /// It keeps warm, and has loaded the state or is loading it. No leader waits for that.
+    Warm,
     WarmingUp,
     /// The leader may have stopped its worker for this replica.
     Ready,
@@ -79,7 +81,7 @@ impl Lifecycle {
             Involvement::Leading => Next::Continue,
             // It takes over, and hands the lease on, because the next term would otherwise begin cold (I31).
             Involvement::Ready if now < search_until && !is_last => Next::WakeAt(search_until),
-            Involvement::None | Involvement::WarmingUp | Involvement::Ready => {
+            Involvement::None | Involvement::Warm | Involvement::WarmingUp | Involvement::Ready => {
                 *self = Self::Stopped;
                 Next::Stop
             }

@@ -2,14 +2,14 @@
 
 use super::{
     ElectionArgs, ElectionMsg, Health, alarm,
-    warm_up::{Observation, WarmUp, WarmUpProgress},
+    warmer::{StandbyMode, Warmer, WarmerMsg},
 };
 use crate::{
     client::messenger::MessengerMsg,
     context::Context,
     observe::{event::Happening, failure::Failure, spans::PendingSpan, spans::integer, telemetry},
-    support::alarm::Alarm,
-    term::{ClaimState, WarmUpOutput},
+    support::{alarm::Alarm, reply::Callback},
+    term::{ClaimState, Warmth},
 };
 use leasehold_core::{
     Candidacy, Fence, LeaseName, LeaseRecord, Moment, ReplicaId, TraceContext,
@@ -18,12 +18,10 @@ use leasehold_core::{
         successor::{Action, Event, Readiness},
         wire,
     },
-    sync::{AbortOnDrop, spawn_on},
 };
 use ractor::ActorRef;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
-use tracing::Instrument;
 
 /// How often a successor that leaves checks that another candidate could follow it.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,16 +29,9 @@ const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) enum SuccessionMsg {
     Wake,
-    WarmUpEnded { handoff: HandoffId, warm: Result<WarmUpOutput, Arc<str>> },
+    Warmer(WarmerMsg),
     Willing,
     Unwilling(Arc<str>),
-}
-
-/// A warm-up that runs.
-struct Warming {
-    _task: AbortOnDrop,
-    span: PendingSpan,
-    observation: Option<Observation>,
 }
 
 /// The leader that last asked this replica to take over.
@@ -51,12 +42,10 @@ struct Proposer {
 
 pub(super) struct Succession {
     ctx: Context,
-    me: ActorRef<ElectionMsg>,
     name: LeaseName,
     machine: Successor,
-    warm_up: Option<WarmUp>,
-    warming: Option<Warming>,
-    warmed: Option<WarmUpOutput>,
+    /// Set if the election has a warm-up.
+    pub(super) warmer: Option<Box<Warmer>>,
     health: Health,
     /// Whether the worker has a start that can take time, or fail.
     has_start: bool,
@@ -82,15 +71,19 @@ impl Succession {
     pub(super) fn new(args: &ElectionArgs, me: ActorRef<ElectionMsg>) -> Self {
         let ctx = args.ctx.clone();
         let name = args.options.name.clone();
+        let warmer = args.warm_up.clone().map(|warm_up| {
+            let me = me.clone();
+            let me = Callback::new(move |msg: WarmerMsg| drop(me.cast(msg.into())));
+            // A group tells its elections which of them stand by.
+            let mode = if args.is_shard() { StandbyMode::Off } else { StandbyMode::Warm };
+            Box::new(Warmer::new(ctx.clone(), name.clone(), me, warm_up, args.warm_up_pool.clone(), mode))
+        });
         Self {
             machine: Successor::new(ctx.replica.clone(), name.clone()),
             alarm: alarm(&me, || ElectionMsg::Succession(SuccessionMsg::Wake)),
             ctx,
-            me,
             name,
-            warm_up: args.warm_up.clone(),
-            warming: None,
-            warmed: None,
+            warmer,
             health: args.health.clone(),
             has_start: args.factory.has_start(),
             proposer: None,
@@ -106,34 +99,23 @@ impl Succession {
     pub(super) fn on(&mut self, msg: SuccessionMsg) -> AskAtOnce {
         let event = match msg {
             SuccessionMsg::Wake => Event::Wake,
-            SuccessionMsg::WarmUpEnded { handoff, warm } => return self.on_warm_up_ended(handoff, warm),
+            SuccessionMsg::Warmer(msg) => return self.on_warmer_msg(msg),
             SuccessionMsg::Willing => Event::Willing,
             SuccessionMsg::Unwilling(why) => Event::Unwilling { why },
         };
         self.step(event)
     }
 
-    fn on_warm_up_ended(&mut self, handoff: HandoffId, warm: Result<WarmUpOutput, Arc<str>>) -> AskAtOnce {
-        if self.machine.handoff() != Some(handoff) {
-            return false;
+    fn on_warmer_msg(&mut self, msg: WarmerMsg) -> AskAtOnce {
+        let Some(warmer) = &mut self.warmer else { return false };
+        // A leader may rely on the copy of its successor.
+        if matches!(msg, WarmerMsg::Mode(StandbyMode::Cold)) && self.machine.handoff().is_none() {
+            warmer.free_copy();
         }
-        // The term may have begun without it.
-        let Some(warming) = self.warming.take() else { return false };
-        if let Some(observation) = warming.observation {
-            observation.end(
-                warm.as_ref().map_or_else(|why| WarmUpProgress::failed(why), |_| WarmUpProgress::Succeeded),
-            );
-        }
-        match warm {
-            Ok(warmed) => {
-                warming.span.end("warm", None);
-                self.warmed = Some(warmed);
-                self.step(Event::WarmedUp(handoff))
-            }
-            Err(why) => {
-                warming.span.end("unfit", Some(&Failure::new("unfit", &why)));
-                self.step(Event::Unfit { handoff, why })
-            }
+        match warmer.on(msg) {
+            Some((handoff, Ok(()))) => self.step(Event::WarmedUp(handoff)),
+            Some((handoff, Err(why))) => self.step(Event::Unfit { handoff, why }),
+            None => false,
         }
     }
 
@@ -179,20 +161,23 @@ impl Succession {
     }
 
     /// Takes the result of the warm-up, for a term that begins now.
-    pub(super) fn take_warmed(&mut self) -> Option<WarmUpOutput> {
-        self.warmed.take()
+    pub(super) fn take_warmed(&mut self) -> Warmth {
+        self.warmer.as_deref_mut().map_or(Warmth::Cold, Warmer::on_term_begun)
     }
 
     /// A term begins. Returns the trace of the takeover, if a handoff has led to it.
-    pub(super) fn on_acquired(&mut self, claim: &ClaimState, has_warmed_up: bool) -> TraceContext {
-        self.cancel_warm_up();
+    pub(super) fn on_acquired(&mut self, claim: &ClaimState, warmth: &Warmth) -> TraceContext {
         let fence = claim.grant.fence();
         let traces = &self.ctx.traces;
         let assumed_in = self.assuming.as_ref().map(|assuming| traces.of(assuming)).unwrap_or_default();
         let uninvited = || traces.term_start(claim.grant.claim(), &claim.predecessor, &claim.acquired_in);
         let starting = self.assuming.take().unwrap_or_else(uninvited);
-        let is_warm = has_warmed_up || (self.warm_up.is_none() && self.machine.handoff().is_some());
+        let is_warm =
+            matches!(warmth, Warmth::Warm(_)) || (self.warmer.is_none() && self.machine.handoff().is_some());
         starting.record("fence", integer(fence.get())).record("warm", is_warm);
+        if matches!(warmth, Warmth::Pending(_)) {
+            starting.record("warming", true);
+        }
         self.starting = Some(starting);
         self.trace = TraceContext::NONE;
         if self.has_start {
@@ -212,6 +197,12 @@ impl Succession {
         self.step(Event::Granted(fence));
         if let Some(starting) = self.starting.take() {
             starting.end("started", None);
+        }
+    }
+
+    pub(super) fn on_term_ending(&mut self) {
+        if let Some(warmer) = &mut self.warmer {
+            warmer.on_term_ending();
         }
     }
 
@@ -255,12 +246,15 @@ impl Succession {
                             continue;
                         }
                         self.emit(handoff, Step::WarmingUp);
-                        if !self.start_warm_up(handoff) {
+                        if self.warmer.as_mut().is_none_or(|warmer| warmer.on_proposal(handoff, &self.trace))
+                        {
                             more.extend(self.machine.step(self.ctx.now(), Event::WarmedUp(handoff)));
                         }
                     }
                     Action::StandDown { handoff } => {
-                        self.cancel_warm_up();
+                        if let Some(warmer) = &mut self.warmer {
+                            warmer.stand_down();
+                        }
                         self.trace = TraceContext::NONE;
                         self.is_trace_outdated |= self.assuming.take().is_some();
                         self.emit(handoff, Step::StoodDown);
@@ -277,30 +271,6 @@ impl Succession {
             todo = more;
         }
         request
-    }
-
-    /// Starts the warm-up, which may run until the machine stands down. Returns false if there is none.
-    fn start_warm_up(&mut self, handoff: HandoffId) -> bool {
-        self.cancel_warm_up();
-        let Some(warm_up) = self.warm_up.clone() else { return false };
-        let me = self.me.clone();
-        let span = self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, &self.trace);
-        let observation = warm_up.observer.as_ref().map(super::WarmUpObserver::begin);
-        let work = async move {
-            let warm = warm_up.run().await;
-            let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
-        };
-        let task = spawn_on(&self.ctx.app, work.instrument(span.clone()));
-        self.warming = Some(Warming { _task: task.into(), span, observation });
-        true
-    }
-
-    fn cancel_warm_up(&mut self) {
-        self.warmed = None;
-        // Another candidate may only have been quicker. The leader's span says whether this one was late.
-        if let Some(warming) = self.warming.take() {
-            warming.span.end("stood-down", None);
-        }
     }
 
     fn send(&mut self, to: ReplicaId, mut message: HandoffMessage) {

@@ -330,6 +330,15 @@ pub enum Measurement<'a> {
         /// 1 or -1.
         change: i64,
     },
+    /// A standby that should [keep warm](crate::ElectionBuilder::keep_warm) has begun or ceased to lack the value
+    /// of its warm-up. The changes add up to the cold standbys of this node.
+    #[non_exhaustive]
+    ColdStandbys {
+        /// The lease of the election or the shard.
+        lease: &'a LeaseName,
+        /// 1 or -1.
+        change: i64,
+    },
 }
 
 // Released with these traits. The cause of a store's error lacks them, but can only be read.

@@ -379,6 +379,12 @@ impl Traces {
         self.pending(span, parent, "the handoff did not wait for the end of the warm-up")
     }
 
+    /// A candidate warms up although no leader has asked it.
+    pub(crate) fn standby_warm_up(&self, lease: &LeaseName, replica: &ReplicaId) -> PendingSpan {
+        let span = fallible_span!(parent: None, "standby.warm_up", %lease, %replica, outcome = Empty,);
+        self.pending(span, &TraceContext::NONE, "the election was killed during the warm-up")
+    }
+
     /// The successor takes over, from the first hint until its worker has started.
     pub(crate) fn assume(
         &self,
@@ -387,7 +393,7 @@ impl Traces {
         parent: &TraceContext,
     ) -> PendingSpan {
         let span = fallible_span!(
-            parent: None, "handoff.assume", %lease, %replica, leader_change = true, fence = Empty, warm = Empty, outcome = Empty,
+            parent: None, "handoff.assume", %lease, %replica, leader_change = true, fence = Empty, warm = Empty, warming = Empty, outcome = Empty,
         );
         self.pending(span, parent, "the successor gave the takeover up")
     }
@@ -401,7 +407,7 @@ impl Traces {
     ) -> PendingSpan {
         let span = fallible_span!(
             parent: None, "term.start", lease = %claim.name, replica = %claim.replica, leader_change = true,
-            fence = Empty, warm = Empty, outcome = Empty,
+            fence = Empty, warm = Empty, warming = Empty, outcome = Empty,
         );
         let parent = match predecessor {
             Predecessor::Released(ended) | Predecessor::HandedOff(ended) if !ended.trace.is_none() => {

@@ -92,6 +92,17 @@ pub(super) fn standbys(
     standbys
 }
 
+/// The standby of a shard in a group that keeps warm: the member other than its owner with the highest weighted
+/// rendezvous score. Quotas and loads do not count, because each change of a standby costs a warm-up.
+pub(super) fn warm_standby(members: &[Member], shard: &Shard) -> Option<usize> {
+    let weighted = |member: Member| {
+        let uniform = ((score(shard.hash, member.hash) >> 12) as f64 + 0.5) / (1_u64 << 52) as f64;
+        // The score is positive, so its bits have its order.
+        (f64::from(member.weight) / -uniform.ln()).to_bits()
+    };
+    (0..members.len()).filter(|&at| Some(at) != shard.owner).max_by_key(|&at| weighted(members[at]))
+}
+
 fn by_member(members: &[Member], owners: impl Iterator<Item = Option<usize>>) -> Vec<Vec<usize>> {
     let mut held = vec![Vec::new(); members.len()];
     owners

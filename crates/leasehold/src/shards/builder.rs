@@ -87,6 +87,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             settle: Duration::from_secs(30),
             move_within: Duration::from_secs(30),
             warm_up: None,
+            keeps_warm: false,
             health: None,
             replaces_lease: false,
             balances_by_load: false,
@@ -205,6 +206,23 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             let shard = key(shard);
             WarmUp::new(move || warm_up(shard.clone()))
         }));
+        self
+    }
+
+    /// Whether the standby of each shard runs its [`warm_up`](Self::warm_up) in advance, so that it also starts warm after
+    /// a crash. Default: off. Set it on all members. Groups of entities, and those without a warm-up, ignore it.
+    ///
+    /// [`ElectionBuilder::keep_warm`](crate::ElectionBuilder::keep_warm) has an example and the times. In a group, a
+    /// term allows a warm-up at least [`move_within`](Self::move_within).
+    ///
+    /// * A member keeps copies of up to twice its share, and stands by cold for the rest. Plan for three times the memory.
+    /// * It runs four such warm-ups at once. Those for a move do not wait for them, and go on if the move runs out of time.
+    /// * The standby depends only on the holder, the members and their weights. So the shards of a crashed member
+    ///   land unevenly, and are balanced after the [settle time](Self::settle). A replaced standby stays for that time.
+    /// * A warm-up that no holder has asked for never leads to a quarantine.
+    /// * With [`pause_after_crashes`](Self::pause_after_crashes), no standby begins to warm up for a suspect.
+    pub const fn keep_warm(mut self, keeps: bool) -> Self {
+        self.untyped.keeps_warm = keeps;
         self
     }
 

@@ -5,6 +5,7 @@ mod moving;
 
 use super::{
     change_log::ChangeLog,
+    copies::{self, Demand},
     evidence::Change,
     invitation::Invitations,
     layout::Names,
@@ -23,7 +24,7 @@ use super::{
 };
 use crate::{
     client::handle::Subscription,
-    election::{Involvement, Position, WarmUpProgress},
+    election::{Involvement, Position, WarmUpPool, WarmUpProgress},
     health::{Health, Ring, Witnesses},
     log_or_count,
     node::Node,
@@ -80,6 +81,9 @@ pub(super) struct Settings {
     pub(super) names: Names,
     pub(super) elect: Box<Elect>,
     pub(super) warms_up: bool,
+    /// Set if this replica keeps warm.
+    pub(super) warm_up_pool: Option<WarmUpPool>,
+    pub(super) settle: Duration,
     pub(super) weight: u16,
     pub(super) health: Health,
     /// Until then, a replica that has joined a running group takes no shards before another process has reached it.
@@ -618,6 +622,32 @@ impl Group {
             None if is_reserve && view.is_left_over(shard, now) => Role::Claim,
             None => Role::None,
         };
+        for (name, shard) in &view.shards {
+            let role = role(name, shard);
+            if (role == Role::Claim || role == Role::Standby && with_standbys)
+                && !self.local.contains_key(name)
+            {
+                let seat = self.seat.as_ref().and_then(Seat::term).cloned();
+                let starting = (self.settings.elect)(name, self.me.get_cell(), seat);
+                self.local
+                    .insert(name.clone(), LocalShard::start(name.clone(), starting, self.me.clone(), now));
+            }
+        }
+        if with_standbys && self.settings.warm_up_pool.is_some() {
+            let waiting =
+                self.local.iter_mut().filter(|(name, local)| !local.leads() && !self.moves.is_moving(name));
+            let demands = waiting.filter_map(|(name, local)| {
+                let shard = view.shards.get(name)?;
+                Some(Demand {
+                    copy: &mut local.copy,
+                    mode: view.standby_mode(shard, now),
+                    is_used: role(name, shard) != Role::None,
+                    is_extra: view.is_extra(shard),
+                })
+            });
+            copies::allot(demands.collect(), view.max_copies(), self.settings.settle, now);
+            self.local.values_mut().for_each(LocalShard::send_standby_mode);
+        }
         for (name, local) in &mut self.local {
             let Some(shard) = view.shards.get(name) else {
                 local.give_up(removal.clone());
@@ -629,19 +659,14 @@ impl Group {
             // A change of the plan must not cost a warm-up, and nothing may strand a leader that has stopped its worker (I31).
             if taker.is_none() {
                 local.withdraw(Involvement::Ready);
-            } else if view.is_barred(shard, now) || with_standbys && !local.is_kept(now) {
+            } else if view.is_barred(shard, now) {
                 local.withdraw(Involvement::WarmingUp);
-            }
-        }
-        for (name, shard) in &view.shards {
-            let role = role(name, shard);
-            if (role == Role::Claim || role == Role::Standby && with_standbys)
-                && !self.local.contains_key(name)
-            {
-                let seat = self.seat.as_ref().and_then(Seat::term).cloned();
-                let starting = (self.settings.elect)(name, self.me.get_cell(), seat);
-                self.local
-                    .insert(name.clone(), LocalShard::start(name.clone(), starting, self.me.clone(), now));
+            } else if with_standbys && !local.is_kept(now) {
+                local.withdraw(if local.copy.may_stay() {
+                    Involvement::Warm
+                } else {
+                    Involvement::WarmingUp
+                });
             }
         }
     }

@@ -19,7 +19,7 @@ use super::{
     view::{SMALL, View},
 };
 use crate::{
-    election::{ElectionBuilder, Pacer, WarmUp, WarmUpObserver},
+    election::{ElectionBuilder, Pacer, WarmUp, WarmUpObserver, WarmUpPool},
     health::{Health, NEW_FOR},
     lease_options::LeaseOptions,
     node::Node,
@@ -52,6 +52,7 @@ pub(super) struct GroupOptions {
     pub(super) settle: Duration,
     pub(super) move_within: Duration,
     pub(super) warm_up: Option<Box<WarmUpFor>>,
+    pub(super) keeps_warm: bool,
     pub(super) health: Option<Health>,
     pub(super) replaces_lease: bool,
     pub(super) balances_by_load: bool,
@@ -93,6 +94,7 @@ impl GroupOptions {
             settle,
             move_within,
             warm_up,
+            keeps_warm,
             health,
             replaces_lease,
             balances_by_load,
@@ -187,7 +189,12 @@ impl GroupOptions {
         let (sampled, terms) = mpsc::unbounded_channel();
         let setup = TermSetup { keeps_note, sampled };
         let warms_up = warm_up.is_some();
+        let warm_up_pool = (keeps_warm && warms_up).then(|| WarmUpPool::new(move_within));
+        if warm_up_pool.is_some() {
+            view.keep_warm();
+        }
         let elect = {
+            let warm_up_pool = warm_up_pool.clone();
             let node = node.clone();
             let names = names.clone();
             let health = health.clone();
@@ -209,6 +216,7 @@ impl GroupOptions {
                     node.election(lease)
                         .health(health.clone())
                         .depending_on(seat)
+                        .keeping_warm_in(warm_up_pool.clone())
                         .before_work(before_work.clone())
                         .under(group, pacer.clone(), options.clone(), warm_up),
                     setup.clone(),
@@ -227,6 +235,8 @@ impl GroupOptions {
             names,
             elect,
             warms_up,
+            warm_up_pool,
+            settle,
             weight,
             health,
             new_until,

@@ -1,9 +1,12 @@
 //! This replica's election for one shard, in a task that passes on the group's orders and reports what follows.
 
-use super::message::{GroupMsg, MoveError, News};
+use super::{
+    copies::CopyState,
+    message::{GroupMsg, MoveError, News},
+};
 use crate::{
     departure::Departure,
-    election::{ElectError, Election, ElectionMsg, Involvement, Position},
+    election::{ElectError, Election, ElectionMsg, Involvement, Position, StandbyMode, WarmerMsg},
     handoff::{Ending, To},
     observe::event::WorkerOutcome,
     stopped::Stopped,
@@ -47,6 +50,9 @@ pub(super) struct LocalShard {
     _task: AbortOnDrop,
     state: State,
     kept_until: Instant,
+    pub(super) copy: CopyState,
+    /// The mode that the election was last told.
+    sent_mode: StandbyMode,
     /// The members that its election was last told to hand over to, while this replica leaves.
     pub(super) successors: Option<Vec<ReplicaId>>,
 }
@@ -68,7 +74,15 @@ impl LocalShard {
             };
             report(News::Stopped(stopped));
         });
-        Self { orders, _task: task.into(), state: State::Standby, kept_until: now, successors: None }
+        Self {
+            orders,
+            _task: task.into(),
+            state: State::Standby,
+            kept_until: now,
+            copy: CopyState::NEW,
+            sent_mode: StandbyMode::Off,
+            successors: None,
+        }
     }
 
     pub(super) fn on_position(&mut self, position: &Position, now: Instant) {
@@ -79,6 +93,10 @@ impl LocalShard {
             (State::Moved, _) => State::Moved,
             _ => State::Standby,
         };
+        if self.leads() {
+            self.copy = CopyState::NEW;
+            self.send_standby_mode();
+        }
         let has_ended_itself =
             matches!(position, Position::Resting { last: Some(end) } if *end != WorkerOutcome::Killed);
         if self.state == State::Standby && has_ended_itself {
@@ -101,6 +119,13 @@ impl LocalShard {
     /// Whether it leads, and was not given up.
     pub(super) fn leads(&self) -> bool {
         self.state == State::Leading
+    }
+
+    pub(super) fn send_standby_mode(&mut self) {
+        if self.sent_mode != self.copy.mode {
+            self.sent_mode = self.copy.mode;
+            self.tell(WarmerMsg::Mode(self.sent_mode).into());
+        }
     }
 
     pub(super) fn move_to(&self, to: ReplicaId, within: Duration, reason: String) {
@@ -177,8 +202,9 @@ async fn hand_off(
     within: Duration,
     reason: String,
 ) -> Result<(), MoveError> {
+    let begun = Instant::now();
     match election.hand_off(To::Replica(to.clone()), within, &reason).await?.ending {
         Ending::Done { .. } => Ok(()),
-        ending => Err(MoveError::Failed { to, ending }),
+        ending => Err(MoveError::Failed { to, ending, took: begun.elapsed() }),
     }
 }

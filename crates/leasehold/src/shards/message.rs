@@ -71,5 +71,5 @@ pub(super) enum MoveError {
     #[error(transparent)]
     NotBegun(#[from] HandOffError),
     #[error("it should go to {to}, but {ending}")]
-    Failed { to: ReplicaId, ending: Ending },
+    Failed { to: ReplicaId, ending: Ending, took: Duration },
 }

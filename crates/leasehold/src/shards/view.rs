@@ -7,6 +7,7 @@ mod partial;
 mod pauses;
 #[cfg(test)]
 mod tests;
+mod warm_standbys;
 
 use super::{
     assignment::{self, Member, Stickiness, by_load, score},
@@ -27,6 +28,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
+use warm_standbys::StandbyLosses;
 
 /// A plan by load is made anew once no shard has moved for so long, because members that planned at other times may disagree.
 const REPLAN_AFTER: Duration = Duration::from_secs(3);
@@ -52,6 +54,7 @@ pub(super) struct View {
     suspects: Option<KnownSuspects>,
     /// Whether the plan weighs the shards, or counts them.
     is_by_load: bool,
+    keeps_warm: bool,
     /// When a shard last changed, if one has since the plan was made.
     changed_at: Option<Instant>,
     has_targets: bool,
@@ -87,6 +90,7 @@ pub(super) struct Shard {
     is_on_probation: bool,
     target: Option<ReplicaId>,
     standby: Option<ReplicaId>,
+    standby_losses: StandbyLosses,
     /// How often this replica has tried in vain to move it in the present term.
     failed_moves: u32,
     /// Whether this replica has chosen it in place of another in the present term.
@@ -132,6 +136,7 @@ impl Shard {
             is_on_probation: false,
             target: None,
             standby: None,
+            standby_losses: StandbyLosses::default(),
             failed_moves: 0,
             is_substitute: false,
             is_watched: false,
@@ -153,6 +158,11 @@ impl Shard {
             owner: self.owner.as_ref().and_then(index),
             stickiness: self.stickiness,
         }
+    }
+
+    /// Whether it is vacant because its holder may have died.
+    const fn is_lost(&self) -> bool {
+        self.is_vacant() && (self.is_taken || self.follows_loss)
     }
 
     fn record_end(&mut self, ended: &Ended, has_failed: bool, now: Instant) -> TermEnd {
@@ -197,6 +207,7 @@ impl View {
             loads: None,
             suspects: None,
             is_by_load: false,
+            keeps_warm: false,
             changed_at: None,
             has_targets: false,
             has_standbys: false,
@@ -315,6 +326,11 @@ impl View {
         }
         // A move that follows the plan does not change it.
         self.has_targets &= is_taken && owner == shard.target && stickiness >= shard.stickiness;
+        if self.keeps_warm {
+            // The standby depends on the owner, and it is the target of a lost shard only until it has taken over.
+            self.has_standbys = false;
+            self.has_targets &= !is_lost(&record.predecessor);
+        }
         shard.owner = owner;
         shard.is_taken = is_taken;
         shard.ended = fence;
@@ -336,6 +352,9 @@ impl View {
         let holds = |replica: &_| self.shards.values().any(|shard| shard.holder() == Some(replica));
         let mut members = self.membership.living_members(&self.me, holds);
         members.insert(self.me.clone(), share);
+        if self.keeps_warm && self.suspects.is_some() {
+            self.record_standby_losses(&members, now);
+        }
         if members != self.members {
             self.set_members(members, now);
         }
@@ -451,13 +470,25 @@ impl View {
         };
         let (kept, mut assigned): (Vec<_>, Vec<_>) =
             self.shards.values_mut().partition(|shard| shard.holder().is_some_and(is_quarantined));
+        let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
+        let warm_standby = |shard: &Shard| assignment::warm_standby(&members, &shard.for_plan(index));
         for shard in kept {
             let best = (0..takers.len()).max_by_key(|&at| score(shard.hash, takers[at].1.hash));
             shard.target = shard.owner.clone();
-            shard.standby = id(best);
+            shard.standby = id(if self.keeps_warm { warm_standby(shard) } else { best });
         }
-        let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
-        let shards: Vec<_> = assigned.iter().map(|shard| shard.for_plan(index)).collect();
+        let mut shards: Vec<_> = assigned.iter().map(|shard| shard.for_plan(index)).collect();
+        // A lost shard goes to its warm standby, whatever the quotas say. Balance follows by moves.
+        let mut lost = Vec::new();
+        for (at, shard) in assigned.iter().enumerate() {
+            if self.keeps_warm
+                && shard.is_lost()
+                && let Some(standby) = warm_standby(shard)
+            {
+                shards[at].owner = Some(standby);
+                lost.push(at);
+            }
+        }
         let costs = match &self.loads {
             Some(loads) if self.is_by_load => Some(costs_of(assigned.iter().map(|shard| &**shard), loads)),
             _ => None,
@@ -474,8 +505,12 @@ impl View {
             None => assignment::targets(&members, &shards),
         };
         assigned.iter_mut().zip(&targets).for_each(|(shard, target)| shard.target = id(*target));
+        for at in lost {
+            assigned[at].target = id(shards[at].owner);
+        }
         if with_standbys {
             let standbys = match &costs {
+                _ if self.keeps_warm => assigned.iter().map(|shard| warm_standby(shard)).collect(),
                 Some(costs) => by_load::standbys(&members, &shards, costs, &targets),
                 None => assignment::standbys(&members, &shards, &targets),
             };
@@ -513,8 +548,8 @@ impl View {
         let stands_by = shard.standby.as_ref() == me;
         match shard.vacant_since {
             _ if shard.target.as_ref() == me || shard.holder() == me && !shard.is_abandoned => Role::Claim,
-            // Until a shard has moved, its target stands by.
-            None if stands_by && shard.owner == shard.target => Role::Standby,
+            // Until a shard has moved, its target stands by. A warm standby stays, because the target is cold.
+            None if stands_by && (self.keeps_warm || shard.owner == shard.target) => Role::Standby,
             None => Role::None,
             Some(_) if stands_by && shard.stickiness == Stickiness::Failed => Role::Standby,
             Some(since) if self.should_step_in(shard, taker, since, now) => Role::Claim,
@@ -568,7 +603,8 @@ impl View {
         let Some(shard) = self.shards.get(name) else { return Vec::new() };
         let mut takers: Vec<_> = self.takers.iter().collect();
         takers.sort_by_cached_key(|(taker, member)| {
-            Reverse((shard.target.as_ref() == Some(taker), score(shard.hash, member.hash)))
+            let is_warm = self.keeps_warm && shard.standby.as_ref() == Some(taker);
+            Reverse((shard.target.as_ref() == Some(taker), is_warm, score(shard.hash, member.hash)))
         });
         takers.into_iter().map(|(taker, _)| taker.clone()).collect()
     }

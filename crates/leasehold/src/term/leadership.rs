@@ -10,10 +10,19 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
+use tokio::sync::oneshot;
 use tracing::Span;
 
 /// The result of a warm-up, for the worker.
 pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
+
+/// What a term has of a warm-up.
+pub(crate) enum Warmth {
+    Cold,
+    /// The warm-up still runs. The sender is dropped if the worker should start without it.
+    Pending(oneshot::Receiver<WarmUpOutput>),
+    Warm(WarmUpOutput),
+}
 
 /// Why a worker ends its term without being asked.
 pub(crate) struct OwnEnd {
@@ -35,18 +44,24 @@ pub(crate) struct Leadership {
     /// The last report of the worker.
     pub(super) load: Mutex<Option<f64>>,
     warmed: Mutex<Option<WarmUpOutput>>,
+    pending_warm_up: Mutex<Option<oneshot::Receiver<WarmUpOutput>>>,
     is_actor_starting: AtomicBool,
     keeps_note_after_failure: AtomicBool,
     is_interrupted: AtomicBool,
 }
 
 impl Leadership {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         on_need: Callback<Check>,
-        warmed: Option<WarmUpOutput>,
+        warmth: Warmth,
         assumed_in: TraceContext,
         on_started: Callback<()>,
     ) -> Self {
+        let (warmed, pending_warm_up) = match warmth {
+            Warmth::Cold => (None, None),
+            Warmth::Pending(receiver) => (None, Some(receiver)),
+            Warmth::Warm(value) => (Some(value), None),
+        };
         Self {
             on_need,
             assumed_in,
@@ -56,10 +71,21 @@ impl Leadership {
             own_end: OnceLock::new(),
             load: Mutex::new(None),
             warmed: Mutex::new(warmed),
+            pending_warm_up: Mutex::new(pending_warm_up),
             is_actor_starting: AtomicBool::new(false),
             keeps_note_after_failure: AtomicBool::new(false),
             is_interrupted: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn has_pending_warm_up(&self) -> bool {
+        lock(&self.pending_warm_up).is_some()
+    }
+
+    pub(crate) async fn wait_for_warm_up(&self) {
+        let Some(pending) = lock(&self.pending_warm_up).take() else { return };
+        let warmed = pending.await.ok();
+        *lock(&self.warmed) = warmed;
     }
 
     /// A value of another type is kept.

@@ -76,6 +76,15 @@ impl Liveness {
         self.heartbeat.fetch_max(self.clock.now().as_nanos(), Ordering::Relaxed);
     }
 
+    /// Waits for something that is not the worker's own work, within a unit of work or outside of one.
+    pub(crate) async fn exempt(&self, wait: impl Future<Output = ()>) {
+        let was_working = self.working_since.swap(IDLE, Ordering::Relaxed) != IDLE;
+        wait.await;
+        if was_working {
+            self.working_since.store(self.clock.now().as_nanos(), Ordering::Relaxed);
+        }
+    }
+
     /// When the worker last yielded its thread.
     pub(crate) fn last_yield(&self, now: Moment) -> Moment {
         self.last_sign(&self.running_since, now)

@@ -17,11 +17,15 @@ const FATAL: usize = 0;
 const TAKEOVER: Duration = Duration::from_secs(16);
 
 async fn start(cluster: &Cluster) -> Tenants {
+    start_with(cluster, Release::default()).await
+}
+
+async fn start_with(cluster: &Cluster, release: Release) -> Tenants {
     let release = Release {
         pauses: true,
         has_witness: choose(cluster, &[false, true]),
         balances_by_load: choose(cluster, &[false, false, true, true]),
-        ..Release::default()
+        ..release
     };
     let tenants = Tenants::start(cluster, REPLICAS.len(), COUNT, release).await;
     tenants.set_loads(|_| 1.0);
@@ -52,25 +56,38 @@ async fn kill(cluster: &Cluster, length: Duration, after: Duration, is_doomed: i
     crashes.get()
 }
 
+async fn contains_fatal_shard(cluster: &Cluster, release: Release) {
+    let tenants = start_with(cluster, release).await;
+    let after = choose(cluster, &[5, 0, 60]) * SECOND;
+    let measure = async {
+        sleep(5 * MINUTE).await;
+        let mut unread = 0;
+        for _ in 0..600 {
+            unread += tenants.unread().iter().filter(|tenant| **tenant != FATAL).count();
+            sleep(SECOND).await;
+        }
+        unread as f64 / 6.0 / (COUNT - 1) as f64
+    };
+    let is_host = |replica: &str| tenants.host_of(FATAL).as_deref() == Some(replica);
+    let (crashes, percent) = tokio::join!(kill(cluster, 15 * MINUTE, after, is_host), measure);
+    println!("fatal after {after:?}: {crashes} crashes; the others are unread for {percent:.1}%");
+    assert!(percent <= 3.0 && crashes <= 10, "{crashes} crashes, and {percent:.1}% unread");
+}
+
+#[test]
+#[ignore = "takes long"]
+fn warm_standbys_do_not_spread_a_shard_that_kills_its_hosts() {
+    run(seeds(2), async |cluster| {
+        contains_fatal_shard(cluster, Release { keeps_warm: true, ..Release::default() }).await;
+        Ok(())
+    });
+}
+
 #[test]
 #[ignore = "takes long"]
 fn the_other_shards_are_read_beside_one_that_kills_its_hosts() {
     run(seeds(3), async |cluster| {
-        let tenants = start(cluster).await;
-        let after = choose(cluster, &[5, 0, 60]) * SECOND;
-        let measure = async {
-            sleep(5 * MINUTE).await;
-            let mut unread = 0;
-            for _ in 0..600 {
-                unread += tenants.unread().iter().filter(|tenant| **tenant != FATAL).count();
-                sleep(SECOND).await;
-            }
-            unread as f64 / 6.0 / (COUNT - 1) as f64
-        };
-        let is_host = |replica: &str| tenants.host_of(FATAL).as_deref() == Some(replica);
-        let (crashes, percent) = tokio::join!(kill(cluster, 15 * MINUTE, after, is_host), measure);
-        println!("fatal after {after:?}: {crashes} crashes; the others are unread for {percent:.1}%");
-        assert!(percent <= 3.0 && crashes <= 10, "{crashes} crashes, and {percent:.1}% unread");
+        contains_fatal_shard(cluster, Release::default()).await;
         Ok(())
     });
 }

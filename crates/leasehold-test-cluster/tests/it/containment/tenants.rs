@@ -28,6 +28,7 @@ pub(super) struct Release {
     pub(super) balances_by_load: bool,
     pub(super) pauses: bool,
     pub(super) has_witness: bool,
+    pub(super) keeps_warm: bool,
     pub(super) warm_up: WarmUp,
 }
 
@@ -43,6 +44,8 @@ struct State {
     workers: BTreeMap<usize, Term>,
     loads: BTreeMap<usize, f64>,
     terms: usize,
+    cold_starts: usize,
+    warm_ups: usize,
 }
 
 /// A crash drops it too.
@@ -82,13 +85,18 @@ impl Tenants {
     }
 
     async fn serve(self, replica: Replica, release: Release) -> Result<Shards<String>, BoxError> {
+        let tenants = self.clone();
         let group = replica
             .node
             .partitions("tenants", self.names.subscribe())
             .balance_by_load(release.balances_by_load)
             .pause_after_crashes(release.pauses)
+            .keep_warm(release.keeps_warm)
             .crash_witness(release.has_witness)
-            .warm_up(move |tenant| warm_up(release.warm_up, tenant.parse().unwrap()));
+            .warm_up(move |tenant| {
+                tenants.state().warm_ups += 1;
+                warm_up(release.warm_up, tenant.parse().unwrap())
+            });
         Ok(group.lead(move |tenant, term| self.clone().work(tenant.parse().unwrap(), term)).await?)
     }
 
@@ -96,6 +104,7 @@ impl Tenants {
         if term.check().is_ok() {
             let mut state = self.state();
             state.terms += 1;
+            state.cold_starts += usize::from(term.take_warmed::<()>().is_none());
             if let Some(load) = state.loads.get(&tenant) {
                 term.set_load(*load);
             }
@@ -132,6 +141,14 @@ impl Tenants {
     /// How many terms have begun since the last call.
     pub(super) fn take_moves(&self) -> usize {
         std::mem::take(&mut self.state().terms)
+    }
+
+    pub(super) fn take_cold_starts(&self) -> usize {
+        std::mem::take(&mut self.state().cold_starts)
+    }
+
+    pub(super) fn take_warm_ups(&self) -> usize {
+        std::mem::take(&mut self.state().warm_ups)
     }
 
     pub(super) fn host_of(&self, tenant: usize) -> Option<String> {

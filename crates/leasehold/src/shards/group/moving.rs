@@ -4,6 +4,7 @@
 use super::{DEBOUNCE, Group, TICK};
 use crate::{
     departure::{Departure, Hedging, Inviter, Successors},
+    election::{WarmUpObserver, WarmUpPool},
     handoff::{Ending, Kept},
     log_or_count,
     shards::{
@@ -134,7 +135,7 @@ impl Group {
                     && let Some(to) = to
                     && self.view.is_taker(&to)
                 {
-                    if matches!(error, MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), .. }) {
+                    if self.is_failed_warm_up(&error) {
                         self.view.on_move_failed(name);
                         self.member_health.on_move_failed(&to, now);
                     }
@@ -145,6 +146,15 @@ impl Group {
             }
         }
         self.begin_moves(now);
+    }
+
+    /// A member that keeps warm goes on with a slow warm-up, so the same move will succeed later.
+    fn is_failed_warm_up(&self, error: &MoveError) -> bool {
+        let MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), took, .. } = error else {
+            return false;
+        };
+        self.settings.warm_up_pool.is_none()
+            || *took < WarmUpObserver::overdue_after(self.settings.move_within)
     }
 
     pub(super) fn on_election_ended(&mut self, name: &LeaseName, stopped: Stopped, now: Instant) {
@@ -167,9 +177,10 @@ impl Group {
         for shard in self.local.values() {
             shard.leave(departure.clone());
         }
+        let late_after = self.settings.warm_up_pool.as_ref().map(WarmUpPool::late_after);
         let leaving = self.leaving.get_or_insert(Leaving {
             departure,
-            hedging: Hedging::default(),
+            hedging: late_after.map(Hedging::beside_warm_standbys).unwrap_or_default(),
             is_announced: false,
             expects_taker: self.settings.warms_up && self.view.peers().quarantined > 0,
             worst: Stopped::Clean,

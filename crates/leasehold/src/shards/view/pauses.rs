@@ -41,6 +41,10 @@ impl KnownSuspects {
         self.suspects.of(shard.hash).iter().any(Entry::is_repeated_strike)
     }
 
+    pub(super) fn may_have_strike(&self, shard: &Shard) -> bool {
+        self.has(shard) || self.read_due(shard).is_some()
+    }
+
     fn has(&self, shard: &Shard) -> bool {
         !self.suspects.of(shard.hash).is_empty()
     }

@@ -13,6 +13,7 @@ mod player;
 mod preferences;
 mod searches;
 mod spans;
+mod standbys;
 mod starts;
 mod stops;
 mod trouble;

@@ -13,6 +13,7 @@ mod loads;
 mod logs;
 mod partitions;
 mod saturation;
+mod standbys;
 mod stops;
 mod suspects;
 mod warm_ups;

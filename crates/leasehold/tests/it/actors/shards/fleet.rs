@@ -44,6 +44,8 @@ pub(super) struct Record {
     pub(super) finishing: Duration,
     /// How long a warm-up takes.
     pub(super) warming: Duration,
+    /// How many warm-ups have begun.
+    pub(super) warm_ups: usize,
     /// The time that the last worker was given to finish.
     pub(super) promised: Duration,
     /// What the worker of each shard reports.
@@ -56,6 +58,7 @@ pub(super) struct Begun {
     pub(super) replica: String,
     /// Whether it got the note of the shard's previous worker, and the result of the shard's warm-up.
     pub(super) is_handed_over: bool,
+    pub(super) is_warm: bool,
     pub(super) has_note: bool,
 }
 
@@ -78,11 +81,13 @@ async fn work(shared: Arc<Mutex<Record>>, shard: u32, term: Term) -> Result<(), 
         if let Some(load) = record.loads.get(shard as usize) {
             term.set_load(*load);
         }
-        let is_handed_over = term.inherited_as(1)? == before && term.take_warmed() == Some(shard);
+        let is_warm = term.take_warmed() == Some(shard);
+        let is_handed_over = term.inherited_as(1)? == before && is_warm;
         record.terms.push(Begun {
             shard,
             replica: term.replica().to_string(),
             is_handed_over,
+            is_warm,
             has_note: term.inherited().is_some(),
         });
     }
@@ -141,6 +146,7 @@ impl Fleet {
         let group = node.shards("g", self.count).crash_witness(true);
         let record = self.record.clone();
         let group = with(group.warm_up(move |shard| {
+            record.lock().unwrap().warm_ups += 1;
             let warming = record.lock().unwrap().warming;
             async move {
                 if !warming.is_zero() {

@@ -1,0 +1,64 @@
+//! A group that keeps warm comes to rest after any faults, also while only some members have the setting.
+
+use super::{
+    MINUTE, choose,
+    tenants::{Release, Tenants},
+};
+use crate::{SECOND, seeds};
+use leasehold_test_cluster::{Cluster, run};
+use tokio::time::sleep;
+
+async fn disturb_until_at_rest(cluster: &Cluster, tenants: &Tenants) {
+    for _ in 0..2 {
+        cluster.disturb().await;
+    }
+    cluster.heal().await;
+    tenants.until_read(5 * MINUTE).await;
+    tenants.until_balanced(3.0, 18 * MINUTE).await;
+    // Suspects get their warm standbys after two minutes.
+    sleep(150 * SECOND).await;
+    tenants.take_moves();
+    tenants.take_warm_ups();
+    sleep(40 * SECOND).await;
+    assert_eq!((tenants.take_moves(), tenants.take_warm_ups()), (0, 0), "G11: moves and warm-ups go on");
+}
+
+fn release(cluster: &Cluster) -> Release {
+    Release {
+        keeps_warm: true,
+        has_witness: choose(cluster, &[true, false]),
+        balances_by_load: choose(cluster, &[false, false, true]),
+        ..Release::default()
+    }
+}
+
+#[test]
+#[ignore = "takes long"]
+fn each_shard_has_a_warm_standby_again_after_faults() {
+    run(seeds(4), async |cluster| {
+        let tenants = Tenants::start(cluster, 4, 12, release(cluster)).await;
+        tenants.set_loads(|_| 1.0);
+        disturb_until_at_rest(cluster, &tenants).await;
+        tenants.take_cold_starts();
+        cluster.crash(choose(cluster, &["r1", "r2", "r3", "r4"])).await;
+        tenants.until_read(11 * SECOND).await;
+        assert_eq!(tenants.take_cold_starts(), 0);
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_group_in_which_only_some_members_keep_warm_comes_to_rest() {
+    run(seeds(3), async |cluster| {
+        let release = Release { pauses: choose(cluster, &[false, true, true, false]), ..release(cluster) };
+        let with_setting = choose(cluster, &[2, 1, 3, 2, 2]);
+        let tenants = Tenants::start(cluster, with_setting, 12, release).await;
+        tenants.add(cluster, 4 - with_setting, Release { keeps_warm: false, ..release }).await;
+        tenants.set_loads(|_| 1.0);
+        disturb_until_at_rest(cluster, &tenants).await;
+        cluster.crash(choose(cluster, &["r1", "r4", "r2"])).await;
+        tenants.until_read(25 * SECOND).await;
+        Ok(())
+    });
+}

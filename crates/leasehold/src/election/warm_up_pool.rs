@@ -1,0 +1,51 @@
+//! What the elections of a group that keeps warm share. A single election has a pool of its own.
+
+use leasehold_core::sync::lock;
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How many warm-ups run at once that no leader waits for. They often read from one source.
+const AT_ONCE: usize = 4;
+/// A warm-up that is younger is never taken for one that hangs.
+const SHORTEST_PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone)]
+pub(crate) struct WarmUpPool {
+    permits: Arc<Semaphore>,
+    /// The longest time that a successful warm-up has taken.
+    slowest: Arc<Mutex<Option<Duration>>>,
+    shortest_patience: Duration,
+}
+
+impl WarmUpPool {
+    /// `expected` is a time that the user's settings allow a warm-up.
+    pub(crate) fn new(expected: Duration) -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(AT_ONCE)),
+            slowest: Arc::default(),
+            shortest_patience: expected.max(SHORTEST_PATIENCE),
+        }
+    }
+
+    pub(super) async fn acquire(self) -> OwnedSemaphorePermit {
+        self.permits.acquire_owned().await.expect("the semaphore is never closed")
+    }
+
+    pub(super) fn on_success(&self, took: Duration) {
+        let mut slowest = lock(&self.slowest);
+        *slowest = (*slowest).max(Some(took));
+    }
+
+    /// The age from which a warm-up is slower than those that this replica knows.
+    pub(crate) fn late_after(&self) -> Duration {
+        lock(&self.slowest).map_or(self.shortest_patience, |slowest| slowest * 2)
+    }
+
+    /// The age of a warm-up from which no term waits for it.
+    pub(super) fn patience(&self) -> Duration {
+        self.late_after().max(self.shortest_patience)
+    }
+}

@@ -1,0 +1,375 @@
+//! Runs the warm-ups of one election, and keeps their value for its next term.
+//!
+//! ```text
+//!        ┌────────────── a proposal ─────────────┐
+//!        │                                       ▼
+//!      Cold ── stands by ──► Queued ── permit ──► Running ──► Warm ── a term ──► Cold
+//! ```
+//!
+//! Without `keep_warm`, only a proposal begins a warm-up, and the end of that handoff discards it.
+
+use super::{
+    warm_up::{Observation, WarmUp, WarmUpObserver, WarmUpProgress},
+    warm_up_pool::WarmUpPool,
+};
+use crate::{
+    context::Context,
+    log_or_count,
+    observe::{failure::Failure, measurement::Measurement, spans::PendingSpan},
+    support::reply::Callback,
+    term::{WarmUpOutput, Warmth},
+};
+use leasehold_core::{
+    LeaseName, TraceContext,
+    backoff::Backoff,
+    driver::link::backoff,
+    handoff::HandoffId,
+    name::masked,
+    sync::{AbortOnDrop, spawn_on},
+};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    time::{Instant, sleep, timeout},
+};
+use tracing::Instrument;
+
+/// The first pause after a standby's warm-up has failed.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// A warm-up that hangs must free its permit. The limit doubles whenever it is reached, so a slow one succeeds.
+const FIRST_TIME_LIMIT: Duration = Duration::from_mins(10);
+
+/// What a candidate that keeps warm does while no leader asks it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StandbyMode {
+    /// It is not the standby. It begins no warm-up, but keeps what it has.
+    Off,
+    Warm,
+    /// It is the standby, but a warm-up might kill its process. It keeps what it has.
+    Suspended,
+    /// It is the standby, but its replica has no room for a further copy.
+    Cold,
+}
+
+#[derive(Debug)]
+pub(crate) enum WarmerMsg {
+    Mode(StandbyMode),
+    Permit(OwnedSemaphorePermit),
+    Ended {
+        number: u64,
+        result: Box<Result<WarmUpOutput, Arc<str>>>,
+    },
+    /// A term has waited long enough for the warm-up with this number.
+    Overdue(u64),
+}
+
+enum State {
+    Cold,
+    Queued { _task: AbortOnDrop },
+    Running(Box<Run>),
+    Warm(WarmUpOutput),
+}
+
+struct Run {
+    begun: Instant,
+    span: PendingSpan,
+    adoption: Option<Adoption>,
+    _task: AbortOnDrop,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// A term waits for a warm-up. If this is dropped, its worker starts cold.
+struct Adoption {
+    sender: oneshot::Sender<WarmUpOutput>,
+    _timer: AbortOnDrop,
+}
+
+/// A leader waits for a warm-up.
+struct Proposal {
+    handoff: HandoffId,
+    observation: Option<Observation>,
+}
+
+pub(super) struct Warmer {
+    ctx: Context,
+    name: LeaseName,
+    me: Callback<WarmerMsg>,
+    warm_up: WarmUp,
+    /// Set with `keep_warm`.
+    pool: Option<WarmUpPool>,
+    mode: StandbyMode,
+    is_standing_by: bool,
+    state: State,
+    /// The number of the latest warm-up. The result of a cancelled one may still arrive.
+    number: u64,
+    proposal: Option<Proposal>,
+    has_failed: bool,
+    pauses: Backoff,
+    time_limit: Duration,
+    is_counted_cold: bool,
+}
+
+impl Warmer {
+    pub(super) fn new(
+        ctx: Context,
+        name: LeaseName,
+        me: Callback<WarmerMsg>,
+        warm_up: WarmUp,
+        pool: Option<WarmUpPool>,
+        mode: StandbyMode,
+    ) -> Self {
+        Self {
+            ctx,
+            name,
+            me,
+            warm_up,
+            pool,
+            mode,
+            is_standing_by: false,
+            state: State::Cold,
+            number: 0,
+            proposal: None,
+            has_failed: false,
+            pauses: backoff(SHORTEST_PAUSE, LONGEST_PAUSE),
+            time_limit: FIRST_TIME_LIMIT,
+            is_counted_cold: false,
+        }
+    }
+
+    pub(super) const fn is_warm(&self) -> bool {
+        matches!(self.state, State::Warm(_))
+    }
+
+    /// Whether it has a value, or is loading one.
+    pub(super) const fn has_copy(&self) -> bool {
+        matches!(self.state, State::Running(_) | State::Warm(_))
+    }
+
+    /// Returns the answer to a proposal, if this message brings it.
+    pub(super) fn on(&mut self, msg: WarmerMsg) -> Option<(HandoffId, Result<(), Arc<str>>)> {
+        match msg {
+            WarmerMsg::Mode(mode) => self.mode = mode,
+            WarmerMsg::Permit(permit) if matches!(self.state, State::Queued { .. }) => {
+                self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), Some(permit));
+            }
+            WarmerMsg::Ended { number, result } if number == self.number => return self.on_ended(*result),
+            WarmerMsg::Overdue(number) if number == self.number => {
+                if matches!(&self.state, State::Running(run) if run.adoption.is_some()) {
+                    return self
+                        .on_ended(Err("the warm-up has taken too long, so the worker starts cold".into()));
+                }
+            }
+            WarmerMsg::Permit(_) | WarmerMsg::Ended { .. } | WarmerMsg::Overdue(_) => {}
+        }
+        None
+    }
+
+    /// Queues the warm-up of a standby, and updates the gauge. Call it after each event of the election.
+    pub(super) fn reconcile(&mut self, is_standing_by: bool) {
+        self.is_standing_by = is_standing_by;
+        let Some(pool) = &self.pool else { return };
+        let is_wanted = is_standing_by && self.mode == StandbyMode::Warm;
+        match self.state {
+            State::Cold if is_wanted => {
+                let pause = if self.has_failed { self.pauses.next_delay() } else { Duration::ZERO };
+                let pool = pool.clone();
+                let me = self.me.clone();
+                let task = spawn_on(&self.ctx.own, async move {
+                    sleep(pause).await;
+                    me.call(WarmerMsg::Permit(pool.acquire().await));
+                });
+                self.state = State::Queued { _task: task.into() };
+            }
+            State::Queued { .. } if !is_wanted => self.state = State::Cold,
+            _ => {}
+        }
+        self.count_as_cold(is_standing_by && self.mode != StandbyMode::Off && !self.is_warm());
+    }
+
+    /// Returns whether the value is there already. Otherwise [`on`](Self::on) returns the answer later.
+    pub(super) fn on_proposal(&mut self, handoff: HandoffId, trace: &TraceContext) -> bool {
+        let observation = self.warm_up.observer.as_ref().map(WarmUpObserver::begin);
+        self.proposal = Some(Proposal { handoff, observation });
+        match self.state {
+            State::Cold | State::Queued { .. } => {
+                self.start(self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, trace), None);
+            }
+            State::Running(_) => {}
+            State::Warm(_) => _ = self.end_proposal(WarmUpProgress::Succeeded),
+        }
+        self.is_warm()
+    }
+
+    /// No leader waits for the warm-up any more.
+    pub(super) fn stand_down(&mut self) {
+        if self.pool.is_none() {
+            self.discard();
+        } else if !self.has_failed {
+            // The warm-up goes on, and serves the next proposal, so it is not overdue.
+            self.end_proposal(WarmUpProgress::Cancelled);
+        }
+        self.proposal = None;
+    }
+
+    /// Gives the value to a term that begins now, so that no later term gets what its worker has changed.
+    pub(super) fn on_term_begun(&mut self) -> Warmth {
+        let warmth = match std::mem::replace(&mut self.state, State::Cold) {
+            State::Warm(value) => Warmth::Warm(value),
+            state => {
+                self.state = state;
+                self.adopt().map_or(Warmth::Cold, Warmth::Pending)
+            }
+        };
+        if matches!(warmth, Warmth::Cold) {
+            self.discard();
+        }
+        self.stand_down();
+        warmth
+    }
+
+    fn adopt(&mut self) -> Option<oneshot::Receiver<WarmUpOutput>> {
+        let State::Running(run) = &mut self.state else { return None };
+        let left = self.pool.as_ref()?.patience().checked_sub(run.begun.elapsed())?;
+        // After a warm-up that has hung, the next probably hangs too.
+        if self.has_failed && self.time_limit > FIRST_TIME_LIMIT {
+            return None;
+        }
+        let me = self.me.clone();
+        let number = self.number;
+        let timer = spawn_on(&self.ctx.own, async move {
+            sleep(left).await;
+            me.call(WarmerMsg::Overdue(number));
+        });
+        let (sender, receiver) = oneshot::channel();
+        run.adoption = Some(Adoption { sender, _timer: timer.into() });
+        Some(receiver)
+    }
+
+    /// A warm-up that the term has waited for goes on for the next one.
+    pub(super) fn on_term_ending(&mut self) {
+        if let State::Running(run) = &mut self.state {
+            run.adoption = None;
+        }
+    }
+
+    /// Drops the copy of a standby. One that a term waits for stays.
+    pub(super) fn free_copy(&mut self) {
+        if self.is_standing_by {
+            self.discard();
+        }
+    }
+
+    fn start(&mut self, span: PendingSpan, permit: Option<OwnedSemaphorePermit>) {
+        self.number += 1;
+        let number = self.number;
+        let me = self.me.clone();
+        let warm_up = self.warm_up.clone().run();
+        // Without the setting, the handoff is the limit.
+        let limit = self.pool.as_ref().map_or(Duration::MAX, |pool| self.time_limit.max(pool.patience()));
+        let work = async move {
+            let result = timeout(limit, warm_up).await;
+            let result =
+                result.unwrap_or_else(|_| Err(format!("the warm-up has taken too long: {limit:?}").into()));
+            me.call(WarmerMsg::Ended { number, result: Box::new(result) });
+        };
+        let begun = Instant::now();
+        let task = spawn_on(&self.ctx.app, work.instrument(span.clone()));
+        self.state = State::Running(Box::new(Run {
+            begun,
+            span,
+            adoption: None,
+            _task: task.into(),
+            _permit: permit,
+        }));
+    }
+
+    fn on_ended(
+        &mut self,
+        result: Result<WarmUpOutput, Arc<str>>,
+    ) -> Option<(HandoffId, Result<(), Arc<str>>)> {
+        let run = match std::mem::replace(&mut self.state, State::Cold) {
+            State::Running(run) => run,
+            state => {
+                self.state = state;
+                return None;
+            }
+        };
+        self.has_failed = result.is_err();
+        match result {
+            Ok(value) => {
+                self.on_success(*run, value);
+                Some((self.end_proposal(WarmUpProgress::Succeeded)?, Ok(())))
+            }
+            Err(why) => {
+                self.on_failure(*run, &why);
+                Some((self.end_proposal(WarmUpProgress::failed(&why))?, Err(why)))
+            }
+        }
+    }
+
+    fn on_success(&mut self, run: Run, value: WarmUpOutput) {
+        run.span.end("warm", None);
+        self.pauses.reset();
+        self.time_limit = FIRST_TIME_LIMIT;
+        if let Some(pool) = &self.pool {
+            pool.on_success(run.begun.elapsed());
+        }
+        match run.adoption {
+            Some(adoption) => {
+                if let Err(unused) = adoption.sender.send(value) {
+                    self.drop_value(unused);
+                }
+            }
+            None => self.state = State::Warm(value),
+        }
+    }
+
+    fn on_failure(&mut self, run: Run, why: &Arc<str>) {
+        run.span.end("unfit", Some(&Failure::new("unfit", why)));
+        if run.begun.elapsed() >= self.time_limit {
+            self.time_limit *= 2;
+        }
+        // A handoff reports its own failure.
+        if self.proposal.is_none() {
+            let error = masked(why);
+            let error = &*error;
+            log_or_count!(warn, target: "leasehold::election", self.ctx.store.incidents(), &self.name, cause: error, "the warm-up of a standby has failed; until one succeeds, this replica starts cold", error);
+        }
+    }
+
+    fn end_proposal(&mut self, outcome: WarmUpProgress) -> Option<HandoffId> {
+        let proposal = self.proposal.take()?;
+        if let Some(observation) = proposal.observation {
+            observation.end(outcome);
+        }
+        Some(proposal.handoff)
+    }
+
+    pub(super) fn discard(&mut self) {
+        match std::mem::replace(&mut self.state, State::Cold) {
+            // Another candidate may only have been quicker. The leader's span says whether this one was late.
+            State::Running(run) => run.span.end("stood-down", None),
+            State::Warm(value) => self.drop_value(value),
+            State::Cold | State::Queued { .. } => {}
+        }
+    }
+
+    /// The user's destructor may be slow or panic, so it does not run in the election.
+    fn drop_value(&self, value: WarmUpOutput) {
+        spawn_on(&self.ctx.app, async move { drop(value) });
+    }
+
+    fn count_as_cold(&mut self, is_cold: bool) {
+        if std::mem::replace(&mut self.is_counted_cold, is_cold) != is_cold {
+            let change = if is_cold { 1 } else { -1 };
+            self.ctx.meters.record(&Measurement::ColdStandbys { lease: &self.name, change });
+        }
+    }
+}
+
+impl Drop for Warmer {
+    fn drop(&mut self) {
+        self.count_as_cold(false);
+    }
+}

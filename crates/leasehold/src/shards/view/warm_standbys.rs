@@ -1,0 +1,77 @@
+//! Which shards a replica of a group that keeps warm should have a copy of.
+
+use super::{Shard, View};
+use crate::{election::StandbyMode, presence::Share};
+use leasehold_core::ReplicaId;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// A member keeps at most so many copies for each shard of its share.
+const COPIES_PER_SHARD: usize = 2;
+/// A member that is lost so soon after it became a standby may have died of the warm-up.
+const YOUNG_FOR: Duration = Duration::from_mins(2);
+/// After so many such losses in a row, the shard is the likely cause.
+const LOSSES: u32 = 2;
+/// How long the standbys of such a shard stay cold.
+const COLD_FOR: Duration = Duration::from_mins(16);
+
+/// The standbys that a shard has lost. They had no term, and so have left no strike in the store.
+#[derive(Default)]
+pub(super) struct StandbyLosses {
+    /// The present standby, and since when this replica knows of it.
+    standby: Option<(ReplicaId, Instant)>,
+    count: u32,
+    last: Option<Instant>,
+}
+
+impl View {
+    /// Gives this replica the setting to keep warm. Call it before the first plan.
+    pub(in crate::shards) const fn keep_warm(&mut self) {
+        self.keeps_warm = true;
+    }
+
+    /// Counts the standbys that have gone without leaving in order. One that restarts quickly under its id is
+    /// never absent, but returns in quarantine.
+    pub(super) fn record_standby_losses(&mut self, members: &BTreeMap<ReplicaId, Share>, now: Instant) {
+        let is_lost = |standby: &ReplicaId| {
+            matches!(self.members.get(standby), Some(Share::Active(_)))
+                && matches!(members.get(standby), None | Some(Share::Quarantined(_)))
+        };
+        for shard in self.shards.values_mut() {
+            let losses = &mut shard.standby_losses;
+            if losses.standby.as_ref().map(|(standby, _)| standby) != shard.standby.as_ref() {
+                losses.standby = shard.standby.clone().map(|standby| (standby, now));
+            }
+            if let Some((_, since)) = losses.standby.take_if(|(standby, _)| is_lost(standby)) {
+                losses.count = if now < since + YOUNG_FOR { losses.count + 1 } else { 0 };
+                losses.last = Some(now);
+            }
+        }
+    }
+
+    /// What this replica does for a shard that it campaigns for, if it has room for a copy.
+    pub(in crate::shards) fn standby_mode(&self, shard: &Shard, now: Instant) -> StandbyMode {
+        let me = Some(&self.me);
+        // An owner that campaigns has lost its term, and gets the shard back sooner or later.
+        let is_former_holder = shard.owner.as_ref() == me && (shard.target.as_ref() == me || !shard.is_taken);
+        if shard.standby.as_ref() != me && !is_former_holder {
+            return StandbyMode::Off;
+        }
+        let losses = &shard.standby_losses;
+        let kills_standbys = losses.count >= LOSSES && losses.last.is_some_and(|at| now < at + COLD_FOR);
+        let may_have_strike = self.suspects.as_ref().is_some_and(|known| known.may_have_strike(shard));
+        if kills_standbys || may_have_strike { StandbyMode::Suspended } else { StandbyMode::Warm }
+    }
+
+    /// Whether a copy of this shard comes on top of this replica's share.
+    pub(in crate::shards) fn is_extra(&self, shard: &Shard) -> bool {
+        shard.target.as_ref() != Some(&self.me)
+    }
+
+    /// How many [extra](Self::is_extra) copies this replica may keep.
+    pub(in crate::shards) fn max_copies(&self) -> usize {
+        let Some(me) = self.taker() else { return 0 };
+        let total: usize = self.takers.iter().map(|(_, member)| usize::from(member.weight)).sum();
+        (self.shards.len() * usize::from(me.weight)).div_ceil(total) * COPIES_PER_SHARD
+    }
+}

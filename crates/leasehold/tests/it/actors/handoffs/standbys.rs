@@ -1,0 +1,198 @@
+//! Elections that keep warm.
+
+use super::player::{HANGS, to};
+use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL, leader_on, leads};
+use leasehold::{BoxError, Election, ElectionBuilder, Notice, Stopped, Term, Tree, Worker, handoff::Ending};
+use ractor::{Actor, ActorRef};
+use std::{
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep},
+};
+
+#[derive(Debug, Clone, Copy)]
+enum Form {
+    Future,
+    Actor,
+    Tree,
+}
+
+const FORMS: [Form; 3] = [Form::Future, Form::Actor, Form::Tree];
+
+/// Stops at its first notice.
+struct Obedient;
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Obedient {
+    type Msg = ();
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<()>, (): ()) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    async fn handle(&self, me: ActorRef<()>, (): (), (): &mut ()) -> Result<(), BoxError> {
+        me.stop(None);
+        Ok(())
+    }
+}
+
+impl Worker for Obedient {
+    fn notice(_: Notice) {}
+}
+
+struct Standby {
+    election: Election,
+    /// For each worker, the number of the warm-up that it got.
+    starts: mpsc::UnboundedReceiver<Option<u32>>,
+}
+
+/// Its warm-ups return their numbers, from 1. `takes` gives the time of each, or `None` if it fails.
+async fn candidate(stage: &Stage, id: &str, takes: fn(u32) -> Option<Duration>) -> ElectionBuilder {
+    let count = AtomicU32::new(1);
+    stage.node(id).await.election("l").keep_warm(true).warm_up(move || {
+        let number = count.fetch_add(1, Relaxed);
+        async move {
+            sleep(takes(number).ok_or("no cache")?).await;
+            Ok::<_, BoxError>(number)
+        }
+    })
+}
+
+impl Standby {
+    async fn join(election: ElectionBuilder, form: Form) -> Self {
+        let (sender, starts) = mpsc::unbounded_channel();
+        let begin = move |term: &Term| {
+            sender.send(term.take_warmed()).unwrap();
+            Obedient
+        };
+        let election = match form {
+            Form::Future => {
+                let work = move |term: Term| {
+                    begin(&term);
+                    async move { _ = term.quiescing().await }
+                };
+                election.lead(work).await
+            }
+            Form::Actor => election.lead_actor(move |term| (begin(&term), ())).await,
+            Form::Tree => election.lead_tree(move |term| Tree::new(begin(&term), ())).await,
+        };
+        sleep(MS).await;
+        Self { election: election.unwrap(), starts }
+    }
+
+    /// The seconds until the next worker starts, and the number of its warm-up.
+    async fn next_start(&mut self) -> (u64, Option<u32>) {
+        let begun = Instant::now();
+        let warmed = tokio::time::timeout(HANGS, self.starts.recv()).await.unwrap().unwrap();
+        (begun.elapsed().as_secs_f64().round() as u64, warmed)
+    }
+}
+
+/// Starts a leader. The result ends its term without a handoff.
+async fn leader(stage: &Stage) -> impl Future<Output = ()> {
+    let election = leader_on(&stage.node("leader").await).await;
+    async move { _ = election.stop(Duration::ZERO).await }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_term_waits_for_no_warm_up() {
+    let stage = Stage::new();
+    let mut only = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, Form::Future).await;
+    assert_eq!(only.next_start().await, (0, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_candidate_goes_before_a_cold_one_and_each_term_gets_a_new_value() {
+    let stage = Stage::new();
+    let vacate = leader(&stage).await;
+    let cold = Standby::join(candidate(&stage, "a", |_| None).await, Form::Future).await;
+    let mut warm = Standby::join(candidate(&stage, "b", |_| Some(20 * SECOND)).await, Form::Future).await;
+    sleep(30 * SECOND).await;
+    vacate.await;
+    assert_eq!(warm.next_start().await, (0, Some(1)));
+    let _ = cold.election.stop(SECOND).await;
+    stage.force("l").await;
+    assert_eq!(warm.next_start().await.1, Some(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_up_outlasts_a_failed_handoff_and_serves_the_next_at_once() {
+    let stage = Stage::new();
+    let first = Standby::join(candidate(&stage, "a", |_| None).await, Form::Future).await;
+    let mut second = Standby::join(candidate(&stage, "b", |_| Some(20 * SECOND)).await, Form::Future).await;
+    for is_done in [false, true] {
+        let ending = first.election.hand_off(to("b"), 2 * SECOND, "testing").await.unwrap().ending;
+        assert_eq!(matches!(ending, Ending::Done { .. }), is_done, "{ending:?}");
+        sleep(20 * SECOND).await;
+    }
+    assert_eq!(second.next_start().await, (0, Some(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_up_is_repeated_after_a_failure_and_after_a_hang() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let vacate = leader(&stage).await;
+    let takes = |number| [None, Some(HANGS), Some(SECOND)][number as usize - 1];
+    let mut standby = Standby::join(candidate(&stage, "a", takes).await, Form::Future).await;
+    sleep(620 * SECOND).await;
+    vacate.await;
+    assert_eq!(standby.next_start().await, (0, Some(3)));
+    assert_eq!(lines.with("the warm-up of a standby has failed").len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_waits_for_a_running_warm_up_without_counting_as_silent() {
+    for form in FORMS {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let election = candidate(&stage, "a", |_| Some(45 * SECOND)).await.max_silence(TTL);
+        let mut standby = Standby::join(election, form).await;
+        vacate.await;
+        let fence = leads(&standby.election).await;
+        assert_eq!(standby.next_start().await, (43, Some(1)), "{form:?}");
+        assert_eq!(leads(&standby.election).await, fence, "{form:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_starts_cold_once_a_warm_up_has_run_for_a_minute() {
+    for (age, gap) in [(10, 50), (100, 2)] {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let mut standby = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, Form::Future).await;
+        sleep(age * SECOND).await;
+        vacate.await;
+        assert_eq!(standby.next_start().await, (gap, None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_ends_the_wait_for_a_warm_up() {
+    for form in FORMS {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let standby = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, form).await;
+        vacate.await;
+        sleep(5 * SECOND).await;
+        assert_eq!(standby.election.stop(2 * SECOND).await, Stopped::Clean, "{form:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_term_that_is_lost_while_it_waits_starts_no_worker_and_leaves_the_warm_up_to_the_next() {
+    for form in FORMS {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let mut standby = Standby::join(candidate(&stage, "a", |_| Some(45 * SECOND)).await, form).await;
+        vacate.await;
+        sleep(5 * SECOND).await;
+        stage.force("l").await;
+        assert_eq!(standby.next_start().await, (40, Some(1)), "I5: {form:?}");
+    }
+}
