@@ -222,10 +222,10 @@ impl Term {
     }
 
     /// Takes the result of [`warm_up`](crate::ElectionBuilder::warm_up), if a warm-up ran for this term and returned a
-    /// `T`. Later calls return `None`.
+    /// `T`. Later calls return `None`. A value of another type stays, and a warning names both types.
     #[must_use]
     pub fn take_warmed<T: Send + 'static>(&self) -> Option<T> {
-        self.work.leadership()?.take_warmed()
+        self.work.leadership()?.take_warmed(self.name())
     }
 
     /// Reports how much work this shard is, for a group that [balances by load](crate::shards::ShardsBuilder::balance_by_load).

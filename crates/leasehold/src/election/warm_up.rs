@@ -28,9 +28,7 @@ impl WarmUp {
     {
         let run: Arc<WarmUpFn> = Arc::new(move || {
             let warming = warm_up();
-            Box::pin(
-                async move { warming.await.into_result().map(|warmed| Box::new(warmed) as WarmUpOutput) },
-            )
+            Box::pin(async move { warming.await.into_result().map(WarmUpOutput::new) })
         });
         Self { run, observer: None }
     }

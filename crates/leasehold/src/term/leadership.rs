@@ -2,9 +2,9 @@
 
 use super::interception::Interceptor;
 use crate::{support::reply::Callback, unfit::Check};
-use leasehold_core::{TraceContext, WorkEnd, sync::lock};
+use leasehold_core::{LeaseName, TraceContext, WorkEnd, sync::lock};
 use std::{
-    any::Any,
+    any::{Any, type_name},
     sync::{
         Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -14,7 +14,17 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 /// The result of a warm-up, for the worker.
-pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
+#[derive(Debug)]
+pub(crate) struct WarmUpOutput {
+    value: Box<dyn Any + Send>,
+    type_name: &'static str,
+}
+
+impl WarmUpOutput {
+    pub(crate) fn new<T: Send + 'static>(value: T) -> Self {
+        Self { value: Box::new(value), type_name: type_name::<T>() }
+    }
+}
 
 /// What a term has of a warm-up.
 pub(crate) enum Warmth {
@@ -89,9 +99,17 @@ impl Leadership {
     }
 
     /// A value of another type is kept.
-    pub(super) fn take_warmed<T: 'static>(&self) -> Option<T> {
-        let warmed = lock(&self.warmed).take_if(|warmed| warmed.is::<T>())?;
-        Some(*warmed.downcast().ok()?)
+    pub(super) fn take_warmed<T: 'static>(&self, lease: &LeaseName) -> Option<T> {
+        let Some(warmed) = lock(&self.warmed).take_if(|warmed| warmed.value.is::<T>()) else {
+            self.warn_of_other_type(lease, type_name::<T>());
+            return None;
+        };
+        Some(*warmed.value.downcast().ok()?)
+    }
+
+    fn warn_of_other_type(&self, lease: &LeaseName, wanted: &str) {
+        let Some(returned) = lock(&self.warmed).as_ref().map(|warmed| warmed.type_name) else { return };
+        tracing::warn!(target: "leasehold::term", %lease, wanted, returned, "`take_warmed` gives nothing, because the warm-up has returned another type");
     }
 
     pub(crate) fn set_actor_starting(&self, is_starting: bool) {

@@ -147,3 +147,26 @@ async fn a_refusal_before_a_successor_was_ready_does_not_hide_its_failure() {
     assert_eq!(first.stop(10 * SECOND).await, Stopped::Clean);
     assert_cause(&lines, "b was ready; released, but the successor did not acquire");
 }
+
+#[tokio::test(start_paused = true)]
+async fn asking_for_another_type_than_that_of_the_warm_up_is_a_warning_with_both_names() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let first = join(&stage.node("a").await, Some(MS), MS).await;
+    let second = stage.node("b").await.election("l").warm_up(async || Ok::<_, &str>(7_u32));
+    let second = second.lead(|term| async move {
+        assert_eq!(term.take_warmed::<i64>(), None);
+        assert_eq!(term.take_warmed::<u32>(), Some(7));
+        assert_eq!(term.take_warmed::<i64>(), None);
+        term.quiescing().await;
+    });
+    let _second = second.await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(first.stop(10 * SECOND).await, Stopped::Clean);
+    sleep(SECOND).await;
+    let warnings = lines.with("WARN");
+    assert!(
+        matches!(&warnings[..], [line] if line.contains(r#"wanted="i64" returned="u32""#)),
+        "{warnings:?}"
+    );
+}
