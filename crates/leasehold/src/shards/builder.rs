@@ -132,7 +132,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// seconds, up to 16 minutes, unless most shards have as many. The strikes are kept in the store. `leasehold resume` ends a pause.
     ///
     /// The worker of a suspect starts after two further requests to the store, for which it waits at most 2 s. A suspect moves
-    /// for balance only if no other shard can, and is then a suspect no longer. With a strike, it does not move for balance,
+    /// for balance only if all shards of its holder are suspects, and is then a suspect no longer. With a strike, it does not move for balance,
     /// and has no standby. A death in a warm-up is no strike.
     ///
     /// Strikes last an hour. Deploys add none, and replicas that are lost together count once. A term that is lost in an outage of the store

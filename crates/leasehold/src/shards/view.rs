@@ -518,7 +518,7 @@ impl View {
         }
         match &costs {
             Some(costs) => {
-                failed_moves::substitute(&mut assigned, &self.me, by_load::can_replace(&members, costs))
+                failed_moves::substitute(&mut assigned, &self.me, by_load::can_replace(&members, costs));
             }
             None => failed_moves::substitute(&mut assigned, &self.me, |_, _| true),
         }
@@ -643,10 +643,10 @@ impl View {
             |loads: &LoadTable| !loads.is_stale(now) && now >= shard.since + self.patience * 2;
         shard.holder() == Some(&self.me)
             && !shard.is_on_probation
-            && self.suspects.as_ref().is_none_or(|suspects| !suspects.is_pinned(shard))
             && (!self.is_by_load || self.loads.as_ref().is_some_and(are_loads_known))
             && self.membership.has_settled(to, now)
             && self.membership.reliable_since(now).is_some()
+            && !self.is_pinned(shard)
     }
 
     /// No member has begun to claim shards, so their vacancy so far means nothing.

@@ -36,11 +36,6 @@ impl KnownSuspects {
         (self.tried_at < at && (shard.follows_loss || self.has(shard))).then_some(at)
     }
 
-    /// Whether no member would campaign for the shard, because the death of its holder would pause it.
-    pub(super) fn is_pinned(&self, shard: &Shard) -> bool {
-        self.suspects.of(shard.hash).iter().any(Entry::is_repeated_strike)
-    }
-
     pub(super) fn may_have_strike(&self, shard: &Shard) -> bool {
         self.has(shard) || self.read_due(shard).is_some()
     }
@@ -122,6 +117,14 @@ impl View {
                 shard.target = Some(taker.clone());
             }
         }
+    }
+
+    /// Whether a suspect must not move for balance. A handoff would clear its first strike, so that a fatal shard
+    /// was never paused. But if all shards of this replica are suspects, as after an outage, that singles out none.
+    pub(super) fn is_pinned(&self, shard: &Shard) -> bool {
+        let Some(known) = self.suspects.as_ref().filter(|known| known.has(shard)) else { return false };
+        known.suspects.of(shard.hash).iter().any(Entry::is_repeated_strike)
+            || self.shards.values().any(|other| other.holder() == Some(&self.me) && !other.is_suspect)
     }
 
     pub(in crate::shards) fn paused(&self) -> impl Iterator<Item = (&LeaseName, Pause)> {

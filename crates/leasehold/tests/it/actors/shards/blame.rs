@@ -2,7 +2,7 @@
 
 use super::fleet::{Fleet, SETTLED};
 use crate::actors::stage::{SECOND, TTL, name_of};
-use leasehold::store::Roster;
+use leasehold::{shards::ShardsBuilder, store::Roster};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
@@ -96,4 +96,23 @@ async fn the_last_shard_of_a_draining_member_blames_nobody_and_tries_each_member
     fleet.join("c").await;
     sleep(190 * SECOND).await;
     assert_eq!(fleet.loads(), [0, 0, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_suspect_without_a_substitute_stays_beside_a_healthy_shard() {
+    let with = |group: ShardsBuilder| group.pause_after_crashes(true).balance_by_load(true);
+    let mut fleet = Fleet::new(2);
+    fleet.report(&[40.0, 100.0]);
+    for id in ["a", "b"] {
+        fleet.join_with(id, with).await;
+    }
+    sleep(120 * SECOND).await;
+    let [victim, survivor] =
+        if fleet.replicas["a"].shards.leading() == [0] { ["a", "b"] } else { ["b", "a"] };
+    fleet.kill(&[victim], true).await;
+    fleet.until_led().await;
+    fleet.join_with("c", with).await;
+    sleep(100 * SECOND).await;
+    assert!(fleet.replicas[survivor].shards.leading().contains(&0));
 }
