@@ -102,7 +102,7 @@ impl Hedging {
     pub(crate) fn is_due(&self, waited: Duration, left: Duration) -> bool {
         let is_urgent = |took| left <= took * RESERVED_WARM_UPS + RESERVED_TIME || waited >= LONGEST_WAIT;
         if let Some(late_after) = self.late_after {
-            return waited > late_after && is_urgent(late_after / 2);
+            return waited > late_after && is_urgent(Duration::ZERO);
         }
         let slowest = lock(&self.members).values().filter_map(|member| member.slowest_warm_up).max();
         self.is_late(waited) && slowest.is_some_and(is_urgent)

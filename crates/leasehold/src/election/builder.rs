@@ -159,10 +159,11 @@ impl ElectionBuilder {
     /// # Times
     /// * A warm-up that fails is logged, and repeated after a pause that grows from 1 s to 60 s. One that takes over
     ///   10 minutes is dropped, and the next gets twice that time.
-    /// * A cold candidate leaves a vacant lease to the others for 2 s, and for 12 s after an outage of the store, whatever
+    /// * A cold candidate leaves a vacant lease to the others for 2 s, and for up to 12 s after an outage of the store, whatever
     ///   its priority. A new election takes a free lease at once, and starts cold.
-    /// * If a term begins during a warm-up, its worker waits for that. It starts cold if it is asked to stop, or if the
-    ///   warm-up fails, or has run for a minute and for twice as long as the slowest that succeeded here.
+    /// * If a term begins during a warm-up, its worker waits for that. It starts cold if the
+    ///   warm-up fails, or has run for a minute and for twice as long as the slowest of the last eight here.
+    ///   If the term must stop meanwhile, a future never begins, and an actor starts cold.
     pub fn keep_warm(self, keeps: bool) -> Self {
         self.keeping_warm_in(keeps.then(|| WarmUpPool::new(Duration::ZERO)))
     }

@@ -25,6 +25,8 @@ use tokio::time::{Instant, sleep};
 const HEAD_START: Duration = Duration::from_secs(2);
 /// After an outage, a warm candidate may need this much longer: for a read that hangs, and the pause after it.
 const RECOVERY: Duration = Duration::from_secs(10);
+/// After so long an outage, a cold candidate sends its request anyway, so that its campaign reports the obstacle.
+const READS_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) enum CampaignMsg {
@@ -213,14 +215,25 @@ impl Candidate {
         let mut alarm = Alarm::calling(move || me.call(CampaignMsg::Waited));
         // The others ask one after the other, and an unfit replica may be ahead of them in line.
         let head_start = HEAD_START.max(ctx.stride() * 4);
-        if is_unfit {
-            // A cold replica can do the work, and so goes before this one.
-            let turns = if self.fitness.is_warm.is_some() { 2 } else { 1 };
-            ctx.set_alarm(&mut alarm, ctx.now().after(head_start * turns));
+        if self.fitness.is_warm.is_some() && self.fitness.health.has_successor() {
+            let options = &self.acquisition.options;
+            let wait = HeadStart {
+                length: head_start,
+                recovery: RECOVERY.min(options.timing.ttl()),
+                // A group reports an outage itself.
+                reads_for: if self.pacer.is_some() { Duration::MAX } else { READS_FOR },
+                is_standing_by: self.is_standing_by(),
+            };
+            let wait = wait.give(ctx.clone(), options.name.clone());
+            alarm.ring_after(&ctx.own, async move {
+                wait.await;
+                // A cold replica can do the work, and so goes before an unfit one.
+                if is_unfit {
+                    sleep(head_start * 2).await;
+                }
+            });
         } else {
-            let name = self.acquisition.options.name.clone();
-            let wait = wait_for_warm_candidates(ctx.clone(), name, head_start, self.is_standing_by());
-            alarm.ring_after(&ctx.own, wait);
+            ctx.set_alarm(&mut alarm, ctx.now().after(head_start));
         }
         self.held_back = Some(Box::new(HeldBack { request, _alarm: alarm }));
     }
@@ -283,22 +296,35 @@ impl Candidate {
     }
 }
 
-/// The head start counts from when the store shows the lease vacant. It would otherwise pass during an outage, and
-/// the former holder, whose state has ended with its term, would race its warm standby.
-async fn wait_for_warm_candidates(ctx: Context, name: LeaseName, head_start: Duration, is_standing_by: bool) {
-    let begun = Instant::now();
-    let predecessor = loop {
-        match ctx.store.inspect(&name).await {
-            Ok(record) if record.state == LeaseState::Vacant => break record.predecessor,
-            Err(error) if error.retry() == Retry::Soon => sleep(head_start).await,
-            // The request learns of the holder, or reports the error.
-            _ => return,
+/// The head start of warm candidates. It counts from when the store shows the lease vacant. It would otherwise pass
+/// during an outage, and the former holder, whose state has ended with its term, would race its warm standby.
+struct HeadStart {
+    length: Duration,
+    /// What is added after an outage.
+    recovery: Duration,
+    /// For how long reads that fail are repeated.
+    reads_for: Duration,
+    /// A new election gives way only for a lease that was lost.
+    is_standing_by: bool,
+}
+
+impl HeadStart {
+    async fn give(self, ctx: Context, name: LeaseName) {
+        let begun = Instant::now();
+        let predecessor = loop {
+            match ctx.store.inspect(&name).await {
+                Ok(record) if record.state == LeaseState::Vacant => break record.predecessor,
+                Err(error) if error.retry() == Retry::Soon && begun.elapsed() < self.reads_for => {
+                    sleep(self.length).await
+                }
+                // The request learns of the holder, or reports the error.
+                _ => return,
+            }
+        };
+        if self.is_standing_by || matches!(predecessor, Predecessor::Expired(_) | Predecessor::Crashed(_)) {
+            let follows_outage = begun.elapsed() >= self.length;
+            sleep(if follows_outage { self.length + self.recovery } else { self.length }).await;
         }
-    };
-    let is_lost = matches!(predecessor, Predecessor::Expired(_) | Predecessor::Crashed(_));
-    if is_standing_by || is_lost {
-        let follows_outage = begun.elapsed() >= head_start;
-        sleep(if follows_outage { head_start + RECOVERY } else { head_start }).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use leasehold_core::sync::lock;
 use std::{
+    collections::VecDeque,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -11,12 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const AT_ONCE: usize = 4;
 /// A warm-up that is younger is never taken for one that hangs.
 const SHORTEST_PATIENCE: Duration = Duration::from_secs(60);
+/// How many times are remembered. One warm-up that has sat out an outage must not count for ever.
+const REMEMBERED: usize = 8;
 
 #[derive(Debug, Clone)]
 pub(crate) struct WarmUpPool {
     permits: Arc<Semaphore>,
-    /// The longest time that a successful warm-up has taken.
-    slowest: Arc<Mutex<Option<Duration>>>,
+    /// The times of the latest successful warm-ups.
+    times: Arc<Mutex<VecDeque<Duration>>>,
     shortest_patience: Duration,
 }
 
@@ -25,7 +28,7 @@ impl WarmUpPool {
     pub(crate) fn new(expected: Duration) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(AT_ONCE)),
-            slowest: Arc::default(),
+            times: Arc::default(),
             shortest_patience: expected.max(SHORTEST_PATIENCE),
         }
     }
@@ -35,17 +38,22 @@ impl WarmUpPool {
     }
 
     pub(super) fn on_success(&self, took: Duration) {
-        let mut slowest = lock(&self.slowest);
-        *slowest = (*slowest).max(Some(took));
+        let mut times = lock(&self.times);
+        times.push_front(took);
+        times.truncate(REMEMBERED);
+    }
+
+    fn slowest(&self) -> Option<Duration> {
+        lock(&self.times).iter().max().copied()
     }
 
     /// The age from which a warm-up is slower than those that this replica knows.
     pub(crate) fn late_after(&self) -> Duration {
-        lock(&self.slowest).map_or(self.shortest_patience, |slowest| slowest * 2)
+        self.slowest().map_or(self.shortest_patience, |slowest| slowest + slowest / 4)
     }
 
-    /// The age of a warm-up from which no term waits for it.
-    pub(super) fn patience(&self) -> Duration {
-        self.late_after().max(self.shortest_patience)
+    /// The age of a warm-up from which it probably hangs, so that no term waits for it.
+    pub(crate) fn patience(&self) -> Duration {
+        (self.slowest().unwrap_or_default() * 2).max(self.shortest_patience)
     }
 }

@@ -154,11 +154,9 @@ impl Warmer {
                 self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), Some(permit));
             }
             WarmerMsg::Ended { number, result } if number == self.number => return self.on_ended(*result),
-            WarmerMsg::Overdue(number) if number == self.number => {
-                if matches!(&self.state, State::Running(run) if run.adoption.is_some()) {
-                    return self
-                        .on_ended(Err("the warm-up has taken too long, so the worker starts cold".into()));
-                }
+            WarmerMsg::Overdue(number) if number == self.number && self.is_adopted() => {
+                return self
+                    .on_ended(Err("the warm-up has taken too long, so the worker starts cold".into()));
             }
             WarmerMsg::Permit(_) | WarmerMsg::Ended { .. } | WarmerMsg::Overdue(_) => {}
         }
@@ -205,7 +203,7 @@ impl Warmer {
     pub(super) fn stand_down(&mut self) {
         if self.pool.is_none() {
             self.discard();
-        } else if !self.has_failed {
+        } else if !self.has_failed && self.patience_left().is_some() {
             // The warm-up goes on, and serves the next proposal, so it is not overdue.
             self.end_proposal(WarmUpProgress::Cancelled);
         }
@@ -228,9 +226,19 @@ impl Warmer {
         warmth
     }
 
+    /// How much longer the running warm-up may take before it counts as hanging.
+    fn patience_left(&self) -> Option<Duration> {
+        let State::Running(run) = &self.state else { return None };
+        self.pool.as_ref()?.patience().checked_sub(run.begun.elapsed())
+    }
+
+    fn is_adopted(&self) -> bool {
+        matches!(&self.state, State::Running(run) if run.adoption.is_some())
+    }
+
     fn adopt(&mut self) -> Option<oneshot::Receiver<WarmUpOutput>> {
+        let left = self.patience_left()?;
         let State::Running(run) = &mut self.state else { return None };
-        let left = self.pool.as_ref()?.patience().checked_sub(run.begun.elapsed())?;
         // After a warm-up that has hung, the next probably hangs too.
         if self.has_failed && self.time_limit > FIRST_TIME_LIMIT {
             return None;

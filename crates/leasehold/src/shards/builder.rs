@@ -218,8 +218,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// * A member keeps copies of up to twice its share, and stands by cold for the rest. Plan for three times the memory.
     /// * It runs four such warm-ups at once. Those for a move do not wait for them, and go on if the move runs out of time.
     /// * The standby depends only on the holder, the members and their weights. So the shards of a crashed member
-    ///   land unevenly, and are balanced after the [settle time](Self::settle). A replaced standby stays for that time.
-    /// * A warm-up that no holder has asked for never leads to a quarantine.
+    ///   land unevenly, and are balanced after the [settle time](Self::settle). A replaced standby stays for that time
+    ///   plus `move_within`.
+    /// * A warm-up that no holder has asked for never leads to a quarantine. One for a move is
+    ///   [too slow](super#who-is-blamed) only at the age at which a term would stop waiting for it.
     /// * With [`pause_after_crashes`](Self::pause_after_crashes), no standby begins to warm up for a suspect.
     pub const fn keep_warm(mut self, keeps: bool) -> Self {
         self.untyped.keeps_warm = keeps;

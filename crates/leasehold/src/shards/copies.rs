@@ -33,12 +33,12 @@ impl CopyState {
 }
 
 /// Standbys get room first, and among them those that have it already. What is left is for the copies that the plan
-/// has ceased to use within `settle`: their replacements are still cold, and the change may be undone.
-pub(super) fn allot(mut demands: Vec<Demand<'_>>, mut room: usize, settle: Duration, now: Instant) {
+/// has ceased to use within `grace`: their replacements are still cold, and the change may be undone.
+pub(super) fn allot(mut demands: Vec<Demand<'_>>, mut room: usize, grace: Duration, now: Instant) {
     demands.sort_by_key(|demand| (demand.mode == StandbyMode::Off, !demand.copy.has_room));
     for Demand { copy, mode, is_used, is_extra } in demands {
         copy.unused_since = (!is_used).then(|| copy.unused_since.unwrap_or(now));
-        let is_wanted = copy.unused_since.is_none_or(|since| now < since + settle);
+        let is_wanted = copy.unused_since.is_none_or(|since| now - since < grace);
         copy.has_room = is_wanted && (!is_extra || room > 0);
         if copy.has_room && is_extra {
             room -= 1;

@@ -634,18 +634,21 @@ impl Group {
             }
         }
         if with_standbys && self.settings.warm_up_pool.is_some() {
+            let crashes = self.start.as_ref().map_or(0, Start::crashes);
             let waiting =
                 self.local.iter_mut().filter(|(name, local)| !local.leads() && !self.moves.is_moving(name));
             let demands = waiting.filter_map(|(name, local)| {
                 let shard = view.shards.get(name)?;
                 Some(Demand {
                     copy: &mut local.copy,
-                    mode: view.standby_mode(shard, now),
+                    mode: view.standby_mode(shard, crashes, now),
                     is_used: role(name, shard) != Role::None,
                     is_extra: view.is_extra(shard),
                 })
             });
-            copies::allot(demands.collect(), view.max_copies(), self.settings.settle, now);
+            // By then, a new member has shown whether it can warm up.
+            let grace = self.settings.settle.saturating_add(self.settings.move_within);
+            copies::allot(demands.collect(), view.max_copies(), grace, now);
             self.local.values_mut().for_each(LocalShard::send_standby_mode);
         }
         for (name, local) in &mut self.local {

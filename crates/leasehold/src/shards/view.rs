@@ -93,6 +93,8 @@ pub(super) struct Shard {
     standby_losses: StandbyLosses,
     /// How often this replica has tried in vain to move it in the present term.
     failed_moves: u32,
+    /// The time of the attempts that do not count as failed yet.
+    tried_for: Duration,
     /// Whether this replica has chosen it in place of another in the present term.
     is_substitute: bool,
     is_watched: bool,
@@ -138,6 +140,7 @@ impl Shard {
             standby: None,
             standby_losses: StandbyLosses::default(),
             failed_moves: 0,
+            tried_for: Duration::ZERO,
             is_substitute: false,
             is_watched: false,
             known_at: now,
@@ -335,6 +338,7 @@ impl View {
         shard.is_taken = is_taken;
         shard.ended = fence;
         shard.failed_moves = 0;
+        shard.tried_for = Duration::ZERO;
         shard.is_substitute = false;
         shard.follows_loss = is_lost(&record.predecessor);
         shard.stickiness = stickiness;

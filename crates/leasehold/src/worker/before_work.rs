@@ -16,7 +16,8 @@ impl BeforeWork {
         Self(Some(Arc::new(step)))
     }
 
-    pub(super) async fn run(self, term: &Term) {
+    /// Returns whether it has waited for a warm-up. The term may then be over, or about to end.
+    pub(super) async fn run(self, term: &Term) -> bool {
         if let Some(step) = self.0 {
             step(term).await;
         }
@@ -25,11 +26,13 @@ impl BeforeWork {
         {
             // Boxed, because the future of each hold would otherwise have room for it.
             Box::pin(wait_for_warm_up(term, leadership)).await;
+            return true;
         }
+        false
     }
 }
 
-/// A worker that is asked to stop must exist to do so. The wait does not count towards `max_silence`.
+/// A request to stop ends the wait, which does not count towards `max_silence`.
 async fn wait_for_warm_up(term: &Term, leadership: &Leadership) {
     let mut stop_request = term.work.quiesce.halfway().subscribe();
     let wait = async {

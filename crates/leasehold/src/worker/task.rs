@@ -34,7 +34,11 @@ impl WorkerFactory for TaskFactory {
         let make = self.work.clone();
         let before = self.before.clone();
         let work: Work = Box::pin(ElectedWorker::scope(term.work.children.elected_worker(), async move {
-            before.run(&given).await;
+            let has_waited = before.run(&given).await;
+            // Work that began now would only be killed in its cold start. An unused term passes its note on (I9).
+            if has_waited && (given.check().is_err() || given.work.quiesce.halfway().borrow().is_some()) {
+                return Ok(());
+            }
             given.work.begin();
             make(given).await
         }));

@@ -89,7 +89,9 @@ impl<W: Actor> Actor for WatchedWorker<W> {
         me: ActorRef<W::Msg>,
         Start { before, make, on_notice }: Start<W>,
     ) -> Result<W::State, ActorProcessingErr> {
-        before.run(&self.term).await;
+        if before.run(&self.term).await {
+            self.term.check()?;
+        }
         self.term.work.begin();
         let (worker, args) =
             self.run_start_step("the closure that makes the worker", async { Ok(make()) }).await?;

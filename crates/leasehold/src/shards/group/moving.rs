@@ -17,6 +17,7 @@ use crate::{
     support::reply::Callback,
 };
 use leasehold_core::{LeaseName, ReplicaId};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Users filter logs by it, so it does not follow the path of this module.
@@ -135,8 +136,9 @@ impl Group {
                     && let Some(to) = to
                     && self.view.is_taker(&to)
                 {
-                    if self.is_failed_warm_up(&error) {
-                        self.view.on_move_failed(name);
+                    if let MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), took, .. } = error
+                    {
+                        self.view.on_move_failed(name, took, self.patience_after(took));
                         self.member_health.on_move_failed(&to, now);
                     }
                     let why = error.to_string();
@@ -148,13 +150,13 @@ impl Group {
         self.begin_moves(now);
     }
 
-    /// A member that keeps warm goes on with a slow warm-up, so the same move will succeed later.
-    fn is_failed_warm_up(&self, error: &MoveError) -> bool {
-        let MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), took, .. } = error else {
-            return false;
-        };
-        self.settings.warm_up_pool.is_none()
-            || *took < WarmUpObserver::overdue_after(self.settings.move_within)
+    /// For how long a move is repeated whose attempt `took` this time. A member that keeps warm goes on with a slow
+    /// warm-up, so a later attempt may succeed.
+    fn patience_after(&self, took: Duration) -> Duration {
+        match &self.settings.warm_up_pool {
+            Some(pool) if took >= WarmUpObserver::overdue_after(self.settings.move_within) => pool.patience(),
+            _ => Duration::ZERO,
+        }
     }
 
     pub(super) fn on_election_ended(&mut self, name: &LeaseName, stopped: Stopped, now: Instant) {

@@ -8,7 +8,7 @@ use crate::{
     shards::assignment::{self, by_load},
 };
 use leasehold_core::{LeaseName, ReplicaId};
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 impl Shard {
     /// The shards with the lowest value move first. A suspect should stay, because a handoff clears the suspicion.
@@ -40,9 +40,12 @@ pub(super) fn substitute(
 }
 
 impl View {
-    /// The receiver has not got ready for this shard.
-    pub(in crate::shards) fn on_move_failed(&mut self, name: &LeaseName) {
-        if let Some(shard) = self.shards.get_mut(name) {
+    /// The receiver has not got ready for this shard. That counts once the attempts have used up the `patience`.
+    pub(in crate::shards) fn on_move_failed(&mut self, name: &LeaseName, took: Duration, patience: Duration) {
+        let Some(shard) = self.shards.get_mut(name) else { return };
+        shard.tried_for += took;
+        if shard.tried_for >= patience {
+            shard.tried_for = Duration::ZERO;
             shard.failed_moves += 1;
             self.has_targets = false;
         }

@@ -49,8 +49,9 @@ impl View {
         }
     }
 
-    /// What this replica does for a shard that it campaigns for, if it has room for a copy.
-    pub(in crate::shards) fn standby_mode(&self, shard: &Shard, now: Instant) -> StandbyMode {
+    /// What this replica does for a shard that it campaigns for, if it has room for a copy. `crashes` counts
+    /// the processes with its id that have lately crashed in a row.
+    pub(in crate::shards) fn standby_mode(&self, shard: &Shard, crashes: usize, now: Instant) -> StandbyMode {
         let me = Some(&self.me);
         // An owner that campaigns has lost its term, and gets the shard back sooner or later.
         let is_former_holder = shard.owner.as_ref() == me && (shard.target.as_ref() == me || !shard.is_taken);
@@ -60,7 +61,13 @@ impl View {
         let losses = &shard.standby_losses;
         let kills_standbys = losses.count >= LOSSES && losses.last.is_some_and(|at| now < at + COLD_FOR);
         let may_have_strike = self.suspects.as_ref().is_some_and(|known| known.may_have_strike(shard));
-        if kills_standbys || may_have_strike { StandbyMode::Suspended } else { StandbyMode::Warm }
+        // A process does not know what its predecessors were loading.
+        let may_be_victim = self.suspects.is_some() && crashes >= LOSSES as usize;
+        if kills_standbys || may_be_victim || may_have_strike {
+            StandbyMode::Suspended
+        } else {
+            StandbyMode::Warm
+        }
     }
 
     /// Whether a copy of this shard comes on top of this replica's share.

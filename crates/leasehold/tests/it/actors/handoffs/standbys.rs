@@ -2,7 +2,10 @@
 
 use super::player::{HANGS, to};
 use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL, leader_on, leads};
+use futures_util::FutureExt;
 use leasehold::{BoxError, Election, ElectionBuilder, Notice, Stopped, Term, Tree, Worker, handoff::Ending};
+use leasehold_core::StoreErrorKind;
+use leasehold_testkit::Fault;
 use ractor::{Actor, ActorRef};
 use std::{
     sync::atomic::{AtomicU32, Ordering::Relaxed},
@@ -177,10 +180,11 @@ async fn a_stop_ends_the_wait_for_a_warm_up() {
     for form in FORMS {
         let stage = Stage::new();
         let vacate = leader(&stage).await;
-        let standby = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, form).await;
+        let mut standby = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, form).await;
         vacate.await;
         sleep(5 * SECOND).await;
         assert_eq!(standby.election.stop(2 * SECOND).await, Stopped::Clean, "{form:?}");
+        assert_eq!(standby.starts.try_recv().is_err(), matches!(form, Form::Future), "{form:?}");
     }
 }
 
@@ -195,4 +199,38 @@ async fn a_term_that_is_lost_while_it_waits_starts_no_worker_and_leaves_the_warm
         stage.force("l").await;
         assert_eq!(standby.next_start().await, (40, Some(1)), "I5: {form:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_worker_begins_in_a_term_that_has_expired_during_its_wait() {
+    let stage = Stage::new();
+    let vacate = leader(&stage).await;
+    let (sender, mut trusted) = mpsc::unbounded_channel();
+    let election = stage.node("a").await.election("l").keep_warm(true).warm_up(|| async {
+        sleep(4100 * MS).await;
+        // The clock jumps before any timer fires, as in a pause of the process.
+        let _ = tokio::time::advance(2 * TTL).now_or_never();
+    });
+    let work = move |term: Term| {
+        sender.send(term.check().is_ok()).unwrap();
+        std::future::pending::<()>()
+    };
+    let _election = election.lead(work).await.unwrap();
+    sleep(MS).await;
+    vacate.await;
+    let is_trusted = tokio::time::timeout(4 * TTL, trusted.recv()).await;
+    assert_ne!(is_trusted, Ok(Some(false)), "I4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cold_candidate_reports_an_outage_and_leads_soon_after_it() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let mut only = Standby::join(candidate(&stage, "a", |_| None).await.ttl(3 * SECOND), Form::Future).await;
+    only.next_start().await;
+    stage.faults.everything(&Fault::Error(StoreErrorKind::Unreachable));
+    sleep(90 * SECOND).await;
+    assert!(!lines.with("the lease was not acquired").is_empty(), "{:?}", lines.with("WARN"));
+    stage.faults.heal();
+    assert!(only.next_start().await.0 <= 8, "I10");
 }

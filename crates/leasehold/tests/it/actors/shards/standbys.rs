@@ -125,7 +125,7 @@ async fn extended_a_large_deploy_loads_each_shard_about_three_times() {
 async fn a_leaver_turns_to_the_standby_if_the_planned_member_hangs() {
     let mut fleet = at_rest(2, 4, warm).await;
     fleet.join_with("hung", |group| warm(group).warm_up(|_| pending::<()>())).await;
-    let _ = fleet.replicas.remove("r0").unwrap().node.shutdown(140 * SECOND).await;
+    let _ = fleet.replicas.remove("r0").unwrap().node.shutdown(60 * SECOND).await;
     assert!(fleet.until_led().await < SECOND);
     assert_warm(&fleet);
 }
@@ -200,4 +200,27 @@ async fn a_shard_that_kills_its_standbys_is_loaded_by_no_third() {
         fleet.kill(&[loader], false).await;
     }
     assert_eq!(fleet.replicas.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_standby_that_has_crashed_twice_loads_nothing_in_advance() {
+    let with = |group| warm(group).pause_after_crashes(true);
+    let mut fleet = at_rest(1, 1, with).await;
+    for warm_ups in [1, 2, 2] {
+        fleet.join_with("victim", with).await;
+        sleep(70 * SECOND).await;
+        assert_eq!(fleet.record().warm_ups, warm_ups);
+        fleet.kill(&["victim"], false).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_member_drains_beside_one_that_hangs() {
+    let mut fleet = at_rest(2, 4, warm).await;
+    fleet.join_with("hung", |group| warm(group).warm_up(|_| pending::<()>())).await;
+    fleet.replicas["r0"].shards.set_weight(0);
+    sleep(120 * SECOND).await;
+    assert_eq!(fleet.loads(), [0, 0, 4]);
 }
