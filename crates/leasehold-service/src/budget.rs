@@ -1,7 +1,8 @@
-//! A limit of bytes that many users share, and that none of them can use up.
+//! A memory budget that is divided into shares, none of which can use it up.
 //!
-//! A share may hold as much as its parent has left. So one alone gets half, `n` that are stuck get `1 / (n + 1)` each, and the
-//! rest stays free for others. Switches share their buffers this way (Choudhury and Hahne's dynamic thresholds).
+//! A share may hold as much as its parent has left. So a single share gets half, `n` stuck shares get
+//! `1 / (n + 1)` each, and the rest stays free for others. Network switches share their buffers this way
+//! (Choudhury and Hahne's dynamic thresholds).
 
 use crate::{Reason, lock};
 use std::{
@@ -13,10 +14,11 @@ use std::{
     },
 };
 
-/// What a share can hold even if the budget is spent, so that stuck shares cannot shut out the others.
+/// The bytes that a share can hold even if the budget is spent, so that stuck shares cannot shut out the
+/// others.
 const GUARANTEED: usize = 64 << 10;
-/// What a request counts as at least, because even an empty one has a task and a stream.
-const LEAST_REQUEST: usize = 4 << 10;
+/// The minimum charge for a request, because even an empty request has a task and a stream.
+const MIN_REQUEST_CHARGE: usize = 4 << 10;
 
 /// A whole budget, or a share of one.
 pub(crate) struct Budget {
@@ -27,7 +29,7 @@ pub(crate) struct Budget {
     used: AtomicUsize,
 }
 
-/// Bytes that count until this is dropped.
+/// Bytes that count against a budget until this guard is dropped.
 pub(crate) struct Charge {
     budget: Arc<Budget>,
     pub(crate) bytes: usize,
@@ -44,7 +46,7 @@ impl Budget {
 
     /// Charges a request, if there is room for it.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Charge, Reason> {
-        let bytes = bytes.max(LEAST_REQUEST);
+        let bytes = bytes.max(MIN_REQUEST_CHARGE);
         if self.has_room(bytes) { Ok(self.charge(bytes)) } else { Err(Reason::Overloaded) }
     }
 
@@ -58,7 +60,8 @@ impl Budget {
             // The path ends with the whole budget.
             of_whole = used;
         }
-        // A share's bytes count once on each level, so it leaves as much as it holds. An empty share may take all that is left.
+        // A share's bytes count once on each level, so it leaves as much as it holds. An empty share may take
+        // all that is left.
         let counted = if own == 0 { of_whole } else { along_path };
         own + bytes <= GUARANTEED || bytes + counted <= self.limit
     }
@@ -87,9 +90,9 @@ impl Drop for Charge {
 
 /// Shares the calls and bytes of one shard among its keys, at the caller and at the owner.
 ///
-/// The rule is that of [`Budget`]: a key may hold as much as is left, and a little in any case. But there can be any number of
-/// keys, so that little has to come out of the budget too. Keys that have more leave half of it free, and those that have any
-/// call a quarter.
+/// The rule is that of [`Budget`]: a key may hold as much as is left, and always a small minimum. But there
+/// can be any number of keys, so that minimum has to come out of the budget too. A key above the minimum must
+/// leave half of the budget free, and any other key that already has a call a quarter.
 pub(crate) struct KeyShares {
     max_calls: usize,
     held: Mutex<HeldByKeys>,
@@ -119,14 +122,14 @@ impl KeyShares {
         Arc::new(Self { max_calls, held: Mutex::default() })
     }
 
-    /// Takes a call that has its `charge` on the shard's budget, if its key may have one more.
+    /// Admits a call if its key may have one more. `charge` is the call's charge on the shard's budget.
     pub(crate) fn enter(self: &Arc<Self>, key: &Arc<str>, charge: &Charge) -> Result<KeyPermit, Reason> {
         let HeldByKeys { all_calls, by_key } = &mut *lock(&self.held);
         let own = by_key.entry(key.clone()).or_default();
         let budget = &charge.budget;
         let calls = own.calls + 1;
         let bytes = own.bytes + charge.bytes;
-        let guaranteed_calls = (GUARANTEED / LEAST_REQUEST).min(self.max_calls / 2);
+        let guaranteed_calls = (GUARANTEED / MIN_REQUEST_CHARGE).min(self.max_calls / 2);
         let may_call = calls <= guaranteed_calls || calls + *all_calls <= self.max_calls;
         let must_leave = if bytes <= GUARANTEED { budget.limit / 4 } else { budget.limit / 2 + own.bytes };
         if own.calls > 0 && !(may_call && budget.has_room(must_leave)) {

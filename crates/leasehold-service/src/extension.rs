@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Which group has replaced another.
+/// Announces and looks up the group that has replaced another group of entities.
 pub mod successor {
     pub use crate::successor::{
         Fitness, announce, announce_rival, fitness, has_members, health, members, named_by, read, refusal,
@@ -54,12 +54,14 @@ pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
     Transport::simulated(sockets)
 }
 
-/// Like [`Network::sharded`], but keyed calls and subscriptions follow their kind to a group that replaces this one.
+/// Like [`Network::sharded`], but keyed calls and subscriptions follow their kind to a group that replaces
+/// this one.
 pub fn entities<P: Protocol>(network: &Network, name: &str, count: u32) -> Result<Sharded<P>, NetworkError> {
     Ok(Sharded::of_entities(&network.client, Layout::new(name, count)?, network.limits.validate()?))
 }
 
-/// A clone of `proxy` that follows no move, and calls the lease whose events `subscription` reads.
+/// A clone of `proxy` that calls only the lease whose events `subscription` reads, even if the entities move
+/// to another group.
 #[must_use]
 pub fn beside<P: Protocol>(proxy: &Proxy<P>, subscription: &Subscription<P::Event>) -> Proxy<P> {
     proxy.beside(subscription)
@@ -91,7 +93,8 @@ pub async fn call_with_position<P: Protocol, T: DeserializeOwned>(
     proxy.send(request, Form::Keyed(header), Position::split).await
 }
 
-/// Like [`Subscription::recv`], but also yields the text of each [mark](Outlet::mark) of the key, as an `Err`.
+/// Like [`Subscription::recv`], but also yields the text of each [mark](Outlet::mark) of the key, as an
+/// `Err`.
 pub async fn recv_with_marks<T: DeserializeOwned + Send + 'static>(
     subscription: &mut Subscription<T>,
 ) -> Result<Event<Result<T, String>>, Gap> {

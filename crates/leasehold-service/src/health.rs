@@ -1,6 +1,7 @@
 //! Finds out whether this replica can be called, and whether a successor can.
 //!
-//! This checks the certificate, and dials. [`Witnesses`](leasehold::extension::Witnesses) decides whom to dial, and what follows.
+//! This module checks the certificate, and dials. [`Witnesses`](leasehold::extension::Witnesses) decides whom
+//! to dial, and what the results mean.
 
 use crate::{
     REMIND_EVERY, Reason, TARGET, Transport, lock,
@@ -40,7 +41,8 @@ const WARN_EVERY: Duration = Duration::from_secs(3600);
 
 type PeerProbe = BoxFuture<'static, Result<(), Arc<str>>>;
 
-/// The health of a network that listens at `url`, and the future that keeps it up to date. That future never ends.
+/// The health of a network that listens at `url`, and the future that keeps it up to date. That future never
+/// ends.
 pub(crate) fn monitor(
     node: &Node,
     client: Arc<Client>,
@@ -49,7 +51,7 @@ pub(crate) fn monitor(
     url: String,
 ) -> (Health, impl Future<Output = ()> + Send + use<>) {
     let (unfit, own) = watch::channel(None);
-    let others = PeerProbes { client, transport: transport.clone(), reaching: Mutex::default() };
+    let others = PeerProbes { client, transport: transport.clone(), in_flight: Mutex::default() };
     let health = Health::new(own, move |replica| others.reach(replica));
     if transport.is_in_process() {
         return (health, pending().left_future());
@@ -64,18 +66,19 @@ pub(crate) fn monitor(
     });
     monitor.update_findings(|_| {});
     let process = server.process;
-    let judged = monitor.clone();
+    let reporter = monitor.clone();
     let dial = move |at: Address| {
         let transport = transport.clone();
-        async move { answers(&transport, &at.url, at.process, at.process == process).await }.boxed()
+        async move { check_listener(&transport, &at.url, at.process, at.process == process).await }.boxed()
     };
     let report = move |why: Option<String>| {
-        judged.update_findings(|findings| {
+        reporter.update_findings(|findings| {
             findings.address = why.map(|why| format!("{why}; check `advertise`"));
         });
     };
-    let knocking = server.witnesses.run(node, Address { process, url }, dial, report);
-    let run = async move { tokio::join!(knocking, monitor.watch_certificate(), monitor.remind()).0 };
+    let check_reachability = server.witnesses.run(node, Address { process, url }, dial, report);
+    let run =
+        async move { tokio::join!(check_reachability, monitor.watch_certificate(), monitor.remind()).0 };
     (health.witnessed_by(server.witnesses.clone()), run.right_future())
 }
 
@@ -113,12 +116,13 @@ impl Monitor {
                     tracing::warn!(target: TARGET, ?left, "the certificate expires soon; replace its files with renewed ones");
                 }
             }
-            // Replicas often share a certificate, and none of them should then take the others for fit.
+            // Check again right after the expiry. Replicas often share a certificate, and one that noticed
+            // late would look fit to the others.
             sleep(left.map_or(CHECK_EVERY, |left| CHECK_EVERY.min(left + AFTER_EXPIRY))).await;
         }
     }
 
-    /// Whoever reads only the end of the log must still find the fault.
+    /// Repeats the warning while this replica is unfit, so that the end of the log shows the fault.
     async fn remind(&self) {
         let mut unfit = self.unfit.subscribe();
         while unfit.wait_for(Option::is_some).await.is_ok() {
@@ -172,20 +176,21 @@ impl Drop for Monitor {
 struct PeerProbes {
     client: Arc<Client>,
     transport: Transport,
-    /// The handoffs of many shards share one connection.
-    reaching: Mutex<HashMap<ReplicaId, WeakShared<PeerProbe>>>,
+    /// The running probe of each replica. The handoffs of many shards share it, and so need only one
+    /// connection.
+    in_flight: Mutex<HashMap<ReplicaId, WeakShared<PeerProbe>>>,
 }
 
 impl PeerProbes {
     fn reach(&self, replica: &ReplicaId) -> PeerProbe {
-        let mut reaching = lock(&self.reaching);
-        reaching.retain(|_, other| other.upgrade().is_some_and(|other| other.peek().is_none()));
-        if let Some(shared) = reaching.get(replica).and_then(WeakShared::upgrade) {
+        let mut in_flight = lock(&self.in_flight);
+        in_flight.retain(|_, other| other.upgrade().is_some_and(|other| other.peek().is_none()));
+        if let Some(shared) = in_flight.get(replica).and_then(WeakShared::upgrade) {
             return shared.boxed();
         }
         let shared = reach(self.client.clone(), self.transport.clone(), replica.clone()).boxed().shared();
         if let Some(weak) = shared.downgrade() {
-            reaching.insert(replica.clone(), weak);
+            in_flight.insert(replica.clone(), weak);
         }
         shared.boxed()
     }
@@ -200,21 +205,27 @@ async fn reach(client: Arc<Client>, transport: Transport, replica: ReplicaId) ->
         return Ok(());
     }
     // The address of a process that has crashed stays until it expires.
-    let tries = addresses.iter().map(|(process, url)| answers(&transport, url, *process, false).boxed());
+    let tries =
+        addresses.iter().map(|(process, url)| check_listener(&transport, url, *process, false).boxed());
     select_ok(tries).await.map(drop).map_err(Arc::from)
 }
 
-async fn answers(transport: &Transport, url: &str, process: AttemptId, is_own: bool) -> Result<(), String> {
+async fn check_listener(
+    transport: &Transport,
+    url: &str,
+    process: AttemptId,
+    is_own: bool,
+) -> Result<(), String> {
     let silent = |_| Err(Reason::Unreachable(format!("{url} does not answer")));
     let probe = Box::pin(probe_listener(transport, url, process, is_own));
     let Err(reason) = timeout(ANSWER_WITHIN, probe).await.unwrap_or_else(silent) else { return Ok(()) };
-    // A replica whose certificate listeners refuse learns nothing by dialling.
+    // If listeners refuse this replica's certificate, a failed dial says nothing about the peer.
     let can_call = transport.check_certificate().await.is_none_or(|certificate| certificate.can_call);
-    if can_call { Err(at_address(&reason)) } else { Ok(()) }
+    if can_call { Err(describe_failure(&reason)) } else { Ok(()) }
 }
 
-/// The text of a `Reason` speaks of the leader.
-fn at_address(reason: &Reason) -> String {
+/// Describes a failed probe. The `Display` of a `Reason` does not fit, because it speaks of the leader.
+fn describe_failure(reason: &Reason) -> String {
     let cause = match reason {
         Reason::Unreachable(cause) | Reason::Untrusted(cause) => cause.clone(),
         Reason::WrongProcess(replica) => format!("another process, of replica {replica}, answers there"),

@@ -1,8 +1,9 @@
 //! Calls and events that have a key, as entities use them.
 //!
-//! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON string, and then the
-//! JSON of the event. A *mark* is an event whose key ends with a NUL, which no entity's does. The reply to a watch is followed by a
-//! line feed and a [`Position`]. Replicas of different releases exchange all of them, so only add to them.
+//! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON
+//! string, and then the JSON of the event. A *mark* is an event whose key ends with a NUL, which no entity's
+//! does. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of different releases
+//! exchange all of them, so only add to them.
 
 use crate::{
     CallError, Event, Protocol, Reason,
@@ -23,18 +24,19 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use std::{borrow::Cow, fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};
 
-/// What accompanies a keyed call.
+/// The header that follows the request of a keyed call.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Header {
-    /// Selects the entity.
+    /// The key of the entity.
     #[serde(deserialize_with = "read_shared")]
     pub key: Arc<str>,
-    /// Names the call's receipt.
+    /// The call id, under which the receipt of the call is stored.
     #[serde(deserialize_with = "read_shared")]
     pub id: Arc<str>,
     /// Whether there can be a receipt already.
     pub attempt: Attempt,
-    /// The turn must have no effect, and its reply gets a position. Release 0.1.4 ignores this.
+    /// Whether the call is a watch: its turn must have no effect, and its reply gets a position. Release
+    /// 0.1.4 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub watch: bool,
 }
@@ -64,7 +66,8 @@ impl Header {
         check_name("key", &self.key).and_then(|()| check_name("call id", &self.id)).map_err(Reason::Malformed)
     }
 
-    /// The whole call. `is_repeated` says whether the outcome of an earlier attempt is unknown.
+    /// Returns `request` with this header appended. `is_repeated` says whether the outcome of an earlier
+    /// attempt is unknown.
     pub(crate) fn append_to(&self, request: &[u8], is_repeated: bool) -> Result<Bytes, Reason> {
         if is_repeated && self.attempt == Attempt::First {
             return Self { attempt: Attempt::Repeated, ..self.clone() }.append_to(request, false);
@@ -97,10 +100,10 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
 
 /// A [`Handler`] of keyed calls.
 pub trait KeyedHandler: Handler {
-    /// Takes a call, on its caller's task. It passes no mailbox.
+    /// Handles a call on its caller's task, without a mailbox.
     fn handle(self: Arc<Self>, header: Header, call: KeyedCall);
 
-    /// No further calls are admitted, and the term waits for the answers to the others.
+    /// Called when admission closes. The term then waits for the answers to the admitted calls.
     fn on_close(&self) {}
 }
 
@@ -108,7 +111,7 @@ pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
     serde_json::to_vec(key).unwrap_or_default()
 }
 
-/// The JSON of a mark of the key that has this prefix.
+/// Returns the JSON of `event` if it is a mark of the key whose events begin with `prefix`.
 pub(crate) fn strip_mark<'a>(event: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
     event.strip_prefix(prefix.split_last()?.1)?.strip_prefix(br#"\u0000""#)
 }
@@ -121,7 +124,8 @@ pub struct Position {
 }
 
 impl Position {
-    /// Whether `event` was published after the reply. If the store issues tokens again, subscribers get a gap.
+    /// Whether `event` was published after the reply. If the store issues tokens again, subscribers get a
+    /// gap.
     #[must_use]
     pub fn precedes<T>(self, event: &Event<T>) -> bool {
         (event.fence, event.sequence) >= (self.fence, self.next_event)
@@ -164,7 +168,7 @@ impl KeyedCall {
             None => None,
         };
         drop(permits);
-        port.is_pristine = true;
+        port.has_no_effect = true;
         Ok((header, Self { request: body[..divide].to_vec(), port, deadline, wait: None, reply: None }))
     }
 
@@ -212,7 +216,8 @@ impl KeyedCall {
         self.port.is_closed()
     }
 
-    /// Reads the request. What is sent to the [`Reply`](crate::Reply) in it, if there is one, does not go to the caller.
+    /// Decodes the request. If it contains a [`Reply`](crate::Reply), the answer goes to the returned
+    /// [`HeldReply`], and not to the caller.
     pub fn request<T: DeserializeOwned>(&self) -> Result<(T, Option<HeldReply>), Reason> {
         let (port, answered) = Port::new(self.port.call.clone());
         let (request, unused) = reply::decode_request(&self.request, Some(port))?;
@@ -220,7 +225,8 @@ impl KeyedCall {
         let held = if has_reply {
             Some(HeldReply(answered))
         } else {
-            // The receiver goes before the unused port, which would otherwise count as a call that was cut off.
+            // The receiver is dropped before the unused port, which would otherwise count as a call that was
+            // cut off.
             drop(answered);
             None
         };
@@ -245,7 +251,7 @@ impl KeyedCall {
         }
     }
 
-    /// Whether its caller has read enough of its replies.
+    /// Whether the caller's budget for unread replies has room for another.
     #[must_use]
     pub fn has_room_for_reply(&self) -> bool {
         self.port.call.replies.as_ref().is_none_or(|replies| replies.has_room(1))
@@ -256,9 +262,9 @@ impl KeyedCall {
         self.reply = self.port.call.replies.as_ref().map(|replies| replies.charge(bytes));
     }
 
-    /// The call may have an effect from now on.
+    /// Records that the call may have an effect from now on.
     pub const fn begin(&mut self) {
-        self.port.is_pristine = false;
+        self.port.has_no_effect = false;
     }
 
     /// Sends the reply to the caller.
@@ -322,7 +328,7 @@ impl Drop for KeyedWait {
 pub struct HeldReply(oneshot::Receiver<Result<Answer, CallError>>);
 
 impl HeldReply {
-    /// The JSON that was sent by now.
+    /// Returns the JSON that the handler has sent. Fails if it has not replied yet.
     pub fn take(mut self) -> Result<Bytes, Reason> {
         match self.0.try_recv() {
             Ok(answer) => answer.map(|answer| answer.json).map_err(|error| error.reason().clone()),

@@ -1,18 +1,20 @@
 //! Call the actor that [`leasehold`] has elected from any replica, and subscribe to its events.
 //!
-//! A call is answered, [not delivered](CallError::NotDelivered), or its outcome is [unknown](CallError::Unknown). Calls
-//! wait while the leader changes, and a planned handoff loses none.
-//! [`docs/guide/services.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/services.md) has a whole example.
+//! A call is answered, [not delivered](CallError::NotDelivered), or its outcome is
+//! [unknown](CallError::Unknown). Calls wait while the leader changes, and a planned handoff loses none.
+//! [`docs/guide/services.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/services.md)
+//! has a whole example.
 //!
 //! # Map
-//! * [`Replica`]: starts one process of a service, and stops it in order. [`prelude`]: what most programs import.
+//! * [`Replica`]: starts one process of a service, and stops it in order. [`prelude`]: what most programs
+//!   import.
 //! * [`protocol!`] and [`Protocol`]: the types that callers and the actor share.
 //! * [`Network`]: a node's connections, and its listener. [`Transport`]: how they are secured.
 //! * [`Reply`], [`Peer`], [`Publisher`] and [`ServiceMessage`]: the side of the actor.
 //! * [`call!`], [`Proxy`], [`Sharded`] and [`Subscription`]: the side of its callers.
 //!
-//! The feature `tls`, which is on by default, adds mutual TLS. `sqlite` and `postgres` add those stores, and `telemetry` adds
-//! traces, metrics, probes and a log to [`Replica::from_env`].
+//! The feature `tls`, which is on by default, adds mutual TLS. `sqlite` and `postgres` add those stores, and
+//! `telemetry` adds traces, metrics, probes and a log to [`Replica::from_env`].
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -15,7 +15,7 @@ pub(crate) struct Limits {
     pub(crate) event_bytes: usize,
     pub(crate) wait: Option<Duration>,
     pub(crate) drain: Option<Duration>,
-    // These two apply to a whole network.
+    // `buffered_bytes` and `connections` apply to a whole network, and not to one service.
     pub(crate) buffered_bytes: usize,
     pub(crate) connections: usize,
 }
@@ -65,8 +65,9 @@ macro_rules! service_limits {
             }
         )*}
 
-        /// Limits of single services. Each method returns a clone, and applies to the services and proxies that you make with
-        /// that clone: `network.max_queued_calls(1).serve_actor(…)`. A value that is out of range is refused then.
+        /// Limits of single services. Each method returns a clone, and applies to the services and proxies
+        /// that you make with that clone: `network.max_queued_calls(1).serve_actor(…)`. A value that is out
+        /// of range is refused then.
         impl crate::Network {$(
             $(#[$doc])*
             #[must_use = "the limit applies only to the returned clone"]
@@ -80,37 +81,41 @@ macro_rules! service_limits {
 }
 
 service_limits! {
-    /// The largest message that is sent, and the largest request that is served, in bytes of JSON. Default: 1 MiB. At most
-    /// 32 MiB.
+    /// The largest message that is sent, and the largest request that is served, in bytes of JSON. Default:
+    /// 1 MiB. At most 32 MiB.
     max_message_bytes(bytes: usize) => message_bytes = bytes;
 
-    /// The unfinished calls of a proxy and its clones; with shards, for each shard. Further calls fail at once. Default: 1,024.
-    /// At most 16,384.
+    /// The maximum number of unfinished calls of a proxy and its clones; with shards, for each shard. Further
+    /// calls fail at once. Default: 1,024. At most 16,384.
     ///
-    /// The keys of entities share it: each may have as many calls as are left, and 16 even beyond it, or half of it if that is less.
+    /// The keys of entities share this limit. Each key may have as many calls as are left. Even beyond the
+    /// limit, a key may have 16 calls, or half of the limit if that is less.
     max_pending_calls(calls: usize) => pending_calls = calls;
 
-    /// The casts that one actor has accepted and not yet begun, together with the calls between them. Further ones wait in
-    /// line, and go to the successor in a handoff. The actor must be able to handle this many within its time to stop.
-    /// Default: 8. At most 16,384.
+    /// The maximum number of casts that one actor has accepted and not yet begun, together with the calls
+    /// between them. Further ones wait in line, and go to the successor in a handoff. The actor must be able
+    /// to handle this many within its time to stop. Default: 8. At most 16,384.
     max_queued_calls(calls: usize) => queued_calls = calls;
 
-    /// The unused [`Reply`](crate::Reply)s of one actor, including those that it keeps or has passed on. Long polls do not count,
-    /// nor do calls that were abandoned a second ago. Further calls wait in line. Default: 1,024. At most 16,384.
+    /// The maximum number of unused [`Reply`](crate::Reply)s of one actor, including those that it keeps or
+    /// has passed on. Long polls do not count, nor do calls that were abandoned a second ago. Further calls
+    /// wait in line. Default: 1,024. At most 16,384.
     ///
-    /// The keys of entities share it like [`max_pending_calls`](Self::max_pending_calls), and further calls are refused.
+    /// The keys of entities share this limit like [`max_pending_calls`](Self::max_pending_calls), and further
+    /// calls are refused.
     max_admitted_calls(calls: usize) => admitted_calls = calls;
 
-    /// The latest events that each term, and each proxy with subscribers, keeps for those that are behind. An event counts
-    /// as its JSON and 64 bytes. Default: 4 MiB. At most 1 GiB.
+    /// The bytes of recent events that each term, and each proxy with subscribers, keeps for subscribers that
+    /// are behind. An event counts as its JSON and 64 bytes. Default: 4 MiB. At most 1 GiB.
     event_buffer_bytes(bytes: usize) => event_bytes = bytes;
 
-    /// The longest time that a call waits at the leader for a busy actor. A call that would wait longer is refused as
-    /// [`Overloaded`](crate::Reason::Overloaded). Default, and at most: nine tenths of the time that the call can spare,
-    /// and three quarters under overload.
+    /// The longest time that a call waits at the leader for a busy actor. A call that would wait longer is
+    /// refused as [`Overloaded`](crate::Reason::Overloaded). Default, and at most: nine tenths of the time
+    /// that the call can spare, and three quarters under overload.
     max_wait(wait: Duration) => wait = Some(wait);
 
-    /// The longest time for which unanswered calls delay the stop of an actor. Default, and at most: half of the time to stop.
-    /// With [`serve`](crate::Network::serve) and [`serve_shards`](crate::Network::serve_shards), the default is at most 2 s.
+    /// The longest time for which unanswered calls delay the stop of an actor. Default, and at most: half of
+    /// the time to stop. With [`serve`](crate::Network::serve) and
+    /// [`serve_shards`](crate::Network::serve_shards), the default is at most 2 s.
     drain(time: Duration) => drain = Some(time);
 }

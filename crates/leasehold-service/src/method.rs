@@ -14,7 +14,8 @@ pub(crate) struct Descriptor {
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
     pub(crate) accepts: fn(u32) -> bool,
-    /// The variants of the request, if it is an enum. Only these become names, so no data of a request is exported.
+    /// The variants of the request, if it is an enum. Only these become names, so no data of a request is
+    /// exported.
     variants: &'static [&'static str],
 }
 
@@ -23,7 +24,8 @@ pub(crate) struct Descriptor {
 pub(crate) struct Method {
     protocol: Option<&'static str>,
     pub(crate) name: Option<&'static str>,
-    /// Below [`Descriptor::methods`].
+    /// The index of the variant, which is less than [`Descriptor::methods`]. The last index is for unknown
+    /// variants.
     pub(crate) index: usize,
 }
 
@@ -39,7 +41,7 @@ impl Descriptor {
         self.variants.len() + 1
     }
 
-    /// The JSON of a variant begins with `"Name"` or `{"Name"`.
+    /// Finds the variant of a request without decoding it: its JSON begins with `"Name"` or `{"Name"`.
     pub(crate) fn method(&self, json: &[u8]) -> Method {
         // A message from SQL may have white space.
         let json = json.trim_ascii_start();
@@ -57,13 +59,14 @@ impl Descriptor {
 }
 
 impl Method {
-    /// The exported name of a call's spans. Those of a protocol without a name keep their own.
+    /// The exported name of a call's spans. `None` if the protocol has no name: the spans then keep their
+    /// default names.
     pub(crate) fn span_name(self) -> Option<impl tracing::Value> {
         self.protocol.map(|_| tracing::field::display(self))
     }
 }
 
-/// `orders/Place`.
+/// Formats a method like `orders/Place`.
 impl fmt::Display for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.protocol, self.name) {
@@ -73,7 +76,7 @@ impl fmt::Display for Method {
     }
 }
 
-/// Reads nothing, but notes which variants it is asked for.
+/// A deserializer that always fails, but records the variants of the enum that it was asked for.
 struct VariantsOf<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> Deserializer<'de> for VariantsOf<'_> {

@@ -4,7 +4,7 @@ use crate::{
     NetworkError, Protocol, Proxy, Publisher, ServiceMessage, Sharded, Transport, health,
     limits::Limits,
     proxy::Client,
-    server::{Adapter, Offer, ServedGroup, Server, ServiceWorker, listener},
+    server::{Adapter, ServedGroup, Server, ServiceSettings, ServiceWorker, listener},
 };
 use futures_util::future::BoxFuture;
 use leasehold::{
@@ -17,17 +17,18 @@ use leasehold::{
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-type OfferedShards<K> = (ShardsBuilder<K>, Arc<Server>, Arc<Offer>);
+type PreparedShards<K> = (ShardsBuilder<K>, Arc<Server>, Arc<ServiceSettings>);
 
 /// How long the store keeps the address of a process that has crashed.
 const ADDRESS_TTL: Duration = Duration::from_secs(30);
 
-/// A node's connections to other replicas, and its listener if it has one. One serves any number of services and proxies.
-/// Clones are cheap.
+/// A node's connections to other replicas, and its listener if it has one. One network serves any number of
+/// services and proxies. Clones are cheap.
 ///
-/// The listener lives as long as the node: [`Node::shutdown`] hands over, sends the last replies and events, and then closes
-/// it. Proxies go on working after that, so that the process can finish its own requests. A replica that was handed a lease
-/// just before its shutdown listens for up to 3 s longer, so that subscribers get the events of that term too.
+/// The listener lives as long as the node: [`Node::shutdown`] hands over, sends the last replies and events,
+/// and then closes it. Proxies go on working after that, so that the process can finish its own requests. A
+/// replica that was handed a lease just before its shutdown listens for up to 3 s longer, so that subscribers
+/// get the events of that term too.
 #[derive(Clone)]
 pub struct Network {
     pub(crate) client: Arc<Client>,
@@ -49,7 +50,8 @@ pub struct NetworkBuilder {
 }
 
 impl Network {
-    /// Sets up a network for `node`. Without [`listen`](NetworkBuilder::listen), it can only call and subscribe.
+    /// Sets up a network for `node`. Without [`listen`](NetworkBuilder::listen), it can only call and
+    /// subscribe.
     pub fn builder(node: &Node, transport: Transport) -> NetworkBuilder {
         NetworkBuilder {
             node: node.clone(),
@@ -66,15 +68,15 @@ impl Network {
         self.local_addr
     }
 
-    /// Like [`ElectionBuilder::lead_actor`], for an ordinary ractor actor that takes calls. Its messages are the enum of a
-    /// [`protocol!`](macro@crate::protocol), or another [`ServiceMessage`].
+    /// Like [`ElectionBuilder::lead_actor`], for an ordinary ractor actor that takes calls. Its messages are
+    /// the enum of a [`protocol!`](macro@crate::protocol), or another [`ServiceMessage`].
     ///
-    /// Calls are admitted once the actor has started. Before it is stopped, admission closes, and the admitted calls are
-    /// answered. So a note that its `post_stop` leaves includes them all.
+    /// Calls are admitted once the actor has started. Before it is stopped, admission closes, and the
+    /// admitted calls are answered. So a note that its `post_stop` leaves includes them all.
     ///
     /// # Errors
-    /// [`NetworkError`] if the network does not listen, if a limit is out of range, or if the election is of another node or
-    /// cannot be started.
+    /// [`NetworkError`] if the network does not listen, if a limit is out of range, or if the election is of
+    /// another node or cannot be started.
     pub async fn serve_actor<A, F>(
         &self,
         election: ElectionBuilder,
@@ -90,7 +92,8 @@ impl Network {
         self.lead(election, Adapter::of_actor::<A>(), move |term, events| as_worker(make(term, events))).await
     }
 
-    /// Like [`serve_actor`](Self::serve_actor), with one actor for each shard or partition that this replica leads.
+    /// Like [`serve_actor`](Self::serve_actor), with one actor for each shard or partition that this replica
+    /// leads.
     ///
     /// # Errors
     /// Like [`serve_actor`](Self::serve_actor), and if the group cannot be joined.
@@ -111,9 +114,9 @@ impl Network {
         self.lead_shards(shards, Adapter::of_actor::<A>(), None, make).await
     }
 
-    /// Like [`serve_actor`](Self::serve_actor), for a [`Service`](crate::Service). It is sent its note before the first call, and
-    /// `Quiesce` after the last one. It must then stop itself. A call that is already in its mailbox, behind its own messages, runs
-    /// even if the caller has gone.
+    /// Like [`serve_actor`](Self::serve_actor), for a [`Service`](crate::Service). It is sent its note before
+    /// the first call, and `Quiesce` after the last one. It must then stop itself. A call that is already in
+    /// its mailbox, behind its own messages, runs even if the caller has gone.
     ///
     /// # Errors
     /// Like [`serve_actor`](Self::serve_actor).
@@ -147,8 +150,8 @@ impl Network {
     }
 
     /// Like [`ElectionBuilder::lead`], for work that publishes events and takes no calls:
-    /// `network.serve_events(election, |term, events: Publisher<Feed>| async move { … })`. Calls are refused as
-    /// [`Malformed`](crate::Reason::Malformed).
+    /// `network.serve_events(election, |term, events: Publisher<Feed>| async move { … })`. Calls are refused
+    /// as [`Malformed`](crate::Reason::Malformed).
     ///
     /// # Errors
     /// Like [`serve_actor`](Self::serve_actor).
@@ -162,8 +165,8 @@ impl Network {
         F: Fn(Term, Publisher<P>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let (election, server, offer) = self.offer::<P>(election, Adapter::without_actor())?;
-        Ok(election.lead(move |term| work(term.clone(), server.begin(&term, &offer))).await?)
+        let (election, server, settings) = self.prepare::<P>(election, Adapter::without_actor())?;
+        Ok(election.lead(move |term| work(term.clone(), server.begin(&term, &settings))).await?)
     }
 
     /// Like [`serve_events`](Self::serve_events), for each shard or partition that this replica leads.
@@ -181,11 +184,13 @@ impl Network {
         F: Fn(K, Term, Publisher<P>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let (shards, server, offer) = self.offer_shards::<P, K>(shards, Adapter::without_actor(), None)?;
-        Ok(shards.lead(move |shard, term| work(shard, term.clone(), server.begin(&term, &offer))).await?)
+        let (shards, server, settings) =
+            self.prepare_shards::<P, K>(shards, Adapter::without_actor(), None)?;
+        Ok(shards.lead(move |shard, term| work(shard, term.clone(), server.begin(&term, &settings))).await?)
     }
 
-    /// A proxy for the actor that holds the lease `name`, now or later. It watches the lease, so make it once, and clone it.
+    /// A proxy for the actor that holds the lease `name`, now or later. It watches the lease, so make it
+    /// once, and clone it.
     ///
     /// # Errors
     /// [`NetworkError`] for an invalid name, or a limit that is out of range.
@@ -193,8 +198,8 @@ impl Network {
         Ok(Proxy::new(&self.client, LeaseName::new(name.as_ref())?, self.limits.validate()?))
     }
 
-    /// Proxies for the group `name`, which has `count` shards. Make it once, and clone it. If the group has another count,
-    /// all calls are refused with [`Reason::Layout`](crate::Reason::Layout).
+    /// Proxies for the group `name`, which has `count` shards. Make it once, and clone it. If the group has
+    /// another count, all calls are refused with [`Reason::Layout`](crate::Reason::Layout).
     ///
     /// # Errors
     /// [`NetworkError`] for an invalid name or count, or a limit that is out of range.
@@ -212,21 +217,21 @@ impl Network {
         adapter: Adapter,
         make: impl Fn(Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Election, NetworkError> {
-        let (election, server, offer) = self.offer::<P>(election, adapter)?;
-        Ok(election.lead_actor(move |term| make(term.clone(), server.begin(&term, &offer))).await?)
+        let (election, server, settings) = self.prepare::<P>(election, adapter)?;
+        Ok(election.lead_actor(move |term| make(term.clone(), server.begin(&term, &settings))).await?)
     }
 
-    fn offer<P: Protocol>(
+    fn prepare<P: Protocol>(
         &self,
         election: ElectionBuilder,
         adapter: Adapter,
-    ) -> Result<(ElectionBuilder, Arc<Server>, Arc<Offer>), NetworkError> {
+    ) -> Result<(ElectionBuilder, Arc<Server>, Arc<ServiceSettings>), NetworkError> {
         let (server, health) = self.server(extension::node_of(&election))?;
-        let offer = server.offer::<P>(adapter, self.limits.validate()?, None);
-        Ok((election.health(health), server, offer))
+        let settings = server.settings::<P>(adapter, self.limits.validate()?, None);
+        Ok((election.health(health), server, settings))
     }
 
-    /// `unfit` has a further cause for this replica to lead only if no other can.
+    /// Serves a group of shards. While `unfit` has a value, this replica leads only if no other can.
     pub(crate) async fn lead_shards<K: Clone + Send + Sync + 'static, P: Protocol, W: Worker>(
         &self,
         shards: ShardsBuilder<K>,
@@ -234,27 +239,27 @@ impl Network {
         unfit: Option<watch::Receiver<Option<Unfit>>>,
         make: impl Fn(K, Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Shards<K>, NetworkError> {
-        let (shards, server, offer) = self.offer_shards::<P, K>(shards, adapter, unfit)?;
+        let (shards, server, settings) = self.prepare_shards::<P, K>(shards, adapter, unfit)?;
         Ok(shards
-            .lead_actor(move |shard, term| make(shard, term.clone(), server.begin(&term, &offer)))
+            .lead_actor(move |shard, term| make(shard, term.clone(), server.begin(&term, &settings)))
             .await?)
     }
 
-    fn offer_shards<P: Protocol, K: Clone + Send + Sync + 'static>(
+    fn prepare_shards<P: Protocol, K: Clone + Send + Sync + 'static>(
         &self,
         shards: ShardsBuilder<K>,
         adapter: Adapter,
         unfit: Option<watch::Receiver<Option<Unfit>>>,
-    ) -> Result<OfferedShards<K>, NetworkError> {
+    ) -> Result<PreparedShards<K>, NetworkError> {
         let (server, mut health) = self.server(shards.node())?;
         if let Some(unfit) = unfit {
             (health, _) = health.and(unfit);
         }
-        // `lead_actor` refuses an invalid name.
+        // An invalid name is ignored here, because `lead_actor` refuses it later.
         let group =
             LeaseName::new(shards.group()).ok().map(|name| ServedGroup { name, shards: shards.count() });
-        let offer = server.offer::<P>(adapter, self.limits.validate()?, group);
-        Ok((shards.health(health), server, offer))
+        let settings = server.settings::<P>(adapter, self.limits.validate()?, group);
+        Ok((shards.health(health), server, settings))
     }
 
     /// The server for an election on `node`.
@@ -284,25 +289,26 @@ impl NetworkBuilder {
         self
     }
 
-    /// The `HOST` or `HOST:PORT` at which others reach this very process, not a load balancer. Default: the address and
-    /// the port of the listener. Needed if that address is a wildcard.
+    /// The `HOST` or `HOST:PORT` at which others reach this very process, not a load balancer. Default: the
+    /// address and the port of the listener. Needed if that address is a wildcard.
     pub fn advertise(mut self, address: impl ToString) -> Self {
         self.advertise = Some(address.to_string().trim().into());
         self
     }
 
-    /// The bytes of the requests that this network is sending; as many for those that it is serving, and for replies that wait
-    /// to be written. A service or a connection gets at most half of what the others leave, and so does a shard within its
-    /// group. Each lease can always use 64 KiB. A request counts as at least 4 KiB. Default: 128 MiB. From
-    /// `max_message_bytes` to 1 GiB.
+    /// The size in bytes of each of three budgets: for the requests that this network is sending, for the
+    /// requests that it is serving, and for replies that wait to be written. A service or a connection gets
+    /// at most half of what the others leave, and so does a shard within its group. Each lease can always use
+    /// 64 KiB. A request counts as at least 4 KiB. Default: 128 MiB. From `max_message_bytes` to 1 GiB.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.limits.buffered_bytes = bytes;
         self
     }
 
-    /// The connections that the listener accepts: one for each calling process, and another for one of release 0.1.5 that sends
-    /// large requests. The checks of whether this replica can be called have 64 more. Keep the sum below the limit of open files, so
-    /// that the store stays reachable. Default: 512. At most 65,536.
+    /// The maximum number of connections that the listener accepts. Each calling process needs one, and a
+    /// process of release 0.1.5 needs a second if it sends large requests. The checks of whether this replica
+    /// can be called have 64 more. Keep the sum below the limit of open files, so that the store stays
+    /// reachable. Default: 512. At most 65,536.
     pub const fn max_connections(mut self, connections: usize) -> Self {
         self.limits.connections = connections;
         self
@@ -311,12 +317,13 @@ impl NetworkBuilder {
     /// Starts the network. If it listens, its address is in the store when this returns.
     ///
     /// # Errors
-    /// [`NetworkError`] for a limit of zero or above its maximum, or an address that cannot be bound, advertised or stored.
+    /// [`NetworkError`] for a limit of zero or above its maximum, or an address that cannot be bound,
+    /// advertised or stored.
     pub async fn start(self) -> Result<Network, NetworkError> {
         self.start_boxed().await
     }
 
-    /// Boxed, so that the server is compiled once, and not in each crate that awaits this.
+    /// Boxes the future, so that the server is compiled once, and not in each crate that awaits this.
     #[inline(never)]
     fn start_boxed(self) -> BoxFuture<'static, Result<Network, NetworkError>> {
         Box::pin(self.launch())

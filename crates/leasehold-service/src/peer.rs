@@ -1,4 +1,4 @@
-//! Who has sent a call.
+//! The identity of a caller.
 
 use std::{fmt, sync::Arc};
 
@@ -16,8 +16,8 @@ impl Peer {
         Self(Arc::new(Identity { names: names_in(&certificate), certificate }))
     }
 
-    /// The DNS names and URIs among the certificate's subject alternative names, such as `billing.internal` or
-    /// `spiffe://example.org/billing`. The common name is not among them.
+    /// The DNS names and URIs among the certificate's subject alternative names, such as `billing.internal`
+    /// or `spiffe://example.org/billing`. The common name is not among them.
     #[must_use]
     pub fn names(&self) -> &[String] {
         &self.0.names

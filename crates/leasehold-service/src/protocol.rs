@@ -1,13 +1,14 @@
-//! What a user implements.
+//! The traits and macros with which users declare a protocol.
 
 use crate::Reply;
 use leasehold::{Notice, Worker};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The types that a service and its callers share. They travel as JSON, also within one process. So the keys of maps
-/// must be texts or numbers, and an infinite or NaN float becomes `null`.
+/// The types that a service and its callers share. They travel as JSON, also within one process. So the keys
+/// of maps must be texts or numbers, and an infinite or NaN float becomes `null`.
 ///
-/// [`protocol!`](macro@crate::protocol) implements this for an enum in which each request has its own type of reply.
+/// [`protocol!`](macro@crate::protocol) implements this for an enum in which each request has its own type of
+/// reply.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a protocol",
     note = "name the enum of the requests here, and declare it with `leasehold_service::protocol!(TheEnum, name = \"…\");`"
@@ -20,8 +21,8 @@ pub trait Protocol: 'static {
     /// What the actor publishes; `()` if nothing.
     type Event: Serialize + DeserializeOwned + Send + 'static;
 
-    /// Names the spans of calls. A leader refuses a caller whose protocol has another name. Empty by default, and then nothing
-    /// is compared.
+    /// Names the spans of calls. A leader refuses a caller whose protocol has another name. Empty by default,
+    /// and then nothing is compared.
     const NAME: &'static str = "";
 
     /// Raise it when the types change in a way that older programs would misread.
@@ -36,8 +37,9 @@ pub trait Protocol: 'static {
 
 /// Makes an enum a [`Protocol`] in which each request has its own type of reply.
 ///
-/// A variant with a [`Reply`] is for [`call!`](crate::call) and [`Proxy::ask`](crate::Proxy::ask). One without is for
-/// [`Proxy::tell`](crate::Proxy::tell). Serve the actor with [`Replica::serve_actor`](crate::Replica::serve_actor).
+/// A variant with a [`Reply`] is for [`call!`](crate::call) and [`Proxy::ask`](crate::Proxy::ask). One
+/// without is for [`Proxy::tell`](crate::Proxy::tell). Serve the actor with
+/// [`Replica::serve_actor`](crate::Replica::serve_actor).
 ///
 /// ```
 /// use leasehold_service::{Reply, protocol};
@@ -52,8 +54,8 @@ pub trait Protocol: 'static {
 /// protocol!(Orders, name = "orders", event = u64, version = 2, accepts = 1..=2);
 /// ```
 ///
-/// Only `name` is required; the others must keep this order. By default, the event is `()`, the version is 1, and only callers
-/// of the same version are accepted.
+/// Only `name` is required; the others must keep this order. By default, the event is `()`, the version is 1,
+/// and only callers of the same version are accepted.
 #[macro_export]
 macro_rules! protocol {
     ($requests:ty, name = $name:expr $(, event = $event:ty)? $(, version = $version:expr)? $(, accepts = $accepts:expr)? $(,)?) => {
@@ -71,9 +73,11 @@ macro_rules! protocol {
     };
 }
 
-/// Calls the elected actor and awaits its answer, like ractor's `call!`. The [`Reply`] must be the variant's last field.
+/// Calls the elected actor and awaits its answer, like ractor's `call!`. The [`Reply`] must be the variant's
+/// last field.
 ///
-/// `call!(proxy, Msg::Add, 5)` is short for [`proxy.ask(|reply| Msg::Add(5, reply)).await`](crate::Proxy::ask).
+/// `call!(proxy, Msg::Add, 5)` is short for
+/// [`proxy.ask(|reply| Msg::Add(5, reply)).await`](crate::Proxy::ask).
 ///
 /// ```
 /// # use leasehold_service::{CallError, Proxy, Reply, call, protocol};
@@ -108,8 +112,8 @@ macro_rules! call {
 
 /// The messages of an actor that [`Network::serve_actor`](crate::Network::serve_actor) runs.
 ///
-/// An enum that was declared with [`protocol!`](macro@crate::protocol) has this already. Implement it if the actor also has messages
-/// of its own, which callers must not be able to send, or if it wants [`Notice`]s.
+/// An enum that was declared with [`protocol!`](macro@crate::protocol) has this already. Implement it if the
+/// actor also has messages of its own, which callers must not be able to send, or if it wants [`Notice`]s.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the message of a served actor",
     note = "if callers may send all its variants, declare it with `leasehold_service::protocol!({Self}, name = \"…\");`",
@@ -122,12 +126,12 @@ pub trait ServiceMessage: Sized + 'static {
     /// Wraps a request.
     fn request(request: Self::Protocol) -> Self;
 
-    /// The request that [`request`](Self::request) has wrapped. With it, a call that expires behind the actor's own messages is
-    /// recognised and skipped.
+    /// The request that [`request`](Self::request) has wrapped. With it, a call that expires behind the
+    /// actor's own messages is recognised and skipped.
     fn as_request(&self) -> Option<&Self::Protocol>;
 
-    /// The message for a notice, if the actor wants it; by default, none. An actor without a message for `Quiesce` is stopped
-    /// when it has handled its calls. Its `post_stop` can leave a note.
+    /// The message for a notice, if the actor wants it; by default, none. An actor without a message for
+    /// `Quiesce` is stopped when it has handled its calls. Its `post_stop` can leave a note.
     #[must_use]
     fn notice(notice: Notice) -> Option<Self> {
         drop(notice);
@@ -148,16 +152,18 @@ impl<P: Protocol<Request = P> + Serialize + DeserializeOwned> ServiceMessage for
     }
 }
 
-/// A worker actor whose calls all have one type of reply. Start it with [`Network::serve`](crate::Network::serve).
+/// A worker actor whose calls all have one type of reply. Start it with
+/// [`Network::serve`](crate::Network::serve).
 ///
-/// A [`Reply`] in a request is written as `null`, so moving to [`protocol!`](macro@crate::protocol) changes the JSON of tuple variants.
+/// A [`Reply`] in a request is written as `null`, so moving to [`protocol!`](macro@crate::protocol) changes
+/// the JSON of tuple variants.
 #[deprecated = "declare the messages with `protocol!`, and use `serve_actor`"]
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not implement `Service`",
     note = "an actor whose messages were declared with `protocol!` is started with `serve_actor`"
 )]
 pub trait Service: Worker {
-    /// Its protocol. This may be `Self`, if callers know the actor's type.
+    /// The protocol of the actor. This may be `Self`, if callers know the actor's type.
     type Protocol: Protocol;
 
     /// Converts a call or a cast into the actor's own message type. For a cast, nobody waits for `reply`.

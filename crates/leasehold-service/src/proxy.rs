@@ -1,4 +1,4 @@
-//! The caller's side.
+//! The caller's side of a service: the proxy, which finds the leader and sends requests to it.
 //!
 //! ```text
 //! Proxy ─► Target ─► Leases   who leads: one watch for one lease, or for all shards of a group
@@ -11,6 +11,7 @@ mod events;
 mod hints;
 mod leases;
 mod link;
+mod locator;
 mod payload;
 mod pool;
 mod relay;
@@ -18,7 +19,6 @@ mod sharded;
 mod stream;
 mod subscription;
 mod target;
-mod way;
 
 pub(crate) use client::Client;
 pub use hints::{Hints, Listening};
@@ -37,6 +37,7 @@ use crate::{
 use bytes::Bytes;
 use leasehold::LeaseName;
 use leases::Leases;
+use locator::KeyLocator;
 use payload::Payload;
 use relay::Hub;
 use serde::de::DeserializeOwned;
@@ -44,11 +45,12 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use target::{Settings, Target};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{Instrument, Span, field::Empty};
-use way::Way;
 
-/// Calls the actor that holds a lease, on whichever replica it runs. Created by [`Network::proxy`](crate::Network::proxy).
+/// Calls the actor that holds a lease, on whichever replica it runs. Created by
+/// [`Network::proxy`](crate::Network::proxy).
 ///
-/// Clones are cheap, and share the watch of the lease and the limit of pending calls. A call costs no request to the store.
+/// Clones are cheap, and share the watch of the lease and the limit of pending calls. A call costs no request
+/// to the store.
 pub struct Proxy<P> {
     hub: Arc<Hub>,
     timeout: Duration,
@@ -64,11 +66,12 @@ pub(crate) enum Form<'a> {
     Keyed(&'a Header),
 }
 
-/// The longest timeout of a call. A timeout is added to the present time, which `Duration::MAX` would overflow, and is sent as
-/// 32 bits of milliseconds.
+/// The longest timeout of a call. A timeout is added to the present time, which `Duration::MAX` would
+/// overflow, and is sent as 32 bits of milliseconds.
 const LONGEST_TIMEOUT: Duration = Duration::from_hours(30 * 24);
-/// How often an idempotent call is repeated. Without a limit, a request that crashes the actor would crash every leader.
-const REPEATS: u32 = 3;
+/// How often an idempotent call is repeated. Without a limit, a request that crashes the actor would crash
+/// every leader.
+const MAX_REPEATS: u32 = 3;
 
 impl<P: Protocol> Proxy<P> {
     pub(crate) fn new(client: &Arc<Client>, name: LeaseName, limits: Limits) -> Self {
@@ -80,22 +83,23 @@ impl<P: Protocol> Proxy<P> {
         Self { hub, timeout: DEFAULT_TIMEOUT, is_idempotent: false, metadata: None, protocol: PhantomData }
     }
 
-    /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s. More than 30
-    /// days count as 30 days.
+    /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s.
+    /// More than 30 days count as 30 days.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(LONGEST_TIMEOUT), ..self.clone() }
     }
 
-    /// A clone for requests that may run more than once. It repeats a call whose outcome is unknown, up to three times
-    /// within the timeout.
+    /// A clone for requests that may run more than once. It repeats a call whose outcome is unknown, up to
+    /// three times within the timeout.
     #[must_use]
     pub fn idempotent(&self) -> Self {
         Self { is_idempotent: true, ..self.clone() }
     }
 
-    /// A clone whose requests also carry this key and value, for [`Reply::metadata`]. It replaces an earlier value of the key.
-    /// All pairs together may have 4 KiB as JSON; beyond that, calls are refused as [`Malformed`](Reason::Malformed).
+    /// A clone whose requests also carry this key and value, for [`Reply::metadata`]. It replaces an earlier
+    /// value of the key. All pairs together may have 4 KiB as JSON; beyond that, calls are refused as
+    /// [`Malformed`](Reason::Malformed).
     #[must_use]
     pub fn metadata(&self, key: impl Into<String>, value: impl Into<String>) -> Self {
         let mut clone = self.clone();
@@ -104,12 +108,13 @@ impl<P: Protocol> Proxy<P> {
     }
 
     /// Sends the request that `request` builds around a [`Reply`], and waits for the actor's answer:
-    /// `orders.ask(|reply| Orders::Place(order, reply))`, or `orders.ask(Orders::Depth)`. This is for protocols that were
-    /// declared with [`protocol!`](macro@crate::protocol); [`call!`](crate::call) is short for it.
+    /// `orders.ask(|reply| Orders::Place(order, reply))`, or `orders.ask(Orders::Depth)`. This is for
+    /// protocols that were declared with [`protocol!`](macro@crate::protocol); [`call!`](crate::call) is
+    /// short for it.
     ///
-    /// The request is delivered at most once. While there is no leader, the call waits for one. Successful calls and casts that
-    /// are awaited in turn are delivered in that order. If you drop the future, the outcome is unknown, but a call that still
-    /// waits for the actor is cancelled.
+    /// The request is delivered at most once. While there is no leader, the call waits for one. Successful
+    /// calls and casts that are awaited in turn are delivered in that order. If you drop the future, the
+    /// outcome is unknown, but a call that still waits for the actor is cancelled.
     ///
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
@@ -129,8 +134,9 @@ impl<P: Protocol> Proxy<P> {
         self.send(request, Form::Call, wire::decode).await
     }
 
-    /// Like [`ask`](Self::ask), for a request without a [`Reply`], which is called a *cast*. It returns as soon as the leader has
-    /// queued the request for its actor. It is lost if the actor crashes or is killed before its turn.
+    /// Like [`ask`](Self::ask), for a request without a [`Reply`], which is called a *cast*. It returns as
+    /// soon as the leader has queued the request for its actor. It is lost if the actor crashes or is killed
+    /// before its turn.
     ///
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
@@ -147,20 +153,21 @@ impl<P: Protocol> Proxy<P> {
         self.tell(request).await
     }
 
-    /// Subscribes to the events of this and all later leaders. Every event that is published after this has returned is
-    /// received, or covered by a [`Gap`](crate::Gap). So subscribe first, and then call for the present state.
+    /// Subscribes to the events of this and all later leaders. Every event that is published after this has
+    /// returned is received, or covered by a [`Gap`](crate::Gap). So subscribe first, and then call for the
+    /// present state.
     ///
-    /// A subscriber that keeps up misses nothing in a handoff. If the successor stops at once, the subscriber has 3 s to reach it, or half of
-    /// what is left of that stop if that is less.
+    /// A subscriber that keeps up misses nothing in a handoff. If the successor stops at once, the subscriber
+    /// has 3 s to reach it, or half of what is left of that stop if that is less.
     ///
     /// # Errors
     /// If no leader is reached within the timeout, or the leader refuses this caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
-        Way::new(&self.hub, None).join(self.timeout).await.map(Subscription::new)
+        KeyLocator::new(&self.hub, None).join(self.timeout).await.map(Subscription::new)
     }
 
     pub(crate) async fn subscribe_to_key(&self, key: &str) -> Result<Subscription<P::Event>, Reason> {
-        let start = Way::new(&self.hub, Some(key)).join(self.timeout).await?;
+        let start = KeyLocator::new(&self.hub, Some(key)).join(self.timeout).await?;
         Ok(Subscription::of_key(start, self.hub.clone(), key.into()))
     }
 
@@ -229,22 +236,22 @@ async fn deliver(
     span: &Span,
 ) -> Result<Bytes, CallError> {
     let mut unknown_outcomes = 0;
-    let repeats = if is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
+    let repeats = if is_idempotent || matches!(form, Form::Keyed(_)) { MAX_REPEATS } else { 0 };
     let key = if let Form::Keyed(header) = form { Some(&*header.key) } else { None };
-    let mut way = Way::new(hub, key);
+    let mut locator = KeyLocator::new(hub, key);
     let reason = loop {
         let payload = Payload::new(match form {
             Form::Keyed(header) => header.append_to(&request, unknown_outcomes > 0).map_err(NotDelivered)?,
             Form::Call | Form::Cast => request.clone(),
         });
-        let found = timeout_at(deadline, way.hub().target.route_for_call()).await;
+        let found = timeout_at(deadline, locator.hub().target.route_for_call()).await;
         let route = match found {
             Ok(Ok(route)) if Instant::now() < deadline => route,
-            Ok(Err(reason)) if way.follow(&reason, deadline).await => continue,
+            Ok(Err(reason)) if locator.follow(&reason, deadline).await => continue,
             Ok(Err(reason)) => break reason,
-            _ => break way.hub().target.obstacle(),
+            _ => break locator.hub().target.obstacle(),
         };
-        let target = &way.hub().target;
+        let target = &locator.hub().target;
         envelope.set_timeout(deadline - Instant::now());
         if let Some(address) = route.link.address()
             && !span.is_disabled()
@@ -270,7 +277,7 @@ async fn deliver(
         } else if key.is_some() && matches!(reason, Reason::Timeout) {
             target.on_keyed_timeout();
         }
-        if way.follow(reason, deadline).await {
+        if locator.follow(reason, deadline).await {
             continue;
         }
         if !reason.is_transient() || unknown_outcomes > repeats {

@@ -1,20 +1,21 @@
-//! Whether all that a network serves can work.
+//! Tracks whether everything that a network serves can work, for the readiness probe.
 
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-/// Counts the failures that last until an operator acts. A [`Replica`](crate::Replica) is not ready while there is one.
+/// Counts the failures that last until an operator acts. A [`Replica`](crate::Replica) is not ready while
+/// there is one.
 #[derive(Debug, Clone, Default)]
 pub struct Readiness(Arc<AtomicUsize>);
 
-/// One such failure, until it is dropped.
+/// A failure that counts against [`Readiness`] until this guard is dropped.
 #[derive(Debug)]
 #[must_use = "dropping it ends the failure"]
 pub struct Unready(Readiness);
 
-/// What `/readyz` asks. It answers before the network exists.
+/// The state behind `/readyz`, which is served even before the network exists.
 #[derive(Debug, Default)]
 pub(crate) struct Probe {
     pub(crate) is_running: AtomicBool,
@@ -35,7 +36,7 @@ impl Readiness {
         self.0.load(Relaxed) == 0
     }
 
-    /// Begins a failure.
+    /// Records a failure, which lasts until the returned guard is dropped.
     pub fn fail(&self) -> Unready {
         self.0.fetch_add(1, Relaxed);
         Unready(self.clone())

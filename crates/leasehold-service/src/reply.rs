@@ -1,7 +1,7 @@
 //! How an actor answers, and what it knows of a call.
 //!
-//! A [`Reply`] can be a field of a request. It travels as `null`. Serde passes no context to a field, so the leader offers the
-//! call's port in a thread-local variable while it reads the request.
+//! A [`Reply`] can be a field of a request. It travels as `null`. Serde passes no context to a field, so the
+//! leader offers the call's port in a thread-local variable while it reads the request.
 
 use crate::{
     CallError::{self, NotDelivered, Unknown},
@@ -31,11 +31,12 @@ use tokio::{
     time::Instant,
 };
 
-/// Takes the answer to one call, like ractor's `RpcReplyPort`. If it is dropped, the outcome of the call is unknown.
+/// Takes the answer to one call, like ractor's `RpcReplyPort`. If it is dropped, the outcome of the call is
+/// unknown.
 ///
-/// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists, but for at most a second after it
-/// was [abandoned](Self::is_abandoned). You can pass it to a task or another actor: the stop of the actor waits for it, for the
-/// time to [drain](crate::NetworkBuilder::drain).
+/// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists, but for at
+/// most a second after it was [abandoned](Self::is_abandoned). You can pass it to a task or another actor:
+/// the stop of the actor waits for it, for the time to [drain](crate::NetworkBuilder::drain).
 pub struct Reply<T> {
     port: Option<Port>,
     value: PhantomData<fn(T)>,
@@ -100,22 +101,25 @@ impl<T> Reply<T> {
         self.call()?.metadata.as_ref()?.get(key)
     }
 
-    /// Declares that the call only waits, and has had no effect. A stop does not wait for it. If the term ends before
-    /// the answer, the call counts as not delivered, and its proxy sends it to the next leader. So the outcome can be
-    /// `NotDelivered` although the handler has run: do not mark a call that changes anything.
+    /// Declares that the call only waits, and has had no effect. A stop does not wait for it. If the term
+    /// ends before the answer, the call counts as not delivered, and its proxy sends it to the next leader.
+    /// So the outcome can be `NotDelivered` although the handler has run: do not mark a call that changes
+    /// anything.
     ///
-    /// A long poll does not count as admitted, so it cannot keep out the call that would answer it. It counts against
-    /// [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes) until it is abandoned. If the polls of this actor have
-    /// a third of that, the call is refused as [`Overloaded`](Reason::Overloaded), and this reply is closed.
+    /// A long poll does not count as admitted, so it cannot keep out the call that would answer it. It counts
+    /// against [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes) until it is abandoned. If
+    /// the polls of this actor have a third of that, the call is refused as
+    /// [`Overloaded`](Reason::Overloaded), and this reply is closed.
     #[must_use = "dropping a reply ends the call"]
     pub fn long_poll(mut self) -> Self {
         let Some(port) = &mut self.port else { return self };
-        port.is_pristine = true;
+        port.has_no_effect = true;
         let mut permits = lock(&port.call.permits);
-        // The turn of an entity is no poll, whatever its handler says.
+        // The turn of an entity keeps its permits, even if its handler declares it a long poll.
         if permits.key.is_none() {
             permits.leave_line();
-            // The charge moves from the term's requests to its polls. A call whose caller has gone needs none.
+            // The charge moves from the term's requests to its polls. A call whose caller has gone needs
+            // none.
             let bytes = match permits.request.take() {
                 Some(charge) if !port.is_closed() => Some(charge.bytes),
                 _ => None,
@@ -157,7 +161,7 @@ pub(crate) struct TermState {
     pub(crate) is_closed: AtomicBool,
     /// Whether the time to drain ran out.
     pub(crate) is_overdue: AtomicBool,
-    /// Whether a caller was left without an answer after that.
+    /// Whether a caller was left without an answer after the time to drain ran out.
     pub(crate) has_cut_calls: AtomicBool,
 }
 
@@ -184,32 +188,33 @@ pub(crate) struct Call {
     pub(crate) metadata: Option<Arc<Metadata>>,
     /// The budget for the unwritten replies of this lease on the caller's connection.
     pub(crate) replies: Option<Arc<Budget>>,
-    /// Whether it was refused when its message was already in the mailbox.
+    /// Whether the call was refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
-    /// When the call was answered. The line reads this when the handler has returned. A keyed call passes no line, and has none.
+    /// When the call was answered. The line reads this when the handler has returned. A keyed call passes no
+    /// line, and has none.
     pub(crate) answered_at: Option<Arc<OnceLock<Instant>>>,
     pub(crate) permits: Mutex<Permits>,
 }
 
-/// What a call holds.
+/// The permits and the memory that a call holds.
 #[derive(Default)]
 pub(crate) struct Permits {
     /// A stop waits for the call while it holds this.
     pub(crate) awaited: Option<OwnedSemaphorePermit>,
     pub(crate) room: Option<OwnedSemaphorePermit>,
-    /// What a keyed call has instead of `room`.
+    /// The permit of a keyed call, which does not use `room`.
     pub(crate) key: Option<KeyPermit>,
     pub(crate) request: Option<Charge>,
 }
 
 impl Permits {
-    /// The call is no longer admitted.
+    /// Releases the permits that make the call count as admitted.
     pub(crate) fn leave_line(&mut self) {
         self.awaited = None;
         self.room = None;
     }
 
-    /// Frees all that other calls may need.
+    /// Releases the memory and the admission permit, which other calls may need.
     pub(crate) fn free(&mut self) {
         self.request = None;
         self.room = None;
@@ -226,7 +231,7 @@ pub(crate) struct Port {
     answer: Option<oneshot::Sender<Result<Answer, CallError>>>,
     pub(crate) call: Arc<Call>,
     /// Whether the call is known to have had no effect so far.
-    pub(crate) is_pristine: bool,
+    pub(crate) has_no_effect: bool,
 }
 
 impl Port {
@@ -234,7 +239,7 @@ impl Port {
         let (answer, answered) = oneshot::channel();
         // Nobody waits for the answer to a cast.
         let answer = if call.deadline.is_some() { Some(answer) } else { None };
-        (Self { answer, call, is_pristine: false }, answered)
+        (Self { answer, call, has_no_effect: false }, answered)
     }
 
     pub(crate) fn is_cast(&self) -> bool {
@@ -245,7 +250,7 @@ impl Port {
         self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
 
-    /// `encode` is given the largest size of a message.
+    /// Sends the answer, or an error if the lease is lost. `encode` is given the size limit of a message.
     pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
         if let Some(answered_at) = &self.call.answered_at {
             answered_at.get_or_init(Instant::now);
@@ -277,7 +282,7 @@ impl Drop for Port {
         let Some(answer) = self.answer.take() else { return };
         let term = &self.call.term;
         let is_lost = term.grant.check().is_err();
-        let error = if self.is_pristine && (is_lost || term.is_closed.load(Relaxed)) {
+        let error = if self.has_no_effect && (is_lost || term.is_closed.load(Relaxed)) {
             NotDelivered(Reason::NotReady)
         } else if is_lost {
             Unknown(Reason::LeaderLost)
@@ -292,12 +297,13 @@ impl Drop for Port {
 }
 
 thread_local! {
-    /// Set while this thread reads a request. The inner value is for the first [`Reply`] in it.
+    /// The port for the first [`Reply`] in a request. The outer `Option` is set while this thread decodes a
+    /// request.
     static OFFERED: Cell<Option<Option<Port>>> = const { Cell::new(None) };
     static SAW_WITHDRAWN: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Reads a request, and gives `port` to the [`Reply`] in it. Returns the port if there is none.
+/// Reads a request, and gives `port` to the [`Reply`] in it. Returns the port if the request has no reply.
 pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
     json: &[u8],
     port: Option<Port>,
@@ -332,7 +338,7 @@ impl<T> Serialize for Reply<T> {
     }
 }
 
-/// In a request that has arrived at the leader, the reply to that call. Anywhere else, [`Reply::none`].
+/// Yields the reply to the call if the leader is decoding its request, and [`Reply::none`] anywhere else.
 impl<'de, T> Deserialize<'de> for Reply<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Option::<IgnoredAny>::deserialize(deserializer)?;

@@ -1,4 +1,5 @@
-//! The latest items of a sequence. Each reader has its own position, so the writer need not wait.
+//! A ring buffer with the latest items of a sequence. Each reader has its own position, so the writer need
+//! not wait.
 
 use crate::lock;
 use std::{
@@ -15,7 +16,8 @@ use tokio::{
     time::sleep,
 };
 
-/// What an item counts for, besides its own bytes, so that the limit also bounds the number of tiny items.
+/// The bytes that each item is charged on top of its size, so that the limit also bounds the number of tiny
+/// items.
 pub(crate) const OVERHEAD: usize = 64;
 /// The position of a reader that is not waited for.
 const IGNORED: u64 = u64::MAX;
@@ -27,11 +29,11 @@ pub(crate) struct Ring<T> {
     moved: Arc<Notify>,
 }
 
-/// Items that are to be added.
+/// The number and size of the items that a writer wants to add.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Amount {
     pub(crate) count: usize,
-    /// The bytes of all of them, without their [`OVERHEAD`].
+    /// The total size of the items, without their [`OVERHEAD`].
     pub(crate) bytes: usize,
 }
 
@@ -117,8 +119,8 @@ impl<T> Ring<T> {
         self.behind(&lock(&self.cursors), new).is_empty()
     }
 
-    /// Runs `push` when there [is room](Self::has_room), or after `limit`. The cursors that are still behind then are ignored
-    /// until they move.
+    /// Runs `push` when there [is room](Self::has_room), or after `limit`. The cursors that are still behind
+    /// then are ignored until they move.
     pub(crate) async fn with_room<R>(&self, new: Amount, limit: Duration, push: impl FnOnce() -> R) -> R {
         let mut late = pin!(sleep(limit));
         let mut is_late = limit.is_zero();
@@ -178,8 +180,8 @@ impl<T> Ring<T> {
         self.moved.notify_waiters();
     }
 
-    /// Waits for the item at `from`. Gives `take` about `bytes` of items from there on, or from the oldest that is left, and the
-    /// position of the first. No items mean that the ring is closed.
+    /// Waits for the item at `from`. Gives `take` about `bytes` of items from there on, or from the oldest
+    /// that is left, and the position of the first. No items mean that the ring is closed.
     pub(crate) async fn read<R>(
         &self,
         from: u64,

@@ -44,25 +44,28 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How long a probe waits for admission to open. The caller then probes again, and does not take this process for silent.
+/// How long a probe waits for admission to open. The caller then probes again, and does not take this process
+/// for silent.
 const PROBE_WAIT: Duration = Duration::from_secs(1);
 /// How long the events of an ended term are kept, for subscribers that are behind.
 const LINGER: Duration = Duration::from_secs(10);
 /// The time that subscribers have to reach a term after a handoff, even if its process stops.
 const FOLLOW_WITHIN: Duration = Duration::from_secs(3);
-/// How many terms of one lease are kept. Each has a buffer of events, and a lease may change hands often within [`LINGER`].
+/// How many terms of one lease are kept. Each has a buffer of events, and a lease may change hands often
+/// within [`LINGER`].
 const KEPT_TERMS: usize = 16;
 
-/// What [`Transport::in_process`] has instead of ports. The keys are random, so tests do not meet each other.
+/// The servers that [`Transport::in_process`] can reach. The keys are random, so concurrent tests do not
+/// collide.
 static IN_PROCESS: Mutex<BTreeMap<AttemptId, Weak<Server>>> = Mutex::new(BTreeMap::new());
 
-/// Takes the keys of a hint, and whether there are more.
+/// A callback that gets the keys of a hint, and whether further keys were left out.
 pub(crate) type Wake = dyn Fn(Vec<Arc<str>>, bool) + Send + Sync;
 
 pub(crate) struct Server {
-    /// Tells this process from others with the same replica id or address.
+    /// A random id that distinguishes this process from others with the same replica id or address.
     pub(crate) process: AttemptId,
-    /// A term has begun after a failure, in which the store may have lost this address.
+    /// Notified when a term begins after a failure, in which the store may have lost this process's address.
     pub(crate) recovered: Notify,
     pub(crate) witnesses: Witnesses,
     pub(crate) replica: ReplicaId,
@@ -72,22 +75,23 @@ pub(crate) struct Server {
     requests: Arc<Budget>,
     /// The budget for replies that are not yet written to their connection.
     replies: Arc<Budget>,
-    /// The outbox of the replies and events to each caller that sends receipts, while that caller has a stream.
+    /// The outbox of the replies and events to each caller that sends receipts, while that caller has a
+    /// stream.
     outboxes: Mutex<HashMap<AttemptId, Weak<Outbox>>>,
     /// The kept terms of each lease, the latest first.
     terms: Mutex<HashMap<LeaseName, VecDeque<Arc<Admission>>>>,
-    /// Who takes the hints for a group.
+    /// The callbacks for the hints of each group.
     wakes: Mutex<Vec<(LeaseName, Weak<Wake>)>>,
     opened: Arc<Notify>,
     closing: watch::Sender<bool>,
 }
 
-/// What the terms of one service, or of one group of shards, have in common.
-pub(crate) struct Offer {
+/// The settings and the budget that the terms of one service, or of one group of shards, share.
+pub(crate) struct ServiceSettings {
     protocol: Descriptor,
     adapter: Adapter,
     limits: Limits,
-    /// The name in metrics, if it is not that of the lease.
+    /// The name of the group, which metrics use in place of the name of the lease.
     group: Option<LeaseName>,
     shards: Option<u32>,
     /// The budget for requests. Each term has a share of it.
@@ -112,9 +116,10 @@ struct EventReader {
 /// The other end of a connection.
 pub(crate) struct Caller {
     peer: Option<Peer>,
-    /// Whether a request for this process has come over it.
+    /// Whether a request for this process has come over the connection.
     is_used: AtomicBool,
-    /// The connection's share of the unwritten replies, and each lease's share of that. `None` within a process.
+    /// The connection's share of the unwritten replies, and each lease's share of that. `None` within a
+    /// process.
     replies: Option<Arc<Budget>>,
     by_lease: Mutex<HashMap<LeaseName, Arc<Budget>>>,
 }
@@ -173,16 +178,16 @@ impl Server {
         lock(&IN_PROCESS).get(&process)?.upgrade()
     }
 
-    /// The shards of a `group` share the budget as one service.
-    pub(crate) fn offer<P: Protocol>(
+    /// Creates the settings of a service. The shards of a `group` share the budget as one service.
+    pub(crate) fn settings<P: Protocol>(
         &self,
         adapter: Adapter,
         limits: Limits,
         group: Option<ServedGroup>,
-    ) -> Arc<Offer> {
+    ) -> Arc<ServiceSettings> {
         let requests = if group.is_some() { self.requests.share() } else { self.requests.clone() };
         let shards = group.as_ref().and_then(|group| group.shards);
-        Arc::new(Offer {
+        Arc::new(ServiceSettings {
             protocol: Descriptor::of::<P>(),
             adapter,
             limits,
@@ -194,11 +199,15 @@ impl Server {
     }
 
     /// Serves a term whose actor is about to be made.
-    pub(crate) fn begin<P: Protocol>(self: &Arc<Self>, term: &Term, offer: &Arc<Offer>) -> Publisher<P> {
+    pub(crate) fn begin<P: Protocol>(
+        self: &Arc<Self>,
+        term: &Term,
+        settings: &Arc<ServiceSettings>,
+    ) -> Publisher<P> {
         if !matches!(term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff) {
             self.recovered.notify_one();
         }
-        let admission = Admission::begin(term, offer, self.opened.clone());
+        let admission = Admission::begin(term, settings, self.opened.clone());
         let mut terms = lock(&self.terms);
         let kept = terms.entry(term.name().clone()).or_default();
         kept.push_front(admission.clone());
@@ -218,14 +227,14 @@ impl Server {
                 terms.remove(&name);
             }
         });
-        if !offer.adapter.has_actor {
+        if !settings.adapter.has_actor {
             self.opened.notify_waiters();
         }
         Publisher::new(admission)
     }
 
-    /// Lets the subscribers of former leaders reach the latest terms. Nothing tells how many are on their way, so this waits for a
-    /// time. It leaves half of the time until `deadline` for the last events.
+    /// Lets the subscribers of former leaders reach the latest terms. Nothing tells how many are on their
+    /// way, so this waits for a time. It leaves half of the time until `deadline` for the last events.
     pub(crate) async fn wait_for_subscribers(&self, deadline: Instant) {
         let youngest =
             lock(&self.terms).values().flatten().filter_map(|term| term.time_since_handoff()).min();
@@ -247,7 +256,7 @@ impl Server {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
-    /// Waits for the rest of a request, and takes that time from the caller's.
+    /// Waits for the rest of a request, and subtracts that time from the caller's timeout.
     async fn receive(
         &self,
         request: impl Future<Output = Result<Bytes, Reason>>,
@@ -265,7 +274,8 @@ impl Server {
         request
     }
 
-    /// A caller without an `id` sends no receipts.
+    /// Returns the outbox for the caller with this `id`. A caller without an id sends no receipts, and so
+    /// gets an outbox without a window.
     fn outbox(&self, id: Option<AttemptId>) -> Arc<Outbox> {
         let Some(id) = id else { return Outbox::new(self.started) };
         let mut outboxes = lock(&self.outboxes);
@@ -313,7 +323,8 @@ impl Server {
         Ok(admission)
     }
 
-    /// Describes a term. Callers wait here for an actor that is starting, while their requests stay with them.
+    /// Describes a term. Callers wait here for an actor that is starting, while their requests stay with
+    /// them.
     pub(crate) async fn probe(&self, to: &Recipient, until_open: bool) -> Result<TermInfo, Reason> {
         let began = Instant::now();
         let found = async {

@@ -1,7 +1,8 @@
 //! How callers learn that another group has replaced their group of entities.
 //!
-//! While the former group has replicas, their refusal names the *successor*. After that, the roster `GROUP/successor` does. Both are
-//! only advice: the database decides which group can commit. Releases exchange both formats, so they never change.
+//! While the former group has replicas, their refusal names the *successor*. After that, the roster
+//! `GROUP/successor` does. Both are only advice: the database decides which group can commit. Releases
+//! exchange both formats, so they never change.
 //!
 //! The roster `GROUP/rivals` names the groups that are to replace a group, whether or not they have its kind.
 
@@ -15,10 +16,12 @@ use leasehold::{
 };
 use std::time::Duration;
 
-/// How long the entry of a replica that has crashed can still mislead callers. It is well within the default timeout of a call.
+/// How long the entry of a replica that has crashed can still mislead callers. It is well within the default
+/// timeout of a call.
 const ENTRY_TTL: Duration = Duration::from_secs(15);
 
-/// What the callers of the group `former` are told. Only its beginning is read, so a remark may follow.
+/// The refusal that sends the callers of the group `former` to `successor`. Callers parse only its beginning,
+/// so a remark may follow.
 #[must_use]
 pub fn refusal(successor: &Layout, former: &LeaseName, remark: &str) -> Reason {
     let name = successor.name().as_str();
@@ -65,7 +68,8 @@ pub async fn read(store: &StoreHandle, group: &Layout) -> Result<Option<Layout>,
     Ok(read_groups(store, &roster(group.name(), "successor")).await?.pop())
 }
 
-/// The groups that are to replace this one, once for each of their replicas. Those of release 0.1.7 are missing.
+/// The groups that are to replace this one, once for each of their replicas. Replicas of release 0.1.7 are
+/// not listed.
 pub async fn rivals(store: &StoreHandle, group: &Layout) -> Result<Vec<Layout>, StoreError> {
     read_groups(store, &roster(group.name(), "rivals")).await
 }
@@ -91,7 +95,8 @@ pub enum Fitness {
     Fit,
 }
 
-/// What the members say of themselves. One that has crashed counts for the ttl of the group's leases, and for at most a minute.
+/// The best fitness that a member of the group reports. A member that has crashed counts for the ttl of the
+/// group's leases, and for at most a minute.
 pub async fn fitness(store: &StoreHandle, group: &Layout) -> Result<Fitness, StoreError> {
     let entries = store.candidates(&roster(group.name(), "members")).await?;
     let members = entries.iter().filter_map(Share::of).map(|share| match share {

@@ -11,7 +11,8 @@ pub(crate) const TARGET: &str = "leasehold::service";
 /// The `error.type` of a call that its caller has dropped.
 pub(crate) const CANCELLED: &str = "cancelled";
 
-/// The interval between two warnings of a fault that lasts. Whoever reads only the end of the log must still find the fault.
+/// The interval at which the warning of a lasting fault is repeated, so that the end of the log shows the
+/// fault.
 pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 
 pub(crate) fn record_error(span: &tracing::Span, error: &CallError) {

@@ -20,7 +20,8 @@ use tokio::{
     sync::mpsc::UnboundedReceiver,
 };
 
-/// How replicas reach each other. All of them must make the same choice. An address in the store never weakens it.
+/// How replicas reach each other. All of them must make the same choice. An address in the store never
+/// weakens it.
 #[derive(Debug, Clone)]
 pub struct Transport(Kind);
 
@@ -40,7 +41,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 /// Stands in for the TCP of one host.
 pub trait Sockets: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
-    /// The connections that others make, until the receiver is dropped.
+    /// Listens for connections until the returned receiver is dropped.
     fn listen(&self) -> UnboundedReceiver<Box<dyn Io>>;
 
     /// Connects to `HOST:PORT`.
@@ -57,7 +58,7 @@ impl Listener {
         match self {
             Self::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                // It fails only for a connection that has broken already.
+                // `set_nodelay` fails only for a connection that has broken already.
                 let _ = stream.set_nodelay(true);
                 Ok((Box::new(stream), peer))
             }
@@ -68,35 +69,36 @@ impl Listener {
     }
 }
 
-/// What others would make of this replica's certificate now.
+/// Whether other replicas would accept this replica's certificate now.
 #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "never made"))]
 pub(crate) struct CertificateStatus {
-    /// Why callers refuse it.
+    /// Why callers refuse the certificate, if they do.
     pub(crate) refusal: Option<String>,
-    /// Whether listeners accept it.
+    /// Whether listeners accept it as a client certificate.
     pub(crate) can_call: bool,
-    /// Set if it expires soon.
+    /// The time until the certificate expires, if that is soon.
     pub(crate) expires_in: Option<Duration>,
 }
 
 impl Transport {
-    /// TCP without encryption, between the processes of one host. It refuses to bind or dial any but a loopback address.
-    /// Every user of the host can call.
+    /// TCP without encryption, between the processes of one host. It refuses to bind or dial any but a
+    /// loopback address. Every user of the host can call.
     #[must_use]
     pub const fn loopback() -> Self {
         Self(Kind::Loopback)
     }
 
-    /// TCP without encryption or authentication, for a service mesh that adds both. Whoever reaches the port can call. A
-    /// listener logs a warning. A mesh protects these calls only if it is set up as
-    /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md) says.
+    /// TCP without encryption or authentication, for a service mesh that adds both. Whoever reaches the port
+    /// can call. A listener logs a warning. A mesh protects these calls only if it is set up as
+    /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md)
+    /// says.
     #[must_use]
     pub const fn insecure_plaintext() -> Self {
         Self(Kind::Plaintext)
     }
 
-    /// No sockets: it reaches the nodes of this process that have the same transport. For tests, also under tokio's paused
-    /// clock. `listen` and `advertise` are not needed, and are ignored.
+    /// A transport without sockets, which reaches the nodes of this process that have the same transport. For
+    /// tests, also under tokio's paused clock. `listen` and `advertise` are not needed, and are ignored.
     #[must_use]
     pub const fn in_process() -> Self {
         Self(Kind::InProcess)
@@ -119,7 +121,7 @@ impl Transport {
         }
     }
 
-    /// Fails with `PermissionDenied` for an address that this transport must not use.
+    /// Resolves `HOST:PORT`. Fails with `PermissionDenied` for an address that this transport must not use.
     async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
         let found: Vec<_> = lookup_host(address).await?.collect();
         if matches!(self.0, Kind::Loopback) && !found.iter().all(|found| found.ip().is_loopback()) {
@@ -183,7 +185,7 @@ impl Transport {
         None
     }
 
-    /// Reads the files again. `None` without TLS.
+    /// Reloads and checks this replica's certificate. Returns `None` without TLS.
     pub(crate) async fn check_certificate(&self) -> Option<CertificateStatus> {
         #[cfg(feature = "tls")]
         if let Kind::Tls(tls) = &self.0 {
@@ -192,7 +194,8 @@ impl Transport {
         None
     }
 
-    /// Also returns the verified certificate of the peer, as DER.
+    /// Runs the server's TLS handshake, if there is TLS. Returns the stream, and the verified certificate of
+    /// the peer as DER.
     pub(crate) async fn accept(&self, stream: Box<dyn Io>) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
         #[cfg(feature = "tls")]
         if let Kind::Tls(tls) = &self.0 {
@@ -201,7 +204,7 @@ impl Transport {
         Ok((stream, None))
     }
 
-    /// What follows the scheme, if that is the scheme of this transport.
+    /// Strips the scheme from `url`. Fails if it is not the scheme of this transport.
     pub(crate) fn address_in<'a>(&self, url: &'a str) -> Result<&'a str, Reason> {
         let scheme = self.scheme();
         url.strip_prefix(scheme).ok_or_else(|| {

@@ -1,7 +1,7 @@
 //! HTTP bodies with exactly one gRPC message: a zero for no compression, the length, and the JSON.
 //!
-//! tonic's codec is made for streams. It costs a call four buffers and a frame, and its copy of a reply could not be counted
-//! until h2 has written it.
+//! tonic's codec is made for streams. It costs a call four buffers and a frame, and its copy of a reply could
+//! not be counted until h2 has written it.
 
 use crate::budget::Charge;
 use bytes::{BufMut, Bytes};
@@ -20,19 +20,19 @@ use tonic::Status;
 /// The bytes before each gRPC message: one for the compression, and four for the length.
 pub(crate) const PREFIX: usize = 5;
 
-/// Takes its message only when the connection is ready for it.
+/// A body that takes its message only when the connection is ready for it.
 struct Unary<F> {
     message: Option<F>,
     lacks_status: bool,
 }
 
-/// If `take` returns nothing, the request has no message, and is refused.
+/// Builds the body of a request. If `take` returns nothing, the request has no message, and is refused.
 pub(crate) fn request(take: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'static) -> tonic::body::Body {
     let message = Some(move || take().map(|json| frame(&json).into()));
     tonic::body::Body::new(Unary { message, lacks_status: false })
 }
 
-/// The charge lasts until the message is written.
+/// Builds the body of a response. The charge lasts until the message is written.
 pub(crate) fn response(json: &[u8], charge: Option<Charge>) -> tonic::body::Body {
     let bytes = Bytes::from_owner(Charged(frame(json), charge));
     tonic::body::Body::new(Unary { message: Some(move || Some(bytes)), lacks_status: true })
@@ -91,7 +91,7 @@ impl<F: FnOnce() -> Option<Bytes> + Unpin> Body for Unary<F> {
     }
 }
 
-/// What a body had.
+/// The result of reading a body.
 pub(crate) struct ReadBody {
     /// The message, if the body was one whole, uncompressed message within the limit.
     pub(crate) message: Option<Bytes>,
@@ -99,7 +99,8 @@ pub(crate) struct ReadBody {
     pub(crate) broke_off: bool,
 }
 
-/// Reads to the end, or the stream would be reset. Fails if nothing arrives for `pause`.
+/// Reads a body to its end, because dropping it earlier would reset the stream. Fails if nothing arrives for
+/// `pause`.
 pub(crate) async fn read(mut body: Incoming, limit: usize, pause: Duration) -> Result<ReadBody, Elapsed> {
     let mut bytes = Vec::new();
     let mut broke_off = false;

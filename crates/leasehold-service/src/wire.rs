@@ -1,4 +1,5 @@
-//! The gRPC service `leasehold.v1.Service`. Replicas of different releases speak it to each other, so only add to it.
+//! The gRPC service `leasehold.v1.Service`. Replicas of different releases speak it to each other, so only
+//! add to it.
 //!
 //! | method | request | response |
 //! |---|---|---|
@@ -36,27 +37,29 @@ use tonic::{Code, Status, codec};
 pub(crate) const PROBE: &str = "/leasehold.v1.Service/Probe";
 pub(crate) const CALL: &str = "/leasehold.v1.Service/Call";
 pub(crate) const CAST: &str = "/leasehold.v1.Service/Cast";
-/// Only for a term that has said that it [takes streams](TermInfo::takes_streams).
+/// Callers use this method only if the term [takes streams](TermInfo::takes_streams).
 pub(crate) const CALLS: &str = "/leasehold.v1.Service/Calls";
 pub(crate) const SUBSCRIBE: &str = "/leasehold.v1.Service/Subscribe";
-/// Release 0.1.4 answers "unimplemented".
+/// Release 0.1.4 answers this method with "unimplemented".
 pub(crate) const HINT: &str = "/leasehold.v1.Service/Hint";
-/// Release 0.1.4 answers "unimplemented".
+/// Release 0.1.4 answers this method with "unimplemented".
 pub(crate) const HEARTBEAT: &str = "/leasehold.v1.Service/Heartbeat";
 
-/// The lease of a probe that only asks whether a process answers.
-pub(crate) const KNOCK: &str = "leasehold/knock";
-/// The lease of such a probe from that process itself.
-pub(crate) const OWN_KNOCK: &str = "leasehold/own-knock";
+/// The lease name in a reachability check: a probe that only asks whether a process answers.
+pub(crate) const REACHABILITY_CHECK: &str = "leasehold/knock";
+/// The lease name in a reachability check that a process sends to itself.
+pub(crate) const OWN_REACHABILITY_CHECK: &str = "leasehold/own-knock";
 
 /// Metadata: the [`Recipient`].
 pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
 /// Metadata: the size of the message, so that it can be refused unread.
 pub(crate) const SIZE: &str = "leasehold-size";
-/// Metadata of a stream: a random id of its caller's [outbox](outbox::Outbox). It promises receipts. A connection could
-/// not stand for it, because a proxy may mix the streams of several callers.
+/// Metadata of a stream: a random id of its caller's [outbox](outbox::Outbox). A caller that sends it also
+/// sends receipts. The connection cannot identify the caller, because a proxy may mix the streams of several
+/// callers.
 pub(crate) const OUTBOX: &str = "leasehold-outbox-bin";
-/// Metadata of a paced subscription: the first sequence number. Only for a term that [paces events](TermInfo::paces_events).
+/// Metadata of a paced subscription: the first sequence number. Only for a term that [paces
+/// events](TermInfo::paces_events).
 pub(crate) const FROM: &str = "leasehold-from";
 /// Metadata: see [`Envelope::wait`].
 pub(crate) const WAIT: &str = "leasehold-wait-ms";
@@ -65,7 +68,8 @@ pub(crate) const TRACE_STATE: &str = "tracestate";
 /// Metadata: the caller's own [`Metadata`].
 pub(crate) const METADATA: &str = "leasehold-metadata-bin";
 
-/// The largest [`Metadata`], as JSON. With the other headers, it fits the 8 KiB that gRPC proxies commonly allow.
+/// The largest [`Metadata`], as JSON. With the other headers, it fits the 8 KiB that gRPC proxies commonly
+/// allow.
 pub(crate) const METADATA_BYTES: usize = 4 << 10;
 /// The highest value of `max_message_bytes`.
 pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
@@ -88,7 +92,7 @@ pub(crate) struct Recipient {
     pub(crate) lease: LeaseName,
     pub(crate) fence: Fence,
     pub(crate) version: u32,
-    /// Release 0.1.3 neither sends nor reads it.
+    /// The name of the protocol. Release 0.1.3 neither sends nor reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) protocol: Option<String>,
 }
@@ -103,7 +107,8 @@ impl Recipient {
 #[derive(Clone)]
 pub(crate) struct Envelope {
     pub(crate) is_cast: bool,
-    /// Three quarters of the caller's time, which is how long a leader of release 0.1.4 lets it wait.
+    /// Three quarters of the caller's timeout, which is how long a leader of release 0.1.4 lets the request
+    /// wait.
     pub(crate) wait: Duration,
     pub(crate) trace: TraceContext,
     pub(crate) metadata: Option<Arc<Metadata>>,
@@ -122,7 +127,7 @@ impl Envelope {
         wait * 4 / 3
     }
 
-    /// Takes the time since `began` from the caller's.
+    /// Subtracts the time since `began` from the caller's timeout.
     pub(crate) fn spend(&mut self, began: Instant) {
         self.set_timeout(self.timeout().saturating_sub(began.elapsed()));
     }
@@ -165,7 +170,7 @@ impl Metadata {
 pub(crate) struct TermInfo {
     pub(crate) predecessor: Option<(ReplicaId, Fence)>,
     pub(crate) next_event: u64,
-    /// The count of the group, if the lease is a shard.
+    /// The number of shards in the group, if the lease is a shard.
     pub(crate) shards: Option<u32>,
     /// The `traceparent` of the acquisition, for callers that have waited for the term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -173,16 +178,17 @@ pub(crate) struct TermInfo {
     /// The limit of the term's latest `publish_within`, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) event_wait_ms: Option<u64>,
-    /// Whether its process has the method `Calls`. Release 0.1.4 has not.
+    /// Whether the leader has the method `Calls`. Release 0.1.4 lacks it.
     #[serde(default)]
     pub(crate) takes_streams: bool,
-    /// Whether those streams take requests in parts, and have receipts. Release 0.1.5 has neither.
+    /// Whether streams of calls take requests in parts, and have receipts. Release 0.1.5 has neither.
     #[serde(default)]
     pub(crate) takes_parts: bool,
-    /// Whether its events can go through the outbox, as replies do. Those of release 0.1.6 cannot.
+    /// Whether the leader can send events through the outbox, as it sends replies. Release 0.1.6 cannot.
     #[serde(default)]
     pub(crate) paces_events: bool,
-    /// How long the probe has waited for open admission, in milliseconds. The rest of its time was the round trip.
+    /// How long the probe has waited for open admission, in milliseconds. The rest of its time was the round
+    /// trip.
     #[serde(default)]
     pub(crate) waited_ms: u64,
 }
@@ -195,7 +201,8 @@ pub(crate) struct Hint {
     pub(crate) more: bool,
 }
 
-/// Consecutive events of one term. An empty batch says that the term is over, and that all its events were sent.
+/// Consecutive events of one term. An empty batch says that the term is over, and that all its events were
+/// sent.
 #[derive(Clone, Default)]
 pub(crate) struct Batch {
     pub(crate) first: u64,
@@ -207,7 +214,8 @@ impl Batch {
     /// The bytes of the length that precedes each event.
     pub(crate) const LENGTH: usize = 4;
 
-    /// Writes a gRPC message: after its prefix, the first sequence number, and then the events. Numbers are big-endian.
+    /// Writes a gRPC message: after its prefix, the first sequence number, and then the events. Numbers are
+    /// big-endian.
     pub(crate) fn encode<'a>(first: u64, events: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes {
         let size = events.clone().fold(8, |size, event| size + Self::LENGTH + event.len());
         let mut bytes = unary::prefix(size);
@@ -219,12 +227,13 @@ impl Batch {
         bytes.into()
     }
 
-    /// Takes a message without its prefix.
+    /// Decodes a message without its prefix.
     pub(crate) fn decode(mut events: Bytes) -> Option<Self> {
         Some(Self { first: events.try_get_u64().ok()?, events })
     }
 
-    /// Splits off the first of `events`. Nothing is counted or copied, since this runs for each event and subscriber.
+    /// Splits off the first of `events`. Nothing is counted or copied, since this runs for each event and
+    /// subscriber.
     pub(crate) fn next_event<'a>(events: &mut &'a [u8]) -> Option<&'a [u8]> {
         let length = events.try_get_u32().ok()?;
         events.split_off(..length as usize)
@@ -250,7 +259,8 @@ impl Batch {
     }
 }
 
-/// The details of a status. A code alone proves nothing about delivery, because anything on the way can produce it.
+/// The details of a status. A code alone proves nothing about delivery, because anything on the way can
+/// produce it.
 #[derive(Serialize, Deserialize)]
 struct Failure<R> {
     refused: bool,
@@ -271,7 +281,7 @@ pub(crate) fn from_status(status: &Status) -> Option<CallError> {
     decode_failure(status.details(), status.message())
 }
 
-/// `text` stands for a reason that only a later release knows.
+/// Decodes the details of a status. `text` replaces a reason that only a later release knows.
 pub(crate) fn decode_failure(json: &[u8], text: &str) -> Option<CallError> {
     let Failure { refused, reason } = serde_json::from_slice(json).ok()?;
     let reason = serde_json::from_value(reason).unwrap_or_else(|_| Reason::Unreachable(text.into()));
@@ -315,7 +325,7 @@ impl codec::Decoder for Raw {
         Ok(Some(from.copy_to_bytes(from.remaining())))
     }
 
-    /// Most batches are small, and each subscription has a buffer.
+    /// Starts with a small buffer, because most batches are small and each subscription has its own.
     fn buffer_settings(&self) -> codec::BufferSettings {
         codec::BufferSettings::new(512, BATCH_BYTES)
     }

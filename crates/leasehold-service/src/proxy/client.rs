@@ -1,4 +1,4 @@
-//! Finds the process of a replica, and keeps one connection to each.
+//! Finds the process of a replica, and keeps one connection to each process.
 
 use super::link::{Connection, Link};
 use crate::{
@@ -32,10 +32,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// The time to connect and probe.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The time to connect and probe once [`PATIENCE`] has run out, because the link may only be slow. A dial and a hint always have it.
-const LONG_PATIENCE: Duration = Duration::from_secs(12);
+/// The timeout for connecting to a process and probing it.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout that follows a missed [`PROBE_TIMEOUT`], because the link may only be slow. Dials and hints
+/// always use it.
+const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// What the proxies of a network share.
 pub(crate) struct Client {
@@ -79,13 +80,13 @@ impl Route {
         self.link.to.fence
     }
 
-    /// Tells its term from all others. The token alone does not, because a restored store issues it again.
+    /// Identifies the term. The fencing token alone does not, because a restored store issues tokens again.
     pub(super) const fn term(&self) -> (AttemptId, Fence) {
         (self.link.to.process, self.fence())
     }
 }
 
-/// What to look for.
+/// The term that [`Client::find`] looks for.
 #[derive(Clone, Copy)]
 pub(super) struct Search<'a> {
     pub(super) lease: &'a LeaseName,
@@ -122,10 +123,11 @@ impl Client {
         let endpoints = self.endpoints(&processes, replica, search.is_retry).await?;
         for (age, endpoint) in endpoints.into_iter().enumerate() {
             probes.push(async move {
-                let patience = if endpoint.was_silent.load(Relaxed) { LONG_PATIENCE } else { PATIENCE };
-                let probed = timeout(patience, self.probe(&endpoint, search)).await;
+                let time_limit =
+                    if endpoint.was_silent.load(Relaxed) { LONG_PROBE_TIMEOUT } else { PROBE_TIMEOUT };
+                let probed = timeout(time_limit, self.probe(&endpoint, search)).await;
                 endpoint.was_silent.store(probed.is_err(), Relaxed);
-                (age, probed.unwrap_or_else(|_| Err(endpoint.silence())))
+                (age, probed.unwrap_or_else(|_| Err(endpoint.timeout_error())))
             });
         }
         let mut obstacle = Reason::NoAddress(replica.clone());
@@ -146,7 +148,7 @@ impl Client {
                     | Reason::Layout(_)
                     | Reason::Database(_)),
                 ) => return Err(reason),
-                // Only the obstacle of the newest process is reported.
+                // Only the error of the newest process is reported.
                 Err(reason) if age == 0 => obstacle = reason,
                 Err(_) => {}
             }
@@ -169,7 +171,7 @@ impl Client {
             let answer = Link::new(self.connect(endpoint).await?, to)?.hint(hint).await;
             endpoint.check_process(answer).await
         };
-        timeout(LONG_PATIENCE, Box::pin(sent)).await.unwrap_or(Err(Reason::Timeout))
+        timeout(LONG_PROBE_TIMEOUT, Box::pin(sent)).await.unwrap_or(Err(Reason::Timeout))
     }
 
     /// The process and the URL of each address that a replica has announced.
@@ -182,7 +184,7 @@ impl Client {
     fn processes(&self, replica: &ReplicaId) -> Arc<AsyncMutex<Processes>> {
         let mut replicas = lock(&self.replicas);
         if !replicas.contains_key(replica) {
-            // Replica ids often change with each deploy.
+            // Forget unused replicas, because replica ids often change with each deploy.
             replicas.retain(|_, processes| {
                 Arc::strong_count(processes) > 1
                     || processes.try_lock().is_ok_and(|processes| processes.is_connected())
@@ -259,8 +261,8 @@ impl Client {
         Ok(known.insert(connection).clone())
     }
 
-    /// A connection is made by a task of its own, which outlasts the patience of the search that has asked. Otherwise each search
-    /// that has waited would begin it again, with too little of its own time left, and a slow connection would never be made.
+    /// Connects in a separate task, which outlives the timeout of the search that started it. Otherwise each
+    /// waiting search would dial again with too little time left, and a slow connection would never be made.
     async fn dial(
         &self,
         endpoint: &Endpoint,
@@ -270,14 +272,17 @@ impl Client {
         let url = endpoint.url.clone();
         let (sender, result) = oneshot::channel();
         let task = async move {
-            if let Ok(dialled) = timeout(LONG_PATIENCE, Box::pin(Connection::dial(&transport, &url))).await {
+            if let Ok(dialled) =
+                timeout(LONG_PROBE_TIMEOUT, Box::pin(Connection::dial(&transport, &url))).await
+            {
                 *known = dialled.as_ref().ok().cloned();
                 let _ = sender.send(dialled);
             }
         };
-        // The lock comes first, so that a task which ends at once cannot take the place of the next one.
+        // The lock is taken before the spawn. Otherwise, if the task ends at once, its handle could replace
+        // and abort the next task.
         lock(&endpoint.dialling).replace(self.runtime.spawn(task).into());
-        result.await.unwrap_or_else(|_| Err(endpoint.silence()))
+        result.await.unwrap_or_else(|_| Err(endpoint.timeout_error()))
     }
 }
 
@@ -292,13 +297,13 @@ impl Endpoint {
         })
     }
 
-    fn silence(&self) -> Reason {
+    fn timeout_error(&self) -> Reason {
         Reason::Unreachable(format!("{} does not answer", self.url))
     }
 
     async fn check_process<T>(&self, answer: Result<T, Reason>) -> Result<T, Reason> {
         if let Err(Reason::WrongProcess(_)) = answer {
-            // The name may lead to the right process by now.
+            // Dial again next time, because the host name may resolve to the right process by now.
             *self.connection.lock().await = None;
         }
         answer

@@ -1,6 +1,6 @@
 //! The caller's end of a [paced subscription](crate::wire::stream#events).
 
-use super::pool::Slot;
+use super::pool::StreamPermit;
 use crate::{
     lock,
     wire::{
@@ -20,10 +20,11 @@ use std::{
 };
 use tokio::runtime::Handle;
 
-/// The leader is told whenever so many more bytes are taken, so small batches hardly pay for that.
-const TELL_EVERY: u64 = UNTAKEN_BYTES / 4;
+/// Progress is reported to the leader after this many bytes, so that small batches do not each cost a
+/// message.
+const REPORT_EVERY_BYTES: u64 = UNTAKEN_BYTES / 4;
 
-/// Ends the subscription when it is dropped.
+/// The receiving end of a subscription. Dropping it ends the subscription.
 pub(super) struct Receiver(Arc<Shared>);
 
 struct Shared {
@@ -41,7 +42,7 @@ struct State {
     /// How many of those bytes the subscriber has taken.
     taken: u64,
     /// How many of those bytes the leader knows to be taken.
-    told: u64,
+    reported: u64,
     /// Whether no further batch will arrive.
     has_ended: bool,
     writer: Option<Waker>,
@@ -53,17 +54,22 @@ impl Receiver {
         Self(Arc::new(Shared { lane, state: Mutex::default() }))
     }
 
-    /// The body of the request.
+    /// Returns the body of the request, which carries receipts and progress to the leader.
     pub(super) fn receipts(&self) -> tonic::body::Body {
         let shared = self.0.clone();
         stream::body(move |cx| shared.poll_write(cx))
     }
 
     /// Reads the response in a task of its own, so that a slow subscriber delays no receipt.
-    pub(super) fn read(self, body: Incoming, slot: Slot, runtime: &Handle) -> BoxStream<'static, Batch> {
+    pub(super) fn read(
+        self,
+        body: Incoming,
+        permit: StreamPermit,
+        runtime: &Handle,
+    ) -> BoxStream<'static, Batch> {
         let reader = Self(self.0.clone());
         let reading = AbortOnDrop::from(runtime.spawn(async move {
-            let _slot = slot;
+            let _permit = permit;
             let mut messages = stream::messages(body);
             while let Ok(Some(message)) = messages.message().await {
                 let is_within_limit = reader.0.on_message(message);
@@ -86,7 +92,7 @@ impl Receiver {
             return if state.has_ended { Poll::Ready(None) } else { Poll::Pending };
         };
         state.taken += batch.len() as u64;
-        if state.taken - state.told >= TELL_EVERY {
+        if state.taken - state.reported >= REPORT_EVERY_BYTES {
             wake(&mut state.writer);
         }
         Poll::Ready(Batch::decode(batch))
@@ -101,7 +107,8 @@ impl Drop for Receiver {
 }
 
 impl Shared {
-    /// Returns false if the leader has sent more than it may, which would use up the memory.
+    /// Handles a message from the leader. Returns false if the leader has sent more than it may, which would
+    /// use up the memory.
     fn on_message(&self, mut message: Bytes) -> bool {
         let mut state = lock(&self.state);
         while let Some((tag, number, body)) = stream::item(&mut message) {
@@ -124,8 +131,8 @@ impl Shared {
         }
         state.writer = Some(cx.waker().clone());
         let mut writer = self.lane.writer(cx);
-        if state.taken - state.told >= TELL_EVERY {
-            state.told = state.taken;
+        if state.taken - state.reported >= REPORT_EVERY_BYTES {
+            state.reported = state.taken;
             writer.message.push(tag::TAKEN, state.taken, &[]);
         }
         match writer.finish_events(&mut Bytes::new()).finish() {

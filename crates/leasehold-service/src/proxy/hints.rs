@@ -19,7 +19,8 @@ use tokio::time::{sleep, timeout};
 /// How long a hint waits for its shard's leader to be known, and the pause after a hint has failed.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Sends and receives hints. A hint may be lost, and is never repeated. Clones share the watches of the groups.
+/// Sends and receives hints. A hint may be lost, and is never repeated. Clones share the watches of the
+/// groups.
 #[derive(Clone)]
 pub struct Hints {
     client: Arc<Client>,
@@ -35,14 +36,15 @@ pub struct Listening {
 struct Group {
     layout: Layout,
     leases: Arc<Leases>,
-    /// The next hint for each replica. Each entry has a task. `None` is for shards without a known leader.
+    /// The next hint for each replica. Each entry has a task that sends it. `None` is for shards without a
+    /// known leader.
     next: Mutex<HashMap<Option<ReplicaId>, NextHint>>,
 }
 
 #[derive(Default)]
 struct NextHint {
     hint: Hint,
-    /// The size of its keys as JSON, at most.
+    /// An upper bound on the size of the hint's keys as JSON.
     bytes: usize,
 }
 
@@ -69,8 +71,8 @@ impl Hints {
         }
     }
 
-    /// Calls `wake` with the keys of each hint for `group`, and with whether further keys were left out. It must not block.
-    /// The keys are unchecked, and may be of shards that this replica does not lead.
+    /// Calls `wake` with the keys of each hint for `group`, and with whether further keys were left out. It
+    /// must not block. The keys are unchecked, and may be of shards that this replica does not lead.
     pub fn listen(
         &self,
         group: &LeaseName,
@@ -96,7 +98,8 @@ impl Group {
             NextHint::default()
         });
         let escaped = key.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count();
-        // An escape such as `\u001f` is up to five bytes longer than its character. Each key also has two quotes and a comma.
+        // An escape such as `\u001f` is up to five bytes longer than its character. Each key also has two
+        // quotes and a comma.
         let size = key.len() + 5 * escaped + r#""","#.len();
         hint.more |= more;
         if *bytes + size > HINT_BYTES {

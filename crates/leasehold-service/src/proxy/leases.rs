@@ -23,17 +23,17 @@ use tokio::{
     time::Instant,
 };
 
-/// How long one search for the successor of a group serves all its shards. Each of thousands may be vacant.
+/// How long the successor of a group is cached. Thousands of vacant shards may each ask for it.
 const SUCCESSOR_KEPT_FOR: Duration = Duration::from_millis(250);
 
 pub(super) struct Leases {
     pub(super) client: Arc<Client>,
-    /// The name in metrics.
+    /// The name of the lease or the group, for metrics.
     pub(super) label: LeaseName,
     views: Arc<Views>,
     /// The layout of a group, and whether it was found to be the stored one.
     layout: Option<(Layout, OnceCell<()>)>,
-    /// Set for a group of entities.
+    /// The search for a group that has replaced this one. Only groups of entities have it.
     succession: Option<Succession>,
     warned_at: Mutex<Option<Instant>>,
     _watch: AbortOnDrop,
@@ -59,7 +59,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Returns whether the record is news.
+    /// Applies `record`, and returns whether the view has changed.
     fn update(&mut self, record: &LeaseRecord) -> bool {
         let leader =
             record.claim().map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
@@ -77,9 +77,9 @@ impl View {
             _ => None,
         };
         let updated = Self { leader, lost, released };
-        let is_news = updated != *self;
+        let has_changed = updated != *self;
         *self = updated;
-        is_news
+        has_changed
     }
 }
 
@@ -96,7 +96,7 @@ impl Leases {
         Arc::new(Self::watch_group(client, layout))
     }
 
-    /// `origin` is the group that the caller has named.
+    /// Watches a group of entities. `origin` is the group that the caller has named.
     pub(super) fn of_entities(client: &Arc<Client>, layout: &Layout, origin: &Layout) -> Arc<Self> {
         let succession = Succession { origin: origin.clone(), found: AsyncMutex::default() };
         Arc::new(Self { succession: Some(succession), ..Self::watch_group(client, layout) })
@@ -129,7 +129,8 @@ impl Leases {
         }
     }
 
-    /// A subscriber gets one gap, and no error, however long it waits. The shards of a group share one warning.
+    /// Warns that no leader is reached, because a subscriber gets only one gap and no error, however long it
+    /// waits. The shards of a group share one warning.
     pub(super) fn warn_of_no_leader(&self, lease: &LeaseName, reason: &Reason) {
         let mut warned_at = lock(&self.warned_at);
         if warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
@@ -147,7 +148,8 @@ impl Leases {
         self.views[name].borrow().leader.as_ref().map(|leader| leader.replica.clone())
     }
 
-    /// With another count, a key would reach a shard that does not own it.
+    /// Fails if the leader has another count of shards, because a key would then reach a shard that does not
+    /// own it.
     pub(super) fn check_count(&self, of_leader: Option<u32>) -> Result<(), Reason> {
         match (self.layout.as_ref().map(|(layout, _)| layout.count()), of_leader) {
             (Some(ours), Some(theirs)) if ours != theirs => Err(Reason::Layout(format!(
@@ -158,7 +160,7 @@ impl Leases {
         }
     }
 
-    /// A shard of entities may be vacant or out of reach while another group has them.
+    /// Fails if another group has taken over these entities, which explains a vacant or unreachable shard.
     pub(super) async fn check_successor(&self) -> Result<(), Reason> {
         let Some(succession) = &self.succession else { return Ok(()) };
         let Some((layout, _)) = &self.layout else { return Ok(()) };
@@ -182,7 +184,8 @@ impl Leases {
         if layout == origin {
             return Ok(None);
         }
-        // After a rollback, no program may know of this group any more. So the caller begins again with its own.
+        // After a rollback, no program may know of this group any more. So the caller returns to the group
+        // that it has named.
         let fitness = successor::fitness(store, layout).await?;
         if fitness == Fitness::Absent || fitness < successor::fitness(store, origin).await? {
             return Ok(Some(origin.clone()));
@@ -190,7 +193,8 @@ impl Leases {
         Ok(None)
     }
 
-    /// A shard may be vacant because the group does not have it.
+    /// Compares the layout with the stored one. A shard may be vacant only because the group does not have
+    /// it.
     pub(super) async fn check_stored_layout(&self) -> Result<(), Reason> {
         let Some((layout, checked)) = &self.layout else { return Ok(()) };
         let check = || async {
@@ -209,7 +213,7 @@ impl Leases {
         let before = self.views[name].borrow().clone();
         let record =
             self.client.store.inspect(name).await.map_err(|error| Reason::Store(error.to_string()))?;
-        // What the watch has reported meanwhile may be newer.
+        // Keep a view that the watch has changed meanwhile, because it may be newer than this read.
         self.views[name].send_if_modified(|view| if *view == before { view.update(&record) } else { false });
         Ok(())
     }

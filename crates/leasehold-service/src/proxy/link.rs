@@ -1,14 +1,16 @@
 //! Requests to one term, in this process or over gRPC, and what a failure says about delivery.
 //!
-//! Once a request has left, only the leader's own refusal proves that it was not delivered. The signals of HTTP/2 for an unprocessed
-//! stream prove nothing: HAProxy also sends them if its connection to the leader breaks before the answer.
+//! Once a request has left, only the leader's own refusal proves that it was not delivered. The signals of
+//! HTTP/2 for an unprocessed stream prove nothing: HAProxy also sends them if its connection to the leader
+//! breaks before the answer.
 //!
-//! tonic's own channel is not used: it queues requests and reconnects by itself, and so hides whether one was sent.
+//! tonic's own channel is not used: it queues requests and reconnects by itself, and so hides whether one was
+//! sent.
 
 use super::{
     events::Receiver,
     payload::Payload,
-    pool::{CurrentStream, Pool, Slot},
+    pool::{CurrentStream, Pool, StreamPermit},
     stream::{Stream, StreamCall},
 };
 use crate::{
@@ -41,7 +43,8 @@ use tonic::{
     metadata::{BinaryMetadataValue, MetadataMap},
 };
 
-/// How long a stream takes new calls. Proxies on the way end streams that are old or idle, and so would cut off their calls.
+/// How long a stream takes new calls. Proxies on the way end streams that are old or idle, and so would cut
+/// off their calls.
 const STREAM_AGE: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -74,7 +77,8 @@ pub(crate) async fn probe_listener(
     process: AttemptId,
     is_own: bool,
 ) -> Result<(), Reason> {
-    let lease = LeaseName::new(if is_own { wire::OWN_KNOCK } else { wire::KNOCK }).expect("a valid name");
+    let lease = LeaseName::new(if is_own { wire::OWN_REACHABILITY_CHECK } else { wire::REACHABILITY_CHECK })
+        .expect("a valid name");
     let connection = Connection::dial(transport, url).await?;
     let link = Link::new(connection, Recipient::without_term(process, lease))?;
     match link.probe(false).await {
@@ -87,7 +91,7 @@ pub(super) struct Link {
     connection: Connection,
     pub(super) to: Recipient,
     encoded_to: Bytes,
-    // The probe sets these three from its `TermInfo`.
+    // The leader's capabilities, from the `TermInfo` that the probe returned.
     pub(super) takes_streams: bool,
     pub(super) takes_parts: bool,
     pub(super) paces_events: bool,
@@ -112,9 +116,9 @@ impl Link {
             Connection::Local(server, _) => server.probe(&self.to, until_open).await,
             Connection::Remote(pool) => {
                 let request = self.request(body(Payload::new(until_open.to_string().into())));
-                let slot = pool.slot(false).await?;
+                let permit = pool.permit(false).await?;
                 let began = Instant::now();
-                let info = exchange(&pool.origin, &slot, wire::PROBE, request).await;
+                let info = exchange(&pool.origin, &permit, wire::PROBE, request).await;
                 let info: TermInfo = wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)?;
                 if info.takes_parts {
                     pool.outbox.bound(began.elapsed().saturating_sub(Duration::from_millis(info.waited_ms)));
@@ -131,14 +135,15 @@ impl Link {
                 let json = wire::encode(hint, usize::MAX)?;
                 let _room = pool.hint_room.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
                 let request = self.request(body(Payload::new(json)));
-                let answer = exchange(&pool.origin, &pool.slot(false).await?, wire::HINT, request).await;
+                let answer = exchange(&pool.origin, &pool.permit(false).await?, wire::HINT, request).await;
                 answer.map(drop).map_err(|status| reason(&pool.origin, &status))
             }
         }
     }
 
     pub(super) async fn call(&self, envelope: &Envelope, payload: &Payload) -> Result<Bytes, CallError> {
-        // The metadata is encoded within this process too, so that its limit does not depend on where the leader is.
+        // The metadata is encoded within this process too, so that its limit does not depend on where the
+        // leader is.
         let own = envelope.metadata.as_ref().map(|own| own.encode()).transpose().map_err(NotDelivered)?;
         let pool = match &self.connection {
             Connection::Local(server, caller) => {
@@ -151,7 +156,7 @@ impl Link {
         };
         let fits_stream = self.takes_parts || (self.takes_streams && payload.size <= stream::PART_BYTES);
         if !fits_stream {
-            return Box::pin(self.call_alone(pool, envelope, own, payload)).await;
+            return Box::pin(self.call_unary(pool, envelope, own, payload)).await;
         }
         let head = Head {
             to: self.encoded_to.clone(),
@@ -170,22 +175,23 @@ impl Link {
 
     /// Begins a stream with this call, unless another call has begun one meanwhile.
     async fn open_stream(&self, pool: &Pool, head: Head, payload: &Payload) -> Result<StreamCall, Reason> {
-        let slot = Arc::new(pool.slot(false).await?);
+        let permit = Arc::new(pool.permit(false).await?);
         let mut current = lock(&pool.calls);
         join(current.as_ref(), head, payload).or_else(|head| {
             let calls = Arc::new(Stream::new(pool.outbox.lane()));
             let call = calls.call(head, payload).map_err(|_| Reason::NotReady)?;
-            *current = Some(CurrentStream { stream: calls.clone(), slot: Arc::downgrade(&slot) });
+            *current = Some(CurrentStream { stream: calls.clone(), permit: Arc::downgrade(&permit) });
             let writer = calls.clone();
             let mut request = self.request(stream::body(move |cx| writer.poll_write(cx)));
             request.metadata_mut().insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
-            pool.runtime.spawn(Reader { calls, origin: pool.origin.clone() }.run(slot, request));
+            pool.runtime.spawn(Reader { calls, origin: pool.origin.clone() }.run(permit, request));
             Ok(call)
         })
     }
 
-    /// Makes a unary call: to a leader of release 0.1.4, or with a request that one of 0.1.5 does not take in a stream.
-    async fn call_alone(
+    /// Makes a unary call: to a leader of release 0.1.4, or with a request that one of 0.1.5 does not take in
+    /// a stream.
+    async fn call_unary(
         &self,
         pool: &Pool,
         envelope: &Envelope,
@@ -194,9 +200,9 @@ impl Link {
     ) -> Result<Bytes, CallError> {
         let began = Instant::now();
         let mut envelope = envelope.clone();
-        let slot = pool.slot(false).await.map_err(NotDelivered)?;
+        let permit = pool.permit(false).await.map_err(NotDelivered)?;
         if self.takes_streams {
-            pool.listen_to_heartbeat(&slot);
+            pool.listen_to_heartbeat(&permit);
         }
         envelope.spend(began);
         let mut request = self.request(body(payload.clone()));
@@ -215,13 +221,14 @@ impl Link {
             metadata.insert_bin(wire::METADATA, own);
         }
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
-        let answer = exchange(&pool.origin, &slot, method, request).await;
+        let answer = exchange(&pool.origin, &permit, method, request).await;
         answer.map_err(|status| {
             wire::from_status(&status).unwrap_or_else(|| payload.abandon(reason(&pool.origin, &status)))
         })
     }
 
-    /// The stream ends early if the connection fails.
+    /// Streams the term's events from the sequence number `from`. The stream ends early if the connection
+    /// fails.
     pub(super) async fn subscribe(&self, from: u64) -> Result<BoxStream<'static, Batch>, Reason> {
         match &self.connection {
             Connection::Local(server, _) => Ok(server
@@ -229,27 +236,27 @@ impl Link {
                 .filter_map(|batch| ready(Batch::decode(batch.slice(unary::PREFIX..))))
                 .boxed()),
             Connection::Remote(pool) if self.paces_events => {
-                let slot = pool.slot(true).await?;
+                let permit = pool.permit(true).await?;
                 let receiver = Receiver::new(pool.outbox.lane());
                 let mut request = self.request(receiver.receipts());
                 request.metadata_mut().insert(wire::FROM, from.into());
                 request
                     .metadata_mut()
                     .insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
-                let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
+                let body = send(&pool.origin, &permit, wire::SUBSCRIBE, request)
                     .await
                     .map_err(|status| reason(&pool.origin, &status))?;
-                Ok(receiver.read(body, slot, &pool.runtime))
+                Ok(receiver.read(body, permit, &pool.runtime))
             }
             Connection::Remote(pool) => {
-                let slot = pool.slot(true).await?;
+                let permit = pool.permit(true).await?;
                 let request = self.request(body(Payload::new(from.to_string().into())));
-                let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
+                let body = send(&pool.origin, &permit, wire::SUBSCRIBE, request)
                     .await
                     .map_err(|status| reason(&pool.origin, &status))?;
                 let messages =
                     Streaming::new_response(Raw, body, StatusCode::OK, None, Some(wire::LARGEST_BATCH));
-                Ok(messages.scan(slot, |_, message| ready(message.ok().and_then(Batch::decode))).boxed())
+                Ok(messages.scan(permit, |_, message| ready(message.ok().and_then(Batch::decode))).boxed())
             }
         }
     }
@@ -263,20 +270,20 @@ impl Link {
 
 /// Adds a call to the current stream, or gives its head back.
 fn join(current: Option<&CurrentStream>, head: Head, payload: &Payload) -> Result<StreamCall, Head> {
-    let Some(CurrentStream { stream, slot }) = current else { return Err(head) };
-    let is_open = slot.upgrade().is_some_and(|slot| slot.is_open());
+    let Some(CurrentStream { stream, permit }) = current else { return Err(head) };
+    let is_open = permit.upgrade().is_some_and(|permit| permit.is_open());
     if is_open { stream.call(head, payload) } else { Err(head) }
 }
 
-/// Drives a stream of calls. Those that are left end when it is dropped.
+/// Drives a stream of calls. Dropping the reader fails the calls that are still unanswered.
 struct Reader {
     calls: Arc<Stream>,
     origin: Uri,
 }
 
 impl Reader {
-    async fn run(self, slot: Arc<Slot>, request: Request<Body>) {
-        let read = async { self.calls.read(send(&self.origin, &slot, wire::CALLS, request).await?).await };
+    async fn run(self, permit: Arc<StreamPermit>, request: Request<Body>) {
+        let read = async { self.calls.read(send(&self.origin, &permit, wire::CALLS, request).await?).await };
         let retire = async {
             sleep(STREAM_AGE).await;
             self.calls.retire();
@@ -306,20 +313,20 @@ fn body(payload: Payload) -> Body {
 
 async fn exchange(
     origin: &Uri,
-    slot: &Slot,
+    permit: &StreamPermit,
     method: &'static str,
     request: Request<Body>,
 ) -> Result<Bytes, Status> {
-    let body = send(origin, slot, method, request).await?;
+    let body = send(origin, permit, method, request).await?;
     // The response has begun, so no later error may pass for a refusal.
     let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
     read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))
 }
 
-/// Returns when the response has begun.
+/// Sends a request, and returns the body of the response once its headers have arrived.
 async fn send(
     origin: &Uri,
-    slot: &Slot,
+    permit: &StreamPermit,
     method: &'static str,
     request: Request<Body>,
 ) -> Result<Incoming, Status> {
@@ -333,7 +340,7 @@ async fn send(
     request.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     let response =
-        slot.sender().send_request(request).await.map_err(|error| Status::from_error(error.into()))?;
+        permit.sender().send_request(request).await.map_err(|error| Status::from_error(error.into()))?;
     match Status::from_header_map(response.headers()) {
         Some(status) => Err(status),
         None if response.status().is_success() => Ok(response.into_body()),

@@ -10,7 +10,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// A message that either the connection or the caller takes. If the caller gets it back, it was not sent, and never will be.
+/// A message that either the connection or the caller takes. If the caller gets it back, it was not sent, and
+/// never will be.
 #[derive(Clone)]
 pub(super) struct Payload {
     pub(super) size: usize,
@@ -26,7 +27,8 @@ impl Payload {
         lock(&self.message).take()
     }
 
-    /// Only the last part takes the message, because a leader does nothing with the others alone.
+    /// Returns a part of the message. Only the last part counts as sending it, because a leader does not run
+    /// an incomplete request.
     pub(super) fn part(&self, part: Range<usize>) -> Option<Bytes> {
         let message = if part.end == self.size { self.take() } else { lock(&self.message).clone() };
         message.map(|message| if part.len() == self.size { message } else { message.slice(part) })

@@ -1,7 +1,7 @@
 //! The HTTP/2 connections to one process.
 //!
-//! There is usually one. But beyond its limit of streams, a connection holds back all requests, also those to other actors. So
-//! streams are counted here, and another connection is opened when all are full.
+//! There is usually one. But beyond its limit of streams, a connection holds back all requests, also those to
+//! other actors. So streams are counted here, and another connection is opened when all are full.
 
 use super::stream::Stream;
 use crate::{
@@ -37,11 +37,13 @@ use tokio::{
 };
 use tonic::body::Body;
 
-/// This window is the largest that HTTP/2 allows, so that streams which are not read cannot hold up the others.
+/// This window is the largest that HTTP/2 allows, so that streams which are not read cannot hold up the
+/// others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
-/// How many subscriptions one connection carries. h2 charges an unread frame up to 256 bytes, and closes the connection if that
-/// exceeds half of its window. So many streams stay below that, even if their windows are full of the smallest batches, of 18 bytes.
-const SUBSCRIPTIONS: usize = 256;
+/// How many subscriptions one connection carries. h2 charges an unread frame up to 256 bytes, and closes the
+/// connection if that exceeds half of its window. This many streams stay below that, even if their windows
+/// are full of the smallest batches, of 18 bytes.
+const MAX_SUBSCRIPTIONS: usize = 256;
 /// The time to open a further connection.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
 
@@ -56,33 +58,34 @@ pub(super) struct Pool {
     pub(super) outbox: Arc<Outbox>,
     /// The random id of the outbox, as JSON.
     pub(super) outbox_id: Bytes,
-    /// The bytes of hints that may be in flight. They are requests of their own, so the outbox does not see them.
+    /// Limits the bytes of hints in flight. Hints are requests of their own, so the outbox does not see them.
     pub(super) hint_room: Semaphore,
     pub(super) calls: Mutex<Option<CurrentStream>>,
-    /// The runtime of the connections. A caller's own may end before them.
+    /// The runtime of the connections. A caller's runtime may shut down while they are still in use.
     pub(super) runtime: Handle,
 }
 
 /// The stream that takes new calls.
 pub(super) struct CurrentStream {
     pub(super) stream: Arc<Stream>,
-    pub(super) slot: Weak<Slot>,
+    pub(super) permit: Weak<StreamPermit>,
 }
 
 type Driver = http2::Connection<TokioIo<Watched>, Body, TokioExecutor>;
 
 struct Channel {
     sender: SendRequest<Body>,
-    /// The driver, until the connection has ended. Only the driver knows the peer's limit of streams.
+    /// The future that drives the connection, until it has ended. It is shared because only it knows the
+    /// peer's limit of streams.
     driver: Arc<Mutex<Option<Driver>>>,
-    most_streams: AtomicUsize,
+    max_streams: AtomicUsize,
     streams: AtomicUsize,
     subscriptions: AtomicUsize,
     has_heartbeat: AtomicBool,
 }
 
-/// The right to one stream of a connection.
-pub(super) struct Slot {
+/// A permit for one HTTP/2 stream of a connection.
+pub(super) struct StreamPermit {
     channel: Arc<Channel>,
     is_subscription: bool,
 }
@@ -108,49 +111,50 @@ impl Pool {
         !self.first.sender.is_closed()
     }
 
-    pub(super) async fn slot(&self, is_subscription: bool) -> Result<Slot, Reason> {
-        if let Some(slot) = self.free_slot(is_subscription) {
-            return Ok(slot);
+    pub(super) async fn permit(&self, is_subscription: bool) -> Result<StreamPermit, Reason> {
+        if let Some(permit) = self.try_permit(is_subscription) {
+            return Ok(permit);
         }
         let opened = timeout(OPEN_WITHIN, Box::pin(self.open(is_subscription))).await;
         opened.unwrap_or_else(|_| Err(unreachable(&self.url, "a further connection is not answered")))
     }
 
-    fn free_slot(&self, is_subscription: bool) -> Option<Slot> {
+    fn try_permit(&self, is_subscription: bool) -> Option<StreamPermit> {
         let mut further = lock(&self.further);
-        let is_quiet = self.first.streams.load(Relaxed) <= self.first.most_streams.load(Relaxed) / 2;
-        let slot =
-            [&self.first].into_iter().chain(&*further).find_map(|channel| channel.slot(is_subscription));
+        let is_quiet = self.first.streams.load(Relaxed) <= self.first.max_streams.load(Relaxed) / 2;
+        let permit =
+            [&self.first].into_iter().chain(&*further).find_map(|channel| channel.permit(is_subscription));
         further.retain(|channel| {
             !channel.sender.is_closed() && (!is_quiet || channel.streams.load(Relaxed) > 0)
         });
-        slot
+        permit
     }
 
-    async fn open(&self, is_subscription: bool) -> Result<Slot, Reason> {
+    async fn open(&self, is_subscription: bool) -> Result<StreamPermit, Reason> {
         let _one_at_a_time = self.opening.lock().await;
-        if let Some(slot) = self.free_slot(is_subscription) {
-            return Ok(slot);
+        if let Some(permit) = self.try_permit(is_subscription) {
+            return Ok(permit);
         }
         let channel = Channel::dial(&self.transport, &self.url).await?;
         drop(channel.send_empty(&self.url, wire::PROBE).await?);
-        let slot =
-            channel.slot(is_subscription).ok_or_else(|| unreachable(&self.url, "it allows no streams"))?;
+        let permit =
+            channel.permit(is_subscription).ok_or_else(|| unreachable(&self.url, "it allows no streams"))?;
         lock(&self.further).push(channel);
-        Ok(slot)
+        Ok(permit)
     }
 
-    /// Without a heartbeat, a leader of release 0.1.5 is silent while a large request arrives, and a ping would wait behind that.
-    pub(super) fn listen_to_heartbeat(&self, Slot { channel, .. }: &Slot) {
+    /// Opens the connection's heartbeat stream, once. Without it, a leader of release 0.1.5 is silent while a
+    /// large request arrives, and a ping would wait behind that request.
+    pub(super) fn listen_to_heartbeat(&self, StreamPermit { channel, .. }: &StreamPermit) {
         let had_heartbeat = channel.has_heartbeat.swap(true, Relaxed);
         if had_heartbeat {
             return;
         }
-        let Some(slot) = channel.slot(false) else { return };
+        let Some(permit) = channel.permit(false) else { return };
         let url = self.url.clone();
         self.runtime.spawn(async move {
-            let Ok(mut beats) = slot.channel.send_empty(&url, wire::HEARTBEAT).await else { return };
-            while Arc::strong_count(&slot.channel) > 1
+            let Ok(mut beats) = permit.channel.send_empty(&url, wire::HEARTBEAT).await else { return };
+            while Arc::strong_count(&permit.channel) > 1
                 && let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut beats).poll_frame(cx)).await
             {}
         });
@@ -178,14 +182,15 @@ impl Channel {
             .initial_stream_window_size(STREAM_WINDOW)
             // A batch of events then needs one frame, and one read.
             .max_frame_size(wire::BATCH_BYTES as u32)
-            // This holds until the peer has said its limit. It is that of Envoy, and enough for a large group's first probes.
+            // This limit applies until the peer has sent its own. It is Envoy's limit, and enough for a large
+            // group's first probes.
             .initial_max_send_streams(1024)
             // Late answers to cancelled calls are normal.
             .max_local_error_reset_streams(None)
             .clone();
         let handshake = handshake.handshake(TokioIo::new(stream)).await;
         let (sender, driver) = handshake.map_err(|error| unreachable(url, error))?;
-        let most_streams = AtomicUsize::new(driver.current_max_send_streams());
+        let max_streams = AtomicUsize::new(driver.current_max_send_streams());
         let driver = Arc::new(Mutex::new(Some(driver)));
         let driven = driver.clone();
         tokio::spawn(poll_fn(move |cx| {
@@ -201,7 +206,7 @@ impl Channel {
         let channel = Arc::new(Self {
             sender,
             driver,
-            most_streams,
+            max_streams,
             streams: AtomicUsize::new(0),
             subscriptions: AtomicUsize::new(0),
             has_heartbeat: AtomicBool::new(false),
@@ -210,18 +215,19 @@ impl Channel {
         Ok(channel)
     }
 
-    /// Lets the leader hear from this end while a slow link brings its replies or events.
+    /// Sends empty requests, so that the leader does not time the connection out while its replies or events
+    /// cross a slow link.
     async fn keep_alive(channel: Weak<Self>, url: String, mut keep_alives: mpsc::Receiver<()>) {
         while keep_alives.recv().await.is_some() {
-            let Some(slot) = channel.upgrade().and_then(|channel| channel.slot(false)) else { continue };
+            let Some(permit) = channel.upgrade().and_then(|channel| channel.permit(false)) else { continue };
             let url = url.clone();
             // The answer waits behind those replies and events, and must not delay the next request.
-            tokio::spawn(async move { drop(slot.channel.send_empty(&url, wire::PROBE).await) });
+            tokio::spawn(async move { drop(permit.channel.send_empty(&url, wire::PROBE).await) });
         }
     }
 
-    /// Sends an empty request. Any answer shows that the listener has kept a new connection: if a call found out, its outcome
-    /// would be unknown.
+    /// Sends an empty request. Any answer shows that the listener has kept a new connection: if a call found
+    /// out, its outcome would be unknown.
     async fn send_empty(&self, url: &str, method: &str) -> Result<Incoming, Reason> {
         let request = Request::post(format!("{url}{method}")).header(CONTENT_TYPE, "application/grpc");
         let request = request.body(Body::empty()).map_err(|error| unreachable(url, error))?;
@@ -229,27 +235,27 @@ impl Channel {
         Ok(answer.map_err(|error| unreachable(url, error))?.into_body())
     }
 
-    fn slot(self: &Arc<Self>, is_subscription: bool) -> Option<Slot> {
+    fn permit(self: &Arc<Self>, is_subscription: bool) -> Option<StreamPermit> {
         if let Ok(driver) = self.driver.try_lock()
             && let Some(driver) = &*driver
         {
-            self.most_streams.store(driver.current_max_send_streams(), Relaxed);
+            self.max_streams.store(driver.current_max_send_streams(), Relaxed);
         }
         let streams = self.streams.load(Relaxed);
-        let most_streams = self.most_streams.load(Relaxed).min(wire::STREAMS as usize);
-        if streams >= most_streams {
+        let max_streams = self.max_streams.load(Relaxed).min(wire::STREAMS as usize);
+        if streams >= max_streams {
             return None;
         }
-        if is_subscription && self.subscriptions.load(Relaxed) >= SUBSCRIPTIONS {
+        if is_subscription && self.subscriptions.load(Relaxed) >= MAX_SUBSCRIPTIONS {
             return None;
         }
         self.streams.fetch_add(1, Relaxed);
         self.subscriptions.fetch_add(is_subscription.into(), Relaxed);
-        Some(Slot { channel: self.clone(), is_subscription })
+        Some(StreamPermit { channel: self.clone(), is_subscription })
     }
 }
 
-impl Slot {
+impl StreamPermit {
     pub(super) fn is_open(&self) -> bool {
         !self.channel.sender.is_closed()
     }
@@ -259,7 +265,7 @@ impl Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.channel.streams.fetch_sub(1, Relaxed);
         self.channel.subscriptions.fetch_sub(self.is_subscription.into(), Relaxed);

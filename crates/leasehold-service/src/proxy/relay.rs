@@ -1,9 +1,10 @@
 //! Joins the events of successive terms into one sequence, for all subscribers of a proxy.
 //!
-//! There is no gap between two terms if the first was read to its end, and the second names it as its predecessor. A slow
-//! subscriber holds up the stream only if the term's publisher is willing to wait.
+//! There is no gap between two terms if the first was read to its end, and the second names it as its
+//! predecessor. A slow subscriber holds up the stream only if the term's publisher is willing to wait.
 //!
-//! A term whose token is not higher is followed only if the store confirms it. The store has then lost its counter.
+//! A term whose token is not higher is followed only if the store confirms it. The store has then lost its
+//! counter.
 
 use super::{client::Route, target::Target};
 use crate::{
@@ -28,17 +29,20 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// After this long without a leader, subscribers get a gap. There may never be another one: entities can have moved to a new group.
+/// After this long without a leader, subscribers get a gap. There may never be another one: entities can have
+/// moved to a new group.
 const LONGEST_VACANCY: Duration = Duration::from_secs(30);
-/// The pause before the relay looks again for a leader that has refused it, or that the store has not confirmed.
+/// The pause before the relay looks again for a leader that has refused it, or that the store has not
+/// confirmed.
 const RETRY: Duration = Duration::from_millis(250);
-/// How long a new subscriber waits for the stream of events to open. It misses nothing that the leader's buffer holds.
+/// How long a new subscriber waits for the stream of events to open. It misses nothing that the leader's
+/// buffer holds.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// How many bytes of events the buffer keeps as one item.
 const ITEM_BYTES: usize = 2 << 10;
 
-/// Events with their fencing token.
+/// A batch of events with the fencing token of their term, or a gap.
 pub(super) type Item = Result<(Fence, Batch), Gap>;
 
 pub(super) struct Relay {
@@ -60,17 +64,18 @@ pub(super) struct Start {
 /// What the clones of a proxy share. The relay runs only while there are subscribers.
 pub(super) struct Hub {
     pub(super) target: Arc<Target>,
-    /// Set for a shard of the group that a caller of entities has named.
+    /// Finds entities that have moved. Only the shards of the group that the caller has named have a
+    /// follower.
     pub(super) follower: Option<Arc<dyn Follow>>,
     relay: Mutex<Weak<Relay>>,
 }
 
 /// Knows which group has replaced that of a hub.
 pub(super) trait Follow: Send + Sync {
-    /// The hub of a key in that group. `None` if there is no such group.
+    /// The hub of `key` in the replacing group, if there is such a group.
     fn hub_of(&self, key: &str) -> Option<Arc<Hub>>;
 
-    /// Takes a refusal of the group `from`. Returns whether it names another group.
+    /// Follows a refusal from the group `from`. Returns whether the refusal names another group.
     fn follow(&self, from: &LeaseName, refusal: &Reason) -> bool;
 }
 
@@ -95,7 +100,7 @@ impl Hub {
         };
         let (relay, from) = self.relay(&route, next);
         let cursor = relay.items.cursor(from);
-        // Only then does a publisher know that it has this subscriber to wait for.
+        // A publisher waits for this subscriber only once the stream is open.
         let _ = timeout(CONNECT_WITHIN, relay.connected.wait()).await;
         Ok(Start { relay, next: from, cursor })
     }
@@ -137,7 +142,7 @@ struct TermProgress {
     replica: ReplicaId,
     fence: Fence,
     next: u64,
-    /// Whether it was read to its end.
+    /// Whether the term was read to its end.
     is_complete: bool,
 }
 
@@ -195,7 +200,8 @@ impl Reader {
         loop {
             match target.route(|route| !(at.is_complete && at.is_in(route))).await {
                 Ok(route) if route.fence() > at.fence || at.is_in(&route) => return route,
-                // The watch may only be late, and this leader a former one.
+                // The token has gone back. Ask the store, because the watch may only be late, and this leader
+                // a former one.
                 Ok(route) => {
                     let record = target.leases.client.store.inspect(&target.name).await;
                     let is_it =
@@ -207,10 +213,10 @@ impl Reader {
                 }
                 Err(reason) => {
                     let previous = last_refusal.replace(reason.clone());
-                    let is_news = previous.as_ref() != Some(&reason);
-                    if is_news && successor::named_by(&reason).is_some() {
+                    let has_changed = previous.as_ref() != Some(&reason);
+                    if has_changed && successor::named_by(&reason).is_some() {
                         self.gap(Gap::LeaderLost);
-                    } else if is_news {
+                    } else if has_changed {
                         tracing::warn!(target: TARGET, lease = %target.name, %reason, "the leader refuses a subscription");
                         self.gap(Gap::Unreadable);
                     }
@@ -220,7 +226,8 @@ impl Reader {
         }
     }
 
-    /// Waits for a term that was released before it was reached. Its process may be gone by the time that the next term opens.
+    /// Waits for a term that was released before it was reached. Its process may be gone by the time that the
+    /// next term opens.
     async fn route_to_skipped(&self) -> Arc<Route> {
         let mut view = self.target.view.clone();
         loop {
@@ -236,7 +243,8 @@ impl Reader {
         }
     }
 
-    /// Returns `route`, and the unread terms before it that can still be reached. A watch may skip short terms.
+    /// Returns `route`, and the unread terms before it that can still be reached. A watch may skip short
+    /// terms.
     async fn unread_terms(&self, mut route: Arc<Route>) -> Vec<Arc<Route>> {
         let lost = self.target.view.borrow().lost;
         let mut terms = vec![route.clone()];
@@ -286,8 +294,8 @@ impl Reader {
                 && wait.is_zero()
                 && let Ok(info) = route.link.probe(false).await
             {
-                // The relay waits only half as long as the leader, so that a stuck subscriber does not make the leader give up on the
-                // others in this process.
+                // The relay waits only half as long as the leader, so that a stuck subscriber does not make
+                // the leader give up on the others in this process.
                 wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
             }
             if !has_room {

@@ -18,7 +18,8 @@ use std::{
     },
 };
 
-/// The proxies of a group's shards. They share one watch. Each has its own limit of pending calls. Clones are cheap.
+/// The proxies of a group's shards. They share one watch. Each has its own limit of pending calls. Clones are
+/// cheap.
 pub struct Sharded<P> {
     group: Arc<Group>,
     protocol: PhantomData<fn(P)>,
@@ -40,7 +41,8 @@ struct Follower {
     settings: Settings,
     /// Whether calls go to `latest`. While they do not, a call takes no lock here.
     has_moved: AtomicBool,
-    /// The last successor. It stays after a return to the origin, because two groups can name each other for a while.
+    /// The last successor. It stays after a return to the origin, because two groups can name each other for
+    /// a while.
     latest: Mutex<Option<Group>>,
 }
 
@@ -51,7 +53,7 @@ impl<P: Protocol> Sharded<P> {
         Self { group: Arc::new(group), protocol: PhantomData }
     }
 
-    /// Its keyed calls and subscriptions follow their kind to other groups.
+    /// Creates proxies whose keyed calls and subscriptions follow their kind to other groups.
     pub(crate) fn of_entities(client: &Arc<Client>, layout: Layout, limits: Limits) -> Self {
         let settings = Self::settings(client, limits);
         let follower = Arc::new(Follower {
@@ -69,8 +71,8 @@ impl<P: Protocol> Sharded<P> {
         Settings { protocol: Descriptor::of::<P>(), limits, budget: client.budget.share() }
     }
 
-    /// The proxy of the shard that `key` belongs to. This is cheap. The key is not sent: if the actor needs it, put it into
-    /// the request too.
+    /// The proxy of the shard that `key` belongs to. This is cheap. The key is not sent: if the actor needs
+    /// it, put it into the request too.
     #[must_use]
     pub fn key(&self, key: impl AsRef<[u8]>) -> Proxy<P> {
         self.shard(self.group.layout.shard_of(key))

@@ -32,11 +32,11 @@ struct State {
     next: u64,
     /// The calls from this number on are not yet offered to the outbox.
     first_new: u64,
-    /// The tags and calls of items without a body.
+    /// The `MORE` and `CANCEL` items that wait to be sent, each as its tag and the number of its call.
     notices: Vec<(u8, u64)>,
     writer: Option<Waker>,
     has_yielded: bool,
-    /// Whether it takes no more calls, and ends after the last answer.
+    /// Whether the stream takes no more calls, and ends after the last answer.
     is_retired: bool,
 }
 
@@ -106,7 +106,7 @@ impl Stream {
         Self { state: Mutex::default(), lane }
     }
 
-    /// Gives the head back if the stream is retired.
+    /// Adds a call to the stream. Returns `head` as the error if the stream is retired.
     pub(super) fn call(self: &Arc<Self>, head: Head, payload: &Payload) -> Result<StreamCall, Head> {
         let (waiter, progress) = oneshot::channel();
         let deadline = Instant::now() + Envelope::timeout_for(head.wait);
@@ -159,7 +159,8 @@ impl Stream {
     /// The next message to the leader.
     pub(super) fn poll_write(&self, cx: &Context<'_>) -> Poll<Option<Frame<Bytes>>> {
         let state = &mut *lock(&self.state);
-        // Where there are other callers, those that are ready to run add their calls first.
+        // Yield once if there are other callers, so that those which are ready can add their calls to the
+        // same message.
         if state.first_new < state.next && state.calls.len() > 1 && !state.has_yielded {
             state.has_yielded = true;
             cx.waker().wake_by_ref();
@@ -221,7 +222,8 @@ impl Stream {
                 let _ = waiter.send(progress);
             }
             if has_ended || is_done {
-                // The leader has said that it has answered all that it has taken.
+                // A leader sends `END` only after it has answered every call that it accepted, so the rest
+                // were not delivered.
                 self.end(|_| NotDelivered(Reason::NotReady));
             }
         }
@@ -238,7 +240,8 @@ impl Pending {
         if part.end < self.payload.size {
             message.push(tag::SIZE, number, &(self.payload.size as u32).to_be_bytes());
         }
-        // The leader's answer or refusal must leave early enough to arrive. The round trip is a guess, so it takes at most half.
+        // The leader's answer or refusal must leave early enough to arrive. The round trip is a guess, so it
+        // takes at most half.
         let left = self.deadline - trip.begins;
         self.head.wait = Envelope::wait_for(left - trip.takes.min(left / 2));
         message.push_request(number, &self.head, &bytes);

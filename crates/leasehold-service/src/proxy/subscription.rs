@@ -1,9 +1,9 @@
 //! What a subscriber reads.
 
 use super::{
+    locator,
     relay::{Hub, Item, Relay, Start},
     target::Target,
-    way,
 };
 use crate::{
     Gap, TARGET,
@@ -28,34 +28,37 @@ use std::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many events [`Subscription::forward`] puts into a mailbox. Without a limit, a slow actor would use up the memory.
+/// How many events [`Subscription::forward`] puts into a mailbox. Without a limit, a slow actor would use up
+/// the memory.
 const CREDITS: usize = 256;
 /// How much a subscriber takes from the shared buffer at once.
 const READ_BYTES: usize = 16 << 10;
 
-/// A published event. Its `(fence, sequence)` is higher than that of all events before it, unless the store has lost its
-/// counter, or entities have moved to another group. There is a [`Gap`] then.
+/// A published event. Its `(fence, sequence)` is higher than that of all events before it, unless the store
+/// has lost its counter, or entities have moved to another group. There is a [`Gap`] then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event<T> {
     /// The fencing token of the term that published it.
     pub fence: Fence,
-    /// Its number within that term, from 0.
+    /// The number of the event within that term, from 0.
     pub sequence: u64,
     /// What was published.
     pub value: T,
 }
 
-/// A place in the mailbox of an actor that events are [forwarded](Subscription::forward) to. Dropping it frees the place.
+/// A place in the mailbox of an actor that events are [forwarded](Subscription::forward) to. Dropping it
+/// frees the place.
 #[derive(Debug)]
 pub struct Credit {
     _place: OwnedSemaphorePermit,
 }
 
-/// The events of a service, in order, through all changes of leader. As a [`Stream`], it never ends. Drop it to unsubscribe.
+/// The events of a service, in order, through all changes of leader. As a [`Stream`], it never ends. Drop it
+/// to unsubscribe.
 ///
-/// A process keeps the events of its last 16 terms for 10 s, unless it exits. So a subscriber that keeps up misses nothing in a
-/// handoff, or after a broken connection.
+/// A process keeps the events of its last 16 terms for 10 s, unless it exits. So a subscriber that keeps up
+/// misses nothing in a handoff, or after a broken connection.
 #[must_use = "dropping it unsubscribes"]
 pub struct Subscription<T> {
     relay: Arc<Relay>,
@@ -65,11 +68,12 @@ pub struct Subscription<T> {
     cursor: Cursor,
     reading: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
     has_warned: bool,
-    /// For an entity: what its events begin with. Those of other keys are skipped.
+    /// The prefix of the entity's events, if the subscription is to an entity. Events of other keys are
+    /// skipped.
     key: Option<Vec<u8>>,
-    /// For an entity: its hub in the group that the subscriber has named, and its key.
+    /// The entity's hub in the group that the subscriber has named, and the entity's key.
     origin: Option<(Arc<Hub>, Arc<str>)>,
-    /// Looks for an entity after a gap, which is all that tells of a move to another group.
+    /// The search for the entity after a gap. A gap is the only sign of a move to another group.
     search: Option<BoxFuture<'static, Start>>,
     value: PhantomData<fn() -> T>,
 }
@@ -83,7 +87,7 @@ impl<T> Subscription<T> {
 /// The item that is being read.
 struct CurrentItem {
     fence: Fence,
-    /// Its `first` is the number of the next event.
+    /// The events. `batch.first` advances with each read, and so is the number of the next event.
     batch: Batch,
     /// Where the next event begins in the batch.
     offset: usize,
@@ -126,8 +130,9 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         std::future::poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// Sends all events and gaps to an actor, until it ends. Put the [`Credit`] into the message: then at most 256 events
-    /// are in the mailbox, and an actor that is too slow gets a gap instead of using up the memory.
+    /// Sends all events and gaps to an actor, until it ends. Put the [`Credit`] into the message: then at
+    /// most 256 events are in the mailbox, and an actor that is too slow gets a gap instead of using up the
+    /// memory.
     pub fn forward<M: Message>(
         mut self,
         actor: ActorRef<M>,
@@ -158,15 +163,15 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         }
     }
 
-    /// The text of a mark is an `Err`.
+    /// Polls for the next event or mark. The text of a mark is returned as an `Err` value.
     pub(crate) fn poll_with_marks(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
         let found = match self.poll_item(cx) {
-            // A lag can hide the gap of a move.
+            // Search after every kind of gap, because a lag can hide the gap that a move has caused.
             Poll::Ready(Err(gap)) => {
-                self.search = self.origin.clone().map(|(origin, key)| way::find(origin, key).boxed());
+                self.search = self.origin.clone().map(|(origin, key)| locator::find(origin, key).boxed());
                 Err(gap)
             }
             Poll::Ready(found) => found,
@@ -188,7 +193,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         Poll::Ready(event)
     }
 
-    /// Is ready when the subscription has moved to another group.
+    /// Returns `Ready` when the subscription has moved to another group.
     fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(search) = &mut self.search else { return Poll::Pending };
         let start = ready!(search.poll_unpin(cx));

@@ -1,7 +1,7 @@
 //! Keeps the route to the leader of one lease.
 //!
-//! One task searches for all waiting calls, and only while there are any. Requests are sent only to a term that was found
-//! open, so a call that times out while it waits is known not to be delivered.
+//! One task searches for all waiting calls, and only while there are any. Requests are sent only to a term
+//! that was found open, so a call that times out while it waits is known not to be delivered.
 
 use super::{
     client::{Route, Search},
@@ -26,13 +26,14 @@ use tracing::{Instrument, field::Empty};
 
 /// How long answers are still awaited from a term that was lost.
 const AFTER_LOSS: Duration = Duration::from_millis(250);
-/// How long they are awaited after an orderly end. They were sent, and only a slow process or network delays them.
+/// How long answers are awaited after the orderly end of a term. They were sent, and only a slow process or
+/// network delays them.
 const AFTER_RELEASE: Duration = Duration::from_secs(20);
 /// A route that fails later than this is replaced without a pause.
-const STABLE: Duration = Duration::from_secs(1);
+const STABLE_AFTER: Duration = Duration::from_secs(1);
 /// A search that fails for this long is logged. A failover is shorter, with the default ttl.
-const LASTING: Duration = Duration::from_secs(30);
-/// While a leader of entities is silent, the store is asked so often whether its group has lost them.
+const WARN_AFTER: Duration = Duration::from_secs(30);
+/// How often the store is asked whether the entities have moved, while their leader is silent.
 const ASK_FOR_SUCCESSOR_EVERY: Duration = Duration::from_secs(1);
 
 /// What the proxies of one service, or of one group of shards, have in common.
@@ -48,7 +49,7 @@ pub(super) struct Target {
     pub(super) protocol: Descriptor,
     pub(super) limits: Limits,
     pub(super) pending: Semaphore,
-    /// What keyed calls have instead of `pending`.
+    /// The limits of keyed calls, which do not use `pending`.
     pub(super) keys: Arc<KeyShares>,
     pub(super) budget: Arc<Budget>,
     pub(super) leases: Arc<Leases>,
@@ -60,7 +61,7 @@ pub(super) struct Target {
 
 struct Resolver {
     protocol: Descriptor,
-    /// The state of the search. Its receivers are those that wait for a route.
+    /// The state of the search. Its receivers are the callers that wait for a route.
     state: watch::Sender<State>,
     wanted: Notify,
     failed: Notify,
@@ -137,7 +138,7 @@ impl Target {
             .await
     }
 
-    /// Why a wait for a route has not ended.
+    /// Why there is no route, for a caller whose wait has timed out.
     pub(super) fn obstacle(&self) -> Reason {
         match &*self.resolver.state.borrow() {
             State::Searching(reason) | State::Refused(reason) => reason.clone(),
@@ -156,12 +157,13 @@ impl Target {
         });
     }
 
-    /// A connection outlasts a short timeout many times. The route stays unless its group has lost the entities, because the leader may only be slow.
+    /// Starts a check of whether the entities have moved, because many calls can time out before a dead
+    /// connection is noticed. The route stays if they have not moved: the leader may only be slow.
     pub(super) fn on_keyed_timeout(&self) {
         self.resolver.timed_out.notify_waiters();
     }
 
-    /// Resolves when nothing more is to be expected of a term.
+    /// Resolves when the term of `fence` is over, and its last answers have had time to arrive.
     pub(super) async fn wait_for_next_term(&self, fence: Fence) {
         let is_lost = |view: &View| view.lost == Some(fence);
         let is_over =
@@ -201,7 +203,8 @@ impl Resolver {
         }
     }
 
-    /// Runs until it is dropped.
+    /// Finds a route to `leader` while callers wait, and replaces the route when it fails. Runs until it is
+    /// dropped.
     async fn keep_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
         let obstacle = if leader.is_some() { Reason::NotReady } else { Reason::NoLeader };
         self.state.send_replace(State::Searching(obstacle));
@@ -225,7 +228,7 @@ impl Resolver {
                     }
                     is_retry = false;
                     failing_since = None;
-                    if since.elapsed() < STABLE {
+                    if since.elapsed() < STABLE_AFTER {
                         // The pause is short, because the leader was there just now.
                         sleep(backoff.next_delay() / 10).await;
                     } else {
@@ -233,7 +236,7 @@ impl Resolver {
                     }
                 }
                 Err(reason) => {
-                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= LASTING {
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER {
                         leases.warn_of_no_leader(lease, &reason);
                     }
                     // The first answer may have come from an outdated address.
@@ -260,8 +263,9 @@ impl Resolver {
         }
     }
 
-    /// Sends callers to the successor while a search waits for the leader. The search goes on, because the store's advice may be outdated.
-    async fn send_callers_on(&self, leases: &Leases) -> Infallible {
+    /// Sends callers to the successor while a search waits for the leader. The search goes on, because the
+    /// store's advice may be outdated.
+    async fn redirect_callers(&self, leases: &Leases) -> Infallible {
         loop {
             sleep(ASK_FOR_SUCCESSOR_EVERY).await;
             if let Err(moved @ Reason::Layout(_)) = leases.check_successor().await {
@@ -292,11 +296,12 @@ impl Resolver {
         if let Err(reason) = &refreshed {
             self.state.send_replace(State::Searching(reason.clone()));
         }
-        // A known leader may outlast an outage of the store. If it has not, the store is why no other is found.
+        // A known leader may still answer during an outage of the store. If it does not, the store's error is
+        // reported, because that is why no other leader is found.
         let found = tokio::select! {
             biased;
             found = Box::pin(leases.client.find(search)) => found,
-            never = Box::pin(self.send_callers_on(leases)) => match never {},
+            never = Box::pin(self.redirect_callers(leases)) => match never {},
         };
         // A leader that cannot be reached cannot say that its group has lost the kind.
         if found.is_err()

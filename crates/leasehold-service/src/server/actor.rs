@@ -26,7 +26,7 @@ pub(crate) struct Adapter {
     pub(super) notify: fn(&ActorCell, Notice) -> bool,
     /// Returns a number that is equal for messages of the same variant.
     pub(super) variant: fn(&dyn Any) -> u64,
-    /// Whether a message is that of a withdrawn call. Never, if the message cannot be looked into.
+    /// Whether a message is that of a withdrawn call. Always false if the message cannot be inspected.
     pub(super) is_withdrawn: fn(&dyn Any) -> bool,
     pub(super) default_drain: Duration,
     pub(super) has_actor: bool,

@@ -6,10 +6,10 @@
 //!                          └─ Resume, confirmed ┘
 //! ```
 //!
-//! After a `Quiesce`, the term stays open for a limited time while it has [`Hold`](super::Hold)s.
+//! After a `Quiesce`, the term stays open for a limited time while it has [`Hold`](super::Hold) guards.
 
 use super::{
-    Caller, Offer,
+    Caller, ServiceSettings,
     line::{CallSpan, Line},
 };
 use crate::{
@@ -50,11 +50,12 @@ pub(crate) struct Admission {
     pub(super) promised: AtomicUsize,
     /// What callers and subscribers are told, once another group serves the term's entities.
     pub(super) retirement: OnceLock<Reason>,
-    /// Whether the term is between a `Quiesce` and a `Resume`. Its receivers are the holds.
+    /// Whether the term is between a `Quiesce` and a `Resume`. Each `Hold` guard owns a receiver.
     pub(super) is_draining: watch::Sender<bool>,
     pub(super) stop: StopRequest,
     pub(super) line: Arc<Line>,
-    /// The handler of a shard of entities. Their calls go straight to it, since each key has a queue of its own.
+    /// The handler of a shard of entities. Their calls go straight to it, since each key has a queue of its
+    /// own.
     pub(super) handler: OnceLock<Weak<dyn KeyedHandler>>,
     /// The budget for the requests of this term.
     requests: Arc<Budget>,
@@ -66,13 +67,13 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(super) fn begin(term: &Term, offer: &Arc<Offer>, opened: Arc<Notify>) -> Arc<Self> {
-        let requests = offer.requests.share();
-        let state = TermState::new(term.grant().clone(), &offer.limits, &requests);
-        let line = Arc::new(Line::new(offer.clone(), Arc::new(state)));
+    pub(super) fn begin(term: &Term, settings: &Arc<ServiceSettings>, opened: Arc<Notify>) -> Arc<Self> {
+        let requests = settings.requests.share();
+        let state = TermState::new(term.grant().clone(), &settings.limits, &requests);
+        let line = Arc::new(Line::new(settings.clone(), Arc::new(state)));
         let intercepted = extension::intercept(term, line.clone());
         let admission = Arc::new(Self {
-            events: Ring::new(offer.limits.event_bytes),
+            events: Ring::new(settings.limits.event_bytes),
             event_wait_ms: AtomicU64::new(0),
             promised: AtomicUsize::new(0),
             retirement: OnceLock::new(),
@@ -83,7 +84,7 @@ impl Admission {
             requests,
             predecessor: term.predecessor().ended().map(|ended| (ended.replica.clone(), ended.fence)),
             follows_handoff: term.predecessor().end_reason() == EndReason::HandedOff,
-            opened_at: if offer.adapter.has_actor { OnceLock::new() } else { Instant::now().into() },
+            opened_at: if settings.adapter.has_actor { OnceLock::new() } else { Instant::now().into() },
             trace: term.trace().clone(),
         });
         term.spawn(Control { term: term.clone(), admission: admission.clone(), opened }.run(intercepted));
@@ -94,12 +95,13 @@ impl Admission {
         &self.line.term.grant
     }
 
-    /// A term without an actor has no start to wait for.
+    /// Whether callers may use the term. A term without an actor is open as long as its lease is trusted.
     pub(super) fn is_open(&self) -> bool {
-        if self.line.offer.adapter.has_actor { self.line.is_open() } else { self.grant().check().is_ok() }
+        if self.line.settings.adapter.has_actor { self.line.is_open() } else { self.grant().check().is_ok() }
     }
 
-    /// How long the subscribers of its predecessor have had to find it. `None` unless it has begun with a handoff.
+    /// How long the previous term's subscribers have had to find this term. `None` unless this term began
+    /// with a handoff.
     pub(super) fn time_since_handoff(&self) -> Option<Duration> {
         self.follows_handoff.then(|| self.opened_at.get().map_or(Duration::ZERO, Instant::elapsed))
     }
@@ -111,7 +113,7 @@ impl Admission {
         Ok(TermInfo {
             predecessor: self.predecessor.clone(),
             next_event: self.events.end(),
-            shards: self.line.offer.shards,
+            shards: self.line.settings.shards,
             trace: self.trace.traceparent().map(|parent| parent.to_string()),
             event_wait_ms: Some(self.event_wait_ms.load(Relaxed)).filter(|wait| *wait > 0),
             takes_streams: true,
@@ -121,13 +123,13 @@ impl Admission {
         })
     }
 
-    /// An empty event is a gap for the subscribers of all keys.
+    /// Publishes an empty event, which the subscribers of all keys read as a gap.
     pub(super) fn publish_gap(&self) {
         self.events.push([(Bytes::new(), 0)]);
     }
 
     pub(super) fn check_protocol(&self, to: &Recipient) -> Result<(), Reason> {
-        let own = &self.line.offer.protocol;
+        let own = &self.line.settings.protocol;
         let reason = match (&to.protocol, own.name) {
             (Some(caller), Some(leader)) if caller != leader => {
                 Reason::Protocol { caller: caller.clone(), leader: leader.into() }
@@ -139,7 +141,7 @@ impl Admission {
         Err(reason)
     }
 
-    /// Makes room for a request before it is read.
+    /// Reserves memory for a request before it is read.
     pub(crate) fn reserve(&self, bytes: usize, envelope: &Envelope) -> Result<Charge, CallError> {
         let limit = self.line.term.max_bytes;
         let reserved =
@@ -158,7 +160,7 @@ impl Admission {
         request: Bytes,
         charge: Charge,
     ) -> Result<Answer, CallError> {
-        let span = CallSpan::new(self.span(envelope, &request), &self.line.offer.instruments);
+        let span = CallSpan::new(self.span(envelope, &request), &self.line.settings.instruments);
         let mut guard = SpanGuard { span, has_ended: false };
         let answer = self.deliver(caller, envelope, request, charge, &guard.span).await;
         guard.has_ended = true;
@@ -166,16 +168,16 @@ impl Admission {
     }
 
     fn span(&self, envelope: &Envelope, request: &[u8]) -> Span {
-        let offer = &self.line.offer;
+        let settings = &self.line.settings;
         let grant = self.grant();
-        let method = || offer.protocol.method(request);
+        let method = || settings.protocol.method(request);
         let span = tracing::info_span!(
             target: TARGET, parent: extension::local_parent(&envelope.trace), "service.handle",
             lease = %grant.name(), replica = %grant.replica(), fence = grant.fence().get().cast_signed(),
             otel.kind = "server", otel.name = method().span_name(), rpc.system.name = "leasehold", rpc.method = %method(),
             otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
-        offer.instruments.child(span, &envelope.trace)
+        settings.instruments.child(span, &envelope.trace)
     }
 
     async fn deliver(
@@ -223,37 +225,39 @@ impl Admission {
         request: Bytes,
         span: &CallSpan,
     ) -> Result<Answer, CallError> {
-        let offer = &self.line.offer;
+        let settings = &self.line.settings;
         let deadline = call.deadline.unwrap_or_else(Instant::now);
-        let message = catch_unwind(AssertUnwindSafe(|| (offer.adapter.decode)(&request, port)))
+        let message = catch_unwind(AssertUnwindSafe(|| (settings.adapter.decode)(&request, port)))
             .unwrap_or_else(|_| {
                 Err(Reason::Malformed("the leader panicked while it read the request".into()))
             });
         // The braces move the request, so that its bytes are freed before the call waits.
-        let method = offer.protocol.method(&{ request }).index;
-        // The waiter is made before the ticket, and so dropped after it: a dropped call has left the line when it is abandoned.
+        let method = settings.protocol.method(&{ request }).index;
+        // The waiter is made before `queued`, and so dropped after it: a dropped call has left the line
+        // when it is abandoned.
         let mut waiter = Waiter { line: &self.line, call: None };
         if !envelope.is_cast {
             waiter.call = Some(Arc::downgrade(&call));
         }
         let joined = message.and_then(|message| self.line.join(call, message, envelope, method, span));
-        let mut ticket = joined.map_err(|reason| self.record_refusal(reason))?;
+        let mut queued = joined.map_err(|reason| self.record_refusal(reason))?;
 
-        let latest_start = ticket.latest_start;
+        let latest_start = queued.latest_start;
         if envelope.is_cast {
-            let verdict = match timeout_at(latest_start, ticket.verdict()).await {
+            let verdict = match timeout_at(latest_start, queued.verdict()).await {
                 Ok(verdict) => verdict,
-                Err(_) => ticket.expire().await,
+                Err(_) => queued.expire().await,
             };
             return verdict.map(|()| Answer::default()).map_err(NotDelivered);
         }
-        // The answer is awaited first, so that this task wakes only once. A refusal drops the port, and so answers too.
+        // The answer is awaited first, so that this task wakes only once. A refusal drops the port, and so
+        // answers too.
         let early_answer = timeout_at(latest_start, &mut answered).await.ok();
         let verdict =
-            if early_answer.is_some() { timeout_at(latest_start, ticket.verdict()).await.ok() } else { None };
+            if early_answer.is_some() { timeout_at(latest_start, queued.verdict()).await.ok() } else { None };
         match verdict {
             Some(verdict) => verdict.map_err(NotDelivered)?,
-            None => ticket.expire().await.map_err(NotDelivered)?,
+            None => queued.expire().await.map_err(NotDelivered)?,
         }
         let timely_answer = match early_answer {
             Some(answer) => Ok(answer),
@@ -262,7 +266,8 @@ impl Admission {
         if timely_answer.is_ok() {
             waiter.call = None;
         }
-        // A call without an answer is abandoned here, because a caller that is paused or cut off does not say that its time is up.
+        // A call without an answer is abandoned here, because a caller that is paused or cut off does not say
+        // that its time is up.
         drop(waiter);
         let answer = match timely_answer {
             Ok(answer) => answer,
@@ -273,7 +278,7 @@ impl Admission {
 
     /// Counts a request that did not get into the line.
     fn record_refusal(&self, reason: Reason) -> CallError {
-        self.line.offer.instruments.call_admission(self.line.label(), Some(reason.kind()), Duration::ZERO);
+        self.line.settings.instruments.call_admission(self.line.label(), Some(reason.kind()), Duration::ZERO);
         NotDelivered(reason)
     }
 }
@@ -293,7 +298,8 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// Without a propagator, an exporter takes the last exit from a span as its end. So this enters the span once more.
+/// Enters the span of a call once more when the call ends. Without a propagator, an exporter takes the last
+/// exit from a span as its end.
 struct SpanGuard {
     span: CallSpan,
     has_ended: bool,
@@ -349,10 +355,11 @@ impl Control {
         }
     }
 
-    /// `is_quiescing` says whether the actor has been asked to stop.
+    /// Drains the actor for a `Quiesce`, and otherwise opens admission. `is_quiescing` says whether the actor
+    /// has been asked to stop.
     async fn act(&self, actor: &ActorCell, notice: Option<Notice>, is_quiescing: &mut bool) {
         let Admission { line, is_draining, .. } = &*self.admission;
-        let Offer { adapter, limits, .. } = &*line.offer;
+        let ServiceSettings { adapter, limits, .. } = &*line.settings;
         match notice {
             Some(Notice::Quiesce { mut within, done }) => {
                 let asked = Instant::now();
@@ -367,7 +374,8 @@ impl Control {
                 if let Some(handler) = self.admission.handler.get().and_then(Weak::upgrade) {
                     handler.on_close();
                 }
-                // The order of the mailbox is not enough: the actor may have passed replies to tasks or children.
+                // The order of the mailbox is not enough: the actor may have passed replies to tasks or
+                // children.
                 let began = Instant::now();
                 let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
                 line.term.is_overdue.store(is_overdue, Relaxed);
@@ -375,7 +383,7 @@ impl Control {
                 *is_quiescing =
                     extension::quiesce_span(&self.term).in_scope(|| (adapter.notify)(actor, notice));
                 if !*is_quiescing {
-                    // A stop would overtake the mailbox.
+                    // Wait for the mailbox first, because ractor's stop overtakes queued messages.
                     line.mailbox_emptied().await;
                     *is_quiescing = true;
                     actor.stop(None);
@@ -411,7 +419,7 @@ impl Drop for Control {
         let Admission { line, events, promised, .. } = &*self.admission;
         line.end();
         if promised.load(Relaxed) > 0 {
-            // Their turns may have been committed.
+            // The turns that promised these events may have been committed, so subscribers need a gap.
             self.admission.publish_gap();
         }
         events.close();

@@ -1,14 +1,17 @@
-//! How long one kind of request takes, and so how long it may wait. Actors and the keys of entities use the same rule.
+//! How long one kind of request takes, and so how long it may wait. Actors and the keys of entities use the
+//! same rule.
 //!
-//! A call is refused only if it would be late even at the best of the latest times. Once a call has been late, there is
-//! *overload*: some calls must fail, so only those get in that have a margin. Otherwise all would begin at their last moment.
+//! A call is refused only if it would be late even at the best of the latest times. Once a call has been
+//! late, there is *overload*: some calls must fail, so only those get in that have a margin. Otherwise all
+//! would begin at their last moment.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How many of the latest times are kept. Their shortest is expected, or under overload their median.
 const SAMPLES: usize = 5;
-/// A request that is always refused is not measured, so neither an estimate nor an overload may last.
+/// How long an estimate or an overload stays valid. Both must expire, because a request that is always
+/// refused is never measured again.
 const VALID_FOR: Duration = Duration::from_secs(10);
 
 /// The two longest times of a period.
@@ -33,14 +36,15 @@ pub struct Estimate {
     until_free: [Duration; SAMPLES],
     /// The longest times until an answer in the current period, which lasts half of `VALID_FOR`.
     longest: Longest,
-    /// The same for the period before it.
+    /// The longest times until an answer in the previous period.
     longest_before: Longest,
     period_began: Option<Instant>,
     overload: Option<Overload>,
 }
 
 impl Estimate {
-    /// Notes a request that has `waited`, then `took` so long until its answer, and has kept the handler `busy` until `now`.
+    /// Records a request that ended at `now`. `waited` is its time in the queue, `took` the time from its
+    /// start to its answer, and `busy` the time until its handler returned.
     pub fn add(&mut self, timeout: Duration, waited: Duration, took: Duration, busy: Duration, now: Instant) {
         for (samples, latest) in [(&mut self.until_answer, took), (&mut self.until_free, busy)] {
             samples.rotate_left(1);
@@ -59,14 +63,15 @@ impl Estimate {
         }
     }
 
-    /// Notes a call that was refused, or answered too late, because of those before it.
+    /// Records a call that was refused, or answered too late, because of the calls before it.
     pub fn on_late(&mut self, timeout: Duration, now: Instant) {
         if !self.is_overloaded(timeout, now) {
             self.overload = Some(Overload { began: now, timeout });
         }
     }
 
-    /// That a hasty call was late says nothing about patient ones.
+    /// Whether calls with this `timeout` are under overload. A late call says nothing about calls with a much
+    /// longer timeout.
     pub(super) fn is_overloaded(&self, timeout: Duration, now: Instant) -> bool {
         self.overload
             .is_some_and(|overload| now - overload.began < VALID_FOR && timeout <= overload.timeout * 2)
@@ -81,10 +86,12 @@ impl Estimate {
 
     /// How long before the end of its `timeout` a call must begin.
     pub(super) fn needs(&self, timeout: Duration, now: Instant) -> Duration {
-        // One kind may have quick and slow requests. A single slow one may have met a stall, so the second longest counts.
+        // One kind may have quick and slow requests. A single slow one may have met a stall, so the second
+        // longest counts.
         let lesser_first = self.longest.first.min(self.longest_before.first);
         let slow = lesser_first.max(self.longest.second).max(self.longest_before.second);
-        // No margin saves a request that is slower than the timeout, and the quick ones must keep some time to wait.
+        // No margin saves a request that is slower than the timeout, and the quick ones must keep some time
+        // to wait.
         let needs_margin = slow < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
         let margin = if needs_margin { slow.min(timeout * 3 / 4) } else { Duration::ZERO };
         margin.max(self.expect(self.until_answer, timeout, now))

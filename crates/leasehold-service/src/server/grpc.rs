@@ -21,7 +21,8 @@ use tonic::{Status, body::Body, metadata::MetadataMap};
 
 /// The largest request that is not for the actor, without the keys of a hint.
 const CONTROL_BYTES: usize = 1024;
-/// How long a request keeps its room while no more of it arrives. A limit on its whole time would refuse uploads on a slow link.
+/// How long a request keeps its reserved memory while no more of it arrives. A limit on its whole time would
+/// refuse uploads on a slow link.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) async fn answer(
@@ -42,10 +43,11 @@ pub(super) async fn answer(
 }
 
 /// Whether the request only asks if this process answers.
-pub(super) fn is_knock(request: &Request<Incoming>) -> bool {
+pub(super) fn is_reachability_check(request: &Request<Incoming>) -> bool {
     let headers = MetadataMap::from_headers(request.headers().clone());
-    let is_for_knock = |to: Recipient| matches!(to.lease.as_str(), wire::KNOCK | wire::OWN_KNOCK);
-    request.uri().path() == wire::PROBE && recipient(&headers).is_some_and(is_for_knock)
+    let is_check =
+        |to: Recipient| matches!(to.lease.as_str(), wire::REACHABILITY_CHECK | wire::OWN_REACHABILITY_CHECK);
+    request.uri().path() == wire::PROBE && recipient(&headers).is_some_and(is_check)
 }
 
 fn recipient(headers: &MetadataMap) -> Option<Recipient> {
@@ -65,8 +67,12 @@ async fn dispatch(
     let number = |key| text(key).and_then(|text| text.parse::<u32>().ok()).ok_or_else(|| lacks(key));
     let binary = |key: &'static str| headers.get_bin(key).map(|value| value.to_bytes().unwrap_or_default());
     let to = recipient(&headers).ok_or_else(|| lacks(wire::RECIPIENT))?;
-    // An open connection may outlast the fault that keeps new ones out, so each counts once.
-    if to.process == server.process && !caller.is_used.load(Relaxed) && to.lease.as_str() != wire::OWN_KNOCK {
+    // Each connection counts only once as proof that this replica can be reached, because it may stay open
+    // while a fault keeps new ones out.
+    if to.process == server.process
+        && !caller.is_used.load(Relaxed)
+        && to.lease.as_str() != wire::OWN_REACHABILITY_CHECK
+    {
         caller.is_used.store(true, Relaxed);
         server.witnesses.on_connection();
     }
@@ -101,7 +107,8 @@ async fn dispatch(
     Ok(response(unary::response(&answer.json, answer.charge)))
 }
 
-/// A caller of release 0.1.5 that hears this sends no pings, which would wait behind its large requests.
+/// Returns a stream of empty messages. A caller of release 0.1.5 that receives them sends no pings, which
+/// would wait behind its large requests.
 fn heartbeat(server: Arc<Server>) -> Body {
     let beats = repeat(Bytes::from(unary::prefix(0))).then(|beat| sleep(KEEP_ALIVE / 2).map(|()| beat));
     let mut beats = beats.take_until(async move { server.wait_for_close().await }).boxed();

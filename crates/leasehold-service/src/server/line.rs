@@ -6,10 +6,11 @@
 //!    └─ parked ◄─┘   while its connection has too many unread replies, or its caller is likely to leave
 //! ```
 //!
-//! Nothing can be taken out of a ractor mailbox. So a call enters it only when the actor is free, and until then can be refused
-//! or cancelled without an effect. A cast is confirmed when it is admitted, and is never refused after that.
+//! Nothing can be taken out of a ractor mailbox. So a call enters it only when the actor is free, and until
+//! then can be refused or cancelled without an effect. A cast is confirmed when it is admitted, and is never
+//! refused after that.
 
-use super::{Offer, actor::ActorMessage, estimate::Estimate};
+use super::{ServiceSettings, actor::ActorMessage, estimate::Estimate};
 use crate::{
     Reason, TARGET,
     keyed::{KeyedWait, Metrics},
@@ -36,23 +37,27 @@ use tokio::{
 };
 use tracing::Span;
 
-/// How often parked calls are tried again. Waking them for each written reply would slow down the callers that do read.
+/// How often parked calls are tried again. Waking them for each written reply would slow down the callers
+/// that do read.
 const PARKED_FOR: Duration = Duration::from_millis(5);
-/// How long work keeps its room after its caller has gone. With no time, callers that leave could start any number of tasks.
-/// With no limit, replies that the actor keeps would block the message that makes it drop them.
+/// How long a call keeps its permits after its caller has gone. If they were freed at once, callers that
+/// leave could start any number of tasks. If they were never freed, replies that the actor keeps would block
+/// the message that makes it drop them.
 const ABANDONED_FOR: Duration = Duration::from_secs(1);
-/// The permits of [`Line::awaited`]. They only count calls, so there are more than a stop can ever have to wait for.
+/// The permits of [`Line::awaited`]. They only count calls, so there are more than a stop can ever have to
+/// wait for.
 const MAX_AWAITED: u32 = 1 << 28;
 
 pub(super) struct Line {
-    pub(super) offer: Arc<Offer>,
+    pub(super) settings: Arc<ServiceSettings>,
     pub(super) term: Arc<TermState>,
-    /// Keyed calls share this with the line.
+    /// The metrics of the term. Keyed calls report to them too.
     metrics: Arc<Metrics>,
     state: Mutex<State>,
-    /// Each unanswered call holds a permit of this, which limits their number.
+    /// Limits the number of unanswered calls, each of which holds a permit.
     room: Arc<Semaphore>,
-    /// Each call that a stop waits for holds a permit of this. Its work may go on after its caller has gone.
+    /// Counts the calls that a stop waits for, each of which holds a permit. A call's work may go on after
+    /// its caller has gone.
     awaited: Arc<Semaphore>,
     lacks_room: Notify,
     has_parked: Notify,
@@ -70,8 +75,9 @@ struct State {
     waiting: BTreeMap<u64, Entry>,
     admitted: BTreeMap<u64, Entry>,
     parked: BTreeMap<u64, Entry>,
-    /// The requests in the actor's mailbox. Their variants tell them from the actor's own messages. An own message of the same
-    /// variant removes one early, but none is ever removed late. So a call that is still here has not run.
+    /// The requests in the actor's mailbox. Their variants tell them from the actor's own messages. An own
+    /// message of the same variant removes one early, but none is ever removed late. So a call that is still
+    /// here has not run.
     mailbox: VecDeque<Entry>,
     /// How many withdrawn calls are in the actor's mailbox.
     withdrawn: usize,
@@ -79,13 +85,14 @@ struct State {
     is_busy: bool,
     running: Option<Running>,
     estimates: Vec<Estimate>,
-    /// For each method, whether its calls can be recognised when they leave the mailbox. The first of them shows it.
+    /// For each method, whether its calls can be recognised when they leave the mailbox. The first of them
+    /// shows it.
     is_recognised: Vec<Option<bool>>,
     /// The sum of the entries' costs.
     backlog: Duration,
-    /// How long the latest caller stayed who waited for most of that time, and then dropped its call while it ran. It is
-    /// forgotten when the actor is idle.
-    patience: Option<Duration>,
+    /// A guess of how long callers wait before they give up. It comes from the latest caller that spent most
+    /// of its time in line, and then dropped its call while it ran. It is reset when the actor is idle.
+    give_up_after: Option<Duration>,
     abandoned: VecDeque<Abandoned>,
 }
 
@@ -96,12 +103,12 @@ struct Abandoned {
 }
 
 impl State {
-    /// A call whose caller is likely to leave before the answer lets the others pass, until it has outstayed such callers.
-    /// This is only a guess, so it must not cost the call its answer.
+    /// Until when `entry` lets other calls pass, because its caller is likely to give up before the answer.
+    /// This is only a guess, so the delay must leave the call enough time to be answered.
     fn yields_until(&self, entry: &Entry, now: Instant) -> Option<Instant> {
-        let patience = self.patience?;
-        let from = entry.arrived + patience.saturating_sub((patience / 4).max(entry.cost * 3 / 2));
-        let until = entry.arrived + patience * 5 / 4;
+        let give_up_after = self.give_up_after?;
+        let from = entry.arrived + give_up_after.saturating_sub((give_up_after / 4).max(entry.cost * 3 / 2));
+        let until = entry.arrived + give_up_after * 5 / 4;
         let has_time = until - entry.arrived < entry.latest_start - until;
         let is_followed = !self.admitted.is_empty() || !self.waiting.is_empty();
         let is_likely_to_leave = !entry.is_cast() && (from..until).contains(&now);
@@ -115,7 +122,8 @@ impl State {
     }
 }
 
-/// The span of a request at the leader. It ends with the last clone of this, whatever the handler has started in it.
+/// The span of a request at the leader. It ends with the last clone of this, whatever the handler has started
+/// in it.
 #[derive(Clone)]
 pub(super) struct CallSpan(Option<Arc<OwnedSpan>>);
 
@@ -139,7 +147,7 @@ struct Running {
     method: usize,
     cost: Duration,
     timeout: Duration,
-    /// How long it has waited in line. This is zero for a cast, which cannot be late any more.
+    /// How long the request has waited in line. This is zero for a cast, which cannot be late any more.
     waited: Duration,
     began: Instant,
     answered_at: Option<Arc<OnceLock<Instant>>>,
@@ -167,14 +175,14 @@ struct Entry {
     message: Option<ActorMessage>,
     variant: u64,
     method: usize,
-    /// How long the actor is expected to take for it.
+    /// How long the actor is expected to take for the request.
     cost: Duration,
     timeout: Duration,
     arrived: Instant,
     earliest_start: Instant,
     latest_start: Instant,
-    /// Tells the ticket when the request was delivered, or why it was refused. A cast gets its verdict when it is admitted, and a
-    /// call when it begins.
+    /// Tells the [`QueuedCall`] when the request was delivered, or why it was refused. A cast gets its
+    /// verdict when it is admitted, and a call when it begins.
     verdict: Option<oneshot::Sender<Result<Instant, Reason>>>,
     /// The parent of the handler's spans.
     span: Span,
@@ -199,7 +207,7 @@ impl Entry {
 }
 
 /// The caller's handle of a request in the line. Dropping it cancels the request, unless that is too late.
-pub(super) struct Ticket<'a> {
+pub(super) struct QueuedCall<'a> {
     line: &'a Line,
     /// The id of the entry, until there is a verdict.
     id: Option<u64>,
@@ -209,7 +217,7 @@ pub(super) struct Ticket<'a> {
     pub(super) latest_start: Instant,
 }
 
-impl Ticket<'_> {
+impl QueuedCall<'_> {
     /// Returns `Ok` if the request was delivered.
     pub(super) async fn verdict(&mut self) -> Result<(), Reason> {
         let verdict = (&mut self.verdict).await.unwrap_or(Err(Reason::NotReady));
@@ -226,7 +234,7 @@ impl Ticket<'_> {
     }
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for QueuedCall<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
         let state = &mut *lock(&self.line.state);
@@ -235,27 +243,27 @@ impl Drop for Ticket<'_> {
             && let Ok(Ok(began)) = self.verdict.try_recv()
             && began - self.arrived > began.elapsed()
         {
-            state.patience = Some(self.arrived.elapsed());
+            state.give_up_after = Some(self.arrived.elapsed());
         }
     }
 }
 
 impl Line {
-    pub(super) fn new(offer: Arc<Offer>, term: Arc<TermState>) -> Self {
-        let estimates = vec![Estimate::default(); offer.protocol.methods()];
+    pub(super) fn new(settings: Arc<ServiceSettings>, term: Arc<TermState>) -> Self {
+        let estimates = vec![Estimate::default(); settings.protocol.methods()];
         let is_recognised = vec![None; estimates.len()];
-        let label = offer.group.as_ref().unwrap_or_else(|| term.grant.name()).clone();
+        let label = settings.group.as_ref().unwrap_or_else(|| term.grant.name()).clone();
         Self {
-            metrics: Arc::new(Metrics { instruments: offer.instruments.clone(), label }),
+            metrics: Arc::new(Metrics { instruments: settings.instruments.clone(), label }),
             state: Mutex::new(State { estimates, is_recognised, ..State::default() }),
-            room: Arc::new(Semaphore::new(offer.limits.admitted_calls)),
+            room: Arc::new(Semaphore::new(settings.limits.admitted_calls)),
             awaited: Arc::new(Semaphore::new(MAX_AWAITED as usize)),
             lacks_room: Notify::new(),
             has_parked: Notify::new(),
             has_abandoned: Notify::new(),
             mailbox_emptied: Notify::new(),
             warned: Once::new(),
-            offer,
+            settings,
             term,
         }
     }
@@ -295,9 +303,9 @@ impl Line {
         envelope: &Envelope,
         method: usize,
         span: &CallSpan,
-    ) -> Result<Ticket<'_>, Reason> {
+    ) -> Result<QueuedCall<'_>, Reason> {
         let now = Instant::now();
-        let variant = (self.offer.adapter.variant)(&*message);
+        let variant = (self.settings.adapter.variant)(&*message);
         let state = &mut *lock(&self.state);
         self.actor(state).ok_or(Reason::NotReady)?;
         if !envelope.is_cast && state.is_recognised[method].is_none() {
@@ -306,7 +314,7 @@ impl Line {
         let timeout = envelope.timeout();
         let ahead = state.mailbox.len() + state.admitted.len() + state.waiting.len();
         let wait = if ahead == 0 && !state.is_busy && self.room.available_permits() > 0 {
-            state.patience = None;
+            state.give_up_after = None;
             Estimate::default().allowed_wait(timeout, now)
         } else {
             match self.allowed_wait(state, envelope, method, ahead, now) {
@@ -350,9 +358,9 @@ impl Line {
             let ahead = ahead as i64;
             entry.wait_span =
                 Some(tracing::info_span!(target: TARGET, parent: &**span, "service.queue", %lease, ahead));
-            self.offer.instruments.calls_waiting(self.label(), 1);
+            self.settings.instruments.calls_waiting(self.label(), 1);
         }
-        Ok(Ticket {
+        Ok(QueuedCall {
             line: self,
             id: Some(id),
             verdict,
@@ -362,10 +370,11 @@ impl Line {
         })
     }
 
-    /// Whether a withdrawal of `call` would show in its `message`. This withdraws the call for a moment, and looks.
+    /// Whether a withdrawal of `call` would show in its `message`. This withdraws the call for a moment, and
+    /// looks.
     fn can_recognise(&self, call: &Call, message: &ActorMessage) -> bool {
         call.is_withdrawn.store(true, Relaxed);
-        let is_recognised = (self.offer.adapter.is_withdrawn)(&**message);
+        let is_recognised = (self.settings.adapter.is_withdrawn)(&**message);
         call.is_withdrawn.store(false, Relaxed);
         is_recognised
     }
@@ -379,7 +388,7 @@ impl Line {
         ahead: usize,
         now: Instant,
     ) -> Result<Duration, Reason> {
-        let limits = &self.offer.limits;
+        let limits = &self.settings.limits;
         let estimate = &state.estimates[method];
         let timeout = envelope.timeout();
         let mut expected = state.backlog;
@@ -434,7 +443,7 @@ impl Line {
     }
 
     fn admit(&self, state: &mut State, now: Instant) {
-        while state.mailbox.len() + state.admitted.len() < self.offer.limits.queued_calls
+        while state.mailbox.len() + state.admitted.len() < self.settings.limits.queued_calls
             && let Some(next) = state.waiting.first_entry()
         {
             if next.get().is_late(now) {
@@ -463,21 +472,23 @@ impl Line {
         }
     }
 
-    /// Puts a request into the mailbox. This runs under the lock, so that nothing enters the mailbox after admission has closed.
+    /// Puts a request into the mailbox. This runs under the lock, so that nothing enters the mailbox after
+    /// admission has closed.
     fn send(&self, state: &mut State, mut entry: Entry) {
         if let Some(message) = entry.message.take()
             && let Some(actor) = &state.actor
         {
             // ractor runs the handler in the span in which its message was sent.
-            entry.span.in_scope(|| (self.offer.adapter.send)(actor, message));
+            entry.span.in_scope(|| (self.settings.adapter.send)(actor, message));
         }
         state.mailbox.push_back(entry);
     }
 
-    /// Tells and counts the verdict, unless there has been one. `Err(None)` is for a caller that has gone.
+    /// Sends the verdict to the caller and to the metrics, unless there has been one. `Err(None)` is for a
+    /// caller that has gone.
     fn decide(&self, entry: &mut Entry, verdict: Result<(), Option<Reason>>, now: Instant) {
         let Some(caller) = entry.verdict.take() else { return };
-        let instruments = &self.offer.instruments;
+        let instruments = &self.settings.instruments;
         if let Some(wait_span) = entry.wait_span.take() {
             // The exporter takes the last exit from a span as its end.
             drop(wait_span.entered());
@@ -540,7 +551,8 @@ impl Line {
         }
     }
 
-    /// Frees what a call holds whose caller has gone, or whose time is up. A stop still waits for its work.
+    /// Frees the permits of a call whose caller has gone, or whose time is up. A stop still waits for its
+    /// work.
     pub(super) fn abandon(&self, call: &Weak<Call>) {
         let Some(held) = call.upgrade() else { return };
         let mut permits = lock(&held.permits);
@@ -573,7 +585,8 @@ impl Line {
         state.actor = None;
     }
 
-    /// The term is over. The calls that are still in the mailbox never run, and can go to the next leader.
+    /// Closes the line at the end of the term. The calls that are still in the mailbox never run, and can go
+    /// to the next leader.
     pub(super) fn end(&self) {
         let state = &mut *lock(&self.state);
         let now = Instant::now();
@@ -603,7 +616,8 @@ impl Line {
         }
     }
 
-    /// Waits until the actor has returned from all requests, also those without a reply. Admission must be closed.
+    /// Waits until the actor has returned from all requests, also those without a reply. Admission must be
+    /// closed.
     pub(super) async fn wait_until_handled(&self) {
         self.mailbox_emptied().await;
         while lock(&self.state).running.is_some() {
@@ -653,7 +667,7 @@ impl Line {
 
 impl Gate for Line {
     fn enter(&self, message: &dyn Any) -> bool {
-        let adapter = &self.offer.adapter;
+        let adapter = &self.settings.adapter;
         let now = Instant::now();
         let state = &mut *lock(&self.state);
         if state.is_over {

@@ -1,7 +1,8 @@
-//! Accepts connections, and closes them in order.
+//! Accepts connections, and closes them gracefully.
 //!
-//! A connection beyond `max_connections` is a *spare* one. It may only ask whether this process answers, because a full listener
-//! would otherwise count as unreachable, and its replica would hand over. Any other request closes it.
+//! A connection beyond `max_connections` is a *spare* one. It may only ask whether this process answers,
+//! because a full listener would otherwise count as unreachable, and its replica would hand over. Any other
+//! request closes it.
 
 use super::{Caller, Server, grpc};
 use crate::{
@@ -22,17 +23,20 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// The time for the TLS handshake, and again for the first request. A spare connection has no more.
-const HANDSHAKE: Duration = Duration::from_secs(5);
-/// The time for the last replies and events. Only a peer that does not read needs it all.
-const FLUSH: Duration = Duration::from_secs(10);
-/// h2 charges an unread frame up to 256 bytes, and closes the connection if that exceeds half of its window. This allows four
-/// such frames for each stream.
+/// The time for the TLS handshake, and again for the first request. A spare connection is closed after that
+/// time.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time to flush the last replies and events at shutdown. Only a peer that does not read uses all of it.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The HTTP/2 window of a connection. h2 charges an unread frame up to 256 bytes, and closes the connection
+/// if that exceeds half of its window. This allows four such frames for each stream.
 const CONNECTION_WINDOW: u32 = STREAMS * 4 * 256 * 2;
-/// How many spare connections there may be at a time. Few are enough, because most end with their first request.
-const SPARE: usize = 64;
+/// How many spare connections there may be at a time. Few are enough, because most end with their first
+/// request.
+const MAX_SPARE: usize = 64;
 const IS_FULL: &str = "`max_connections` is reached";
-/// The pause after an error of `accept`. The process is probably out of file descriptors, so a try at once would fail too.
+/// The pause after an error of `accept`. The process is probably out of file descriptors, so a try at once
+/// would fail too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between two warnings of refused connections. Strangers must not be able to fill the log.
 const WARN_EVERY: Duration = Duration::from_secs(10);
@@ -56,7 +60,7 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
             accepted = socket.accept() => match accepted {
                 Ok((stream, peer)) => {
                     let is_spare = connections.len() >= server.max_connections;
-                    if is_spare && spare.len() >= SPARE {
+                    if is_spare && spare.len() >= MAX_SPARE {
                         format!("{peer}: {IS_FULL}")
                     } else {
                         let served = serve(stream, transport.clone(), server.clone(), is_spare);
@@ -77,10 +81,11 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
         }
     }
     drop(socket);
-    let _ = timeout(FLUSH, async { while connections.join_next().await.is_some() {} }).await;
+    let _ = timeout(FLUSH_TIMEOUT, async { while connections.join_next().await.is_some() {} }).await;
 }
 
-/// Why a connection was refused, if it was. Health checks connect and leave, so no other end is worth a warning.
+/// Why a connection was refused, if it was. Health checks connect and leave, so no other end is worth a
+/// warning.
 fn refusal(peer: SocketAddr, end: io::Result<()>) -> Option<String> {
     match end {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(format!("{peer}: {error}")),
@@ -94,14 +99,14 @@ async fn serve(
     server: Arc<Server>,
     is_spare: bool,
 ) -> io::Result<()> {
-    let (stream, certificate) = timeout(HANDSHAKE, transport.accept(stream)).await??;
+    let (stream, certificate) = timeout(HANDSHAKE_TIMEOUT, transport.accept(stream)).await??;
     let caller = Arc::new(Caller::new(certificate, Some(server.replies.share())));
     let used = Notify::new();
     let refused = Notify::new();
     let service = service_fn(|request| {
         if !is_spare {
             used.notify_one();
-        } else if !grpc::is_knock(&request) {
+        } else if !grpc::is_reachability_check(&request) {
             // Any answer would tell the caller that the connection is kept.
             refused.notify_one();
             return pending().boxed();
@@ -125,7 +130,7 @@ async fn serve(
         biased;
         ended = &mut connection => return ended.map_err(io::Error::other),
         () = refused.notified() => return Err(io::Error::new(io::ErrorKind::InvalidData, IS_FULL)),
-        Err(unused) = timeout(HANDSHAKE, used.notified()) => return Err(unused.into()),
+        Err(unused) = timeout(HANDSHAKE_TIMEOUT, used.notified()) => return Err(unused.into()),
         () = server.wait_for_close() => connection.as_mut().graceful_shutdown(),
     }
     connection.await.map_err(io::Error::other)

@@ -1,4 +1,4 @@
-//! How a worker publishes.
+//! The handles through which workers and entities publish events.
 
 use super::admission::Admission;
 use crate::{
@@ -16,7 +16,8 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Publishes the events of one term to all [subscribers](crate::Proxy::subscribe). Clones share the same sequence.
+/// Publishes the events of one term to all [subscribers](crate::Proxy::subscribe). Clones share the same
+/// sequence.
 pub struct Publisher<P> {
     admission: Arc<Admission>,
     protocol: PhantomData<fn(P)>,
@@ -27,8 +28,8 @@ impl<P: Protocol> Publisher<P> {
         Self { admission, protocol: PhantomData }
     }
 
-    /// Publishes an event. This never waits: a subscriber that falls too far behind gets a [`Gap`](crate::Gap). Events are
-    /// kept in memory only.
+    /// Publishes an event. This never waits: a subscriber that falls too far behind gets a
+    /// [`Gap`](crate::Gap). Events are kept in memory only.
     ///
     /// # Errors
     /// [`PublishError`] if the term is over, or the event is too large or cannot be written as JSON.
@@ -36,14 +37,16 @@ impl<P: Protocol> Publisher<P> {
         self.push(self.encode(event)?)
     }
 
-    /// Like [`publish`](Self::publish), but waits for at most `limit` while the event would push one out of the
-    /// [buffer](crate::NetworkBuilder::event_buffer_bytes) that a connected subscriber still needs. Then it publishes all the
-    /// same, and that subscriber gets a [`Gap`](crate::Gap). It is not waited for again until it has read further. If you drop
-    /// the future, the event is not published. A worker that is asked to stop waits only in the first half of its time for that.
+    /// Like [`publish`](Self::publish), but waits for at most `limit` while the event would push one out of
+    /// the [buffer](crate::NetworkBuilder::event_buffer_bytes) that a connected subscriber still needs. Then
+    /// it publishes all the same, and that subscriber gets a [`Gap`](crate::Gap). It is not waited for again
+    /// until it has read further. If you drop the future, the event is not published. A worker that is asked
+    /// to stop waits only in the first half of its time for that.
     ///
-    /// The wait reaches to [`Subscription::recv`](crate::Subscription::recv), unless the subscriber is of release 0.1.4. Events
-    /// travel in batches, so a subscriber that is behind must read 16 KiB within half of `limit`, and 256 KiB within `limit`.
-    /// One that has not yet reached this term, as just after a handoff, has only the buffer.
+    /// The wait reaches to [`Subscription::recv`](crate::Subscription::recv), unless the subscriber is of
+    /// release 0.1.4. Events travel in batches, so a subscriber that is behind must read 16 KiB within half
+    /// of `limit`, and 256 KiB within `limit`. One that has not yet reached this term, as just after a
+    /// handoff, has only the buffer.
     ///
     /// # Errors
     /// Like [`publish`](Self::publish).
@@ -84,7 +87,7 @@ impl<P: Protocol> Publisher<P> {
     }
 }
 
-/// What an entity's shard has of its served term.
+/// The handle through which a shard of entities publishes events and delays the stop of its term.
 #[derive(Clone)]
 pub struct Outlet(Arc<Admission>);
 
@@ -136,7 +139,8 @@ impl Outlet {
         }
     }
 
-    /// Publishes a text among the events of a key. Only those get it who [ask for it](crate::extension::recv_with_marks).
+    /// Publishes a text among the events of a key. Subscribers get it only if they [ask for
+    /// it](crate::extension::recv_with_marks).
     pub fn mark(&self, key: &str, text: &str) {
         self.publish(&format!("{key}\0"), &serde_json::to_vec(text).unwrap_or_default().into());
     }
@@ -157,7 +161,8 @@ impl Outlet {
         self.0.publish_gap();
     }
 
-    /// Says that the events of these keys go elsewhere. Subscribers get a gap, and new ones are refused with `reason`.
+    /// Says that the events of these keys go elsewhere. Subscribers get a gap, and new ones are refused with
+    /// `reason`.
     pub fn retire(&self, reason: Reason) {
         if self.0.retirement.set(reason).is_ok() {
             self.0.publish_gap();
@@ -170,7 +175,7 @@ impl Outlet {
         self.0.retirement.get()
     }
 
-    /// Publishes what was promised; nothing, if the turn is known to have had no effect.
+    /// Publishes the promised events. `events` is empty if the turn is known to have had no effect.
     pub fn settle(&self, key: &str, events: &[Bytes]) {
         if self.push(key, events) {
             self.0.promised.fetch_sub(1, Relaxed);

@@ -1,6 +1,7 @@
 //! The leader's end of a [stream of calls](crate::wire::stream).
 //!
-//! One task reads the calls and awaits their answers. It waits for no actor, so one that is stuck holds up no other.
+//! One task reads the calls and awaits their answers. It waits for no actor, so one that is stuck holds up no
+//! other.
 
 use super::{Caller, Server, admission::Admission};
 use crate::{
@@ -35,20 +36,20 @@ use std::{
 };
 use tokio::{sync::oneshot, task::unconstrained, time::Instant};
 
-/// While so many answers are unwritten, no more calls are read. Refusals have no other limit.
-const UNWRITTEN: usize = wire::STREAMS as usize;
+/// While this many answers are unwritten, no more calls are read. Refusals have no other limit.
+const MAX_UNWRITTEN: usize = wire::STREAMS as usize;
 /// The time for the refusal of a request whose own deadline is not known.
 const REFUSAL_WITHIN: Duration = crate::limits::DEFAULT_TIMEOUT;
 /// How many recipients a stream remembers. The caller chooses them, so there must be a limit.
-const RECIPIENTS: usize = 8192;
+const MAX_RECIPIENTS: usize = 8192;
 
-/// What is still to be written.
+/// The answers that are still to be written, shared by the reader task and the response body.
 struct Answers {
     lane: Arc<Lane>,
     /// The answers that are not yet offered to the outbox.
     new: Vec<NewAnswer>,
     in_line: InLine,
-    /// Whether the process shuts down, and no call is running. It is reset when that is written.
+    /// Whether the process shuts down, and no call is running. It is reset when `END` is written.
     is_ending: bool,
     /// Whether the caller has ended its requests.
     is_over: bool,
@@ -73,7 +74,7 @@ struct InLine {
     charges: Vec<Charge>,
 }
 
-/// A request for which its term has made room.
+/// A request for which its term has reserved memory.
 struct Admitted {
     admission: Arc<Admission>,
     request: Request,
@@ -94,7 +95,7 @@ struct Arriving {
     whole: oneshot::Sender<Bytes>,
 }
 
-/// Ends the response when it is dropped.
+/// The state of the task that reads a stream's calls. Dropping it ends the response.
 struct Reader {
     server: Arc<Server>,
     lane: Arc<Lane>,
@@ -206,7 +207,8 @@ impl Reader {
         .await;
     }
 
-    /// Returns the future of a call, which yields its number and how it has ended. `size` is given if parts are still to come.
+    /// Returns the future of a call, which yields its number and how it has ended. `size` is given if parts
+    /// are still to come.
     fn start<'a>(
         &mut self,
         server: &'a Server,
@@ -226,13 +228,14 @@ impl Reader {
             }
             admission.call(caller, &envelope, json, charge).await
         };
-        // With tokio's budget, a burst of answers would be polled over and over.
+        // With tokio's cooperative budget, a burst of answers would be polled over and over.
         let (call, cancel) = abortable(unconstrained(call));
         self.running.insert(number, cancel);
         call.map(move |outcome| (number, outcome.map(|answer| Finished { number, answer, deadline })))
     }
 
-    /// `size` is given if `body` has only the first part of the request.
+    /// Finds the term of a request, and reserves memory for it. `size` is given if `body` has only the first
+    /// part of the request.
     fn admit(&mut self, is_cast: bool, body: Bytes, size: Option<usize>) -> Result<Admitted, CallError> {
         let mut request = Request::decode(is_cast, body).map_err(NotDelivered)?;
         // The recipient is taken out, because it would keep its whole message in memory.
@@ -246,7 +249,7 @@ impl Reader {
             return Ok(known);
         }
         let admission = self.server.find(&wire::decode(to)?)?;
-        if self.terms.len() >= RECIPIENTS {
+        if self.terms.len() >= MAX_RECIPIENTS {
             self.terms.clear();
         }
         self.terms.insert(to.into(), Arc::downgrade(&admission));
@@ -316,7 +319,7 @@ impl Drop for Reader {
 
 impl Answers {
     fn is_full(&self) -> bool {
-        self.new.len() + self.in_line.answers.len() >= UNWRITTEN
+        self.new.len() + self.in_line.answers.len() >= MAX_UNWRITTEN
     }
 
     /// Whether more calls may be read. If not, the task is woken after the next write.

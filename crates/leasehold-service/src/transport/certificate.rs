@@ -1,4 +1,4 @@
-//! What a certificate says, and what to do about one that is refused.
+//! Reads the expiry of certificates, and explains how to fix one that is refused.
 
 use std::time::Duration;
 use tokio_rustls::rustls::{
@@ -10,7 +10,8 @@ use x509_cert::{
     der::{DateTime, Decode},
 };
 
-/// A certificate expires soon in the last sixth of its life, but not before this. Tools renew it earlier.
+/// The longest time before its expiry at which a certificate causes warnings. They begin only in the last
+/// sixth of its life, because tools renew it before that.
 const LONGEST_WARNING: Duration = Duration::from_hours(14 * 24);
 
 const KEYS: &str = "use keys of the type ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits; P-521 is not supported";

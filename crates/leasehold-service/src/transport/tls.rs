@@ -28,22 +28,27 @@ use tokio_rustls::{
 };
 
 impl Transport {
-    /// TLS 1.3, in which both sides show a certificate of an authority in the file `ca`. Whoever has such a certificate can
-    /// call every service. The certificates of listeners must be valid for `server_name`, whatever their addresses are.
+    /// TLS 1.3, in which both sides show a certificate of an authority in the file `ca`. Whoever has such a
+    /// certificate can call every service. The certificates of listeners must be valid for `server_name`,
+    /// whatever their addresses are.
     ///
-    /// The files are PEM. They are read again for each new connection, so they can be replaced. While they cannot be used,
-    /// the last good ones apply, and a warning is logged. Open connections are not checked again.
-    /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md) has a recipe for them.
+    /// The files are PEM. They are read again for each new connection, so they can be replaced. While they
+    /// cannot be used, the last good ones apply, and a warning is logged. Open connections are not checked
+    /// again.
+    /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md)
+    /// has a recipe for them.
     ///
-    /// A certificate needs the extensions of that recipe, and an unencrypted key of the type ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to
-    /// 4096 bits. Put intermediate certificates after it, in the same file. A replica does not start with a certificate that callers would
-    /// refuse. It checks its files every 3 s, and warns every hour if its own or an intermediate certificate is about to expire.
+    /// A certificate needs the extensions of that recipe, and an unencrypted key of the type ECDSA P-256 or
+    /// P-384, Ed25519, or RSA with 2048 to 4096 bits. Put intermediate certificates after it, in the same
+    /// file. A replica does not start with a certificate that callers would refuse. It checks its files every
+    /// 3 s, and warns every hour if its own or an intermediate certificate is about to expire.
     ///
-    /// To change the authority, put the old and the new one into `ca` everywhere, replace all certificates, and then remove the old authority.
-    /// There are no revocation lists.
+    /// To change the authority, put the old and the new one into `ca` everywhere, replace all certificates,
+    /// and then remove the old authority. There are no revocation lists.
     ///
     /// # Errors
-    /// [`NetworkError`] if a file cannot be read, if the key is not that of the certificate, or for an invalid name.
+    /// [`NetworkError`] if a file cannot be read, if the key is not that of the certificate, or for an
+    /// invalid name.
     pub fn mutual_tls(
         ca: impl Into<PathBuf>,
         cert: impl Into<PathBuf>,
@@ -89,21 +94,21 @@ pub(super) struct Tls {
 struct Credentials {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
-    /// This replica's own certificate comes first.
+    /// The certificate chain, which begins with this replica's own certificate.
     chain: Vec<CertificateDer<'static>>,
-    of_listeners: Arc<WebPkiServerVerifier>,
-    of_callers: Arc<dyn ClientCertVerifier>,
+    server_verifier: Arc<WebPkiServerVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl Credentials {
     fn as_listener(&self, name: &ServerName<'_>) -> Result<(), Error> {
-        self.of_listeners
+        self.server_verifier
             .verify_server_cert(&self.chain[0], &self.chain[1..], name, &[], UnixTime::now())
             .map(drop)
     }
 
     fn as_caller(&self) -> Result<(), Error> {
-        self.of_callers.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()).map(drop)
+        self.client_verifier.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()).map(drop)
     }
 }
 
@@ -120,7 +125,8 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 impl Tls {
-    /// A listener that nobody would trust must not become the leader.
+    /// Fails if callers would refuse the certificate, because a listener that nobody trusts must not become
+    /// the leader.
     pub(super) fn check_own_certificate(&self) -> Result<(), NetworkError> {
         let loaded = self.files.load()?;
         self.refusal(&loaded).map_or(Ok(()), Err)
@@ -169,8 +175,8 @@ impl Tls {
         let loaded = self.reload().await;
         let connected = async {
             let mut stream = loaded.connector.connect(self.name.clone(), stream).await?;
-            // In TLS 1.3, the server judges our certificate after our handshake has ended. It then sends an alert, or its
-            // settings.
+            // In TLS 1.3, the server judges our certificate after our handshake has ended. It then sends an
+            // alert, or its settings.
             stream.fill_buf().await?;
             io::Result::Ok(Box::new(stream) as Box<dyn Io>)
         };
@@ -179,7 +185,7 @@ impl Tls {
                 return error;
             };
             let why = match (cause, loaded.as_caller()) {
-                // An alert has no details.
+                // An alert has no details, so add the result of our own check.
                 (Error::AlertReceived(_), Err(own)) => {
                     format!("{cause}: it refuses {}: {}", self.files.cert.display(), explain(&own))
                 }
@@ -223,17 +229,17 @@ impl Files {
         ParsedCertificate::try_from(&chain[0]).map_err(tls_error(&self.cert))?;
         let key = private_key(&self.key)?;
         let provider = provider();
-        let of_listeners = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
+        let server_verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(unusable(&self.ca))?;
-        let of_callers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+        let client_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(unusable(&self.ca))?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
             .and_then(|config| {
                 config
-                    .with_client_cert_verifier(of_callers.clone())
+                    .with_client_cert_verifier(client_verifier.clone())
                     .with_single_cert(chain.clone(), key.clone_key())
             })
             .map_err(tls_error(&self.key))?;
@@ -248,7 +254,7 @@ impl Files {
         client.resumption = Resumption::disabled();
         let acceptor = Arc::new(server).into();
         let connector = Arc::new(client).into();
-        Ok(Credentials { acceptor, connector, chain, of_listeners, of_callers })
+        Ok(Credentials { acceptor, connector, chain, server_verifier, client_verifier })
     }
 }
 
@@ -260,7 +266,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, NetworkErro
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, NetworkError> {
     let pem = read(path)?;
-    // The parser's errors may quote the file.
+    // The parser's error is dropped, because it may quote the key.
     PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
         unusable(path)(if String::from_utf8_lossy(&pem).contains("ENCRYPTED") {
             "the key is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`"

@@ -1,8 +1,8 @@
 //! Ends a connection on which nothing arrives.
 //!
-//! The timeout of a ping cannot do that: on a slow link, the ping or its answer waits behind data. So any byte counts here, and each
-//! end has to be heard now and then. hyper pings while a connection is idle, and a caller that only reads sends
-//! [empty requests](Watched::keep_alives).
+//! The timeout of a ping cannot do that: on a slow link, the ping or its answer waits behind data. So any
+//! byte counts here, and each end has to be heard now and then. hyper pings while a connection is idle, and a
+//! caller that only reads sends [empty requests](Watched::keep_alives).
 
 use super::KEEP_ALIVE;
 use crate::transport::Io;
@@ -19,14 +19,15 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-/// The timeout to give hyper for its pings, which cannot have none.
+/// The timeout of hyper's pings. It cannot be disabled, so it is very long.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_hours(24);
-/// Time is counted in ticks, so a pause of this process counts as one, and a read needs no clock.
+/// The unit in which silence is counted. A pause of this process counts as a single tick, and a read needs no
+/// clock.
 const TICK: Duration = Duration::from_secs(2);
-/// A connection ends after so many ticks of silence. A ping is sent after half of them.
+/// A connection ends after this many ticks of silence. A ping is sent after half of them.
 const SILENT_TICKS: u64 = 2 * KEEP_ALIVE.as_secs() / TICK.as_secs();
-/// A caller that only reads sends an empty request after so many ticks. That is so early that a leader of release 0.1.5 does not
-/// ping, because it would not wait for a slow answer.
+/// A caller that only reads sends an empty request after this many ticks. That is so early that a leader of
+/// release 0.1.5 does not ping, because it would not wait for a slow answer.
 const KEEP_ALIVE_TICKS: u64 = 3;
 
 pub(crate) struct Watched {
@@ -51,14 +52,15 @@ impl Watched {
         }
     }
 
-    /// Says when something should be sent, because the other end is sending and has not heard from this one for a while.
+    /// Returns a channel that signals when something should be sent, because the other end is sending and has
+    /// not heard from this one for a while.
     pub(crate) fn keep_alives(&mut self) -> mpsc::Receiver<()> {
         let (keep_alive, keep_alives) = mpsc::channel(1);
         self.keep_alive = Some(keep_alive);
         keep_alives
     }
 
-    /// Takes the place of a read or write that has to wait.
+    /// Called when a read or write is pending. Fails once the peer has been silent for too long.
     fn poll_silence<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         while self.tick.as_mut().poll(cx).is_ready() {
             self.tick.as_mut().reset(Instant::now() + TICK);
@@ -81,7 +83,8 @@ impl Watched {
         }
     }
 
-    /// h2 may not read while it cannot write. Room in a buffer that was full shows just as well that the other end is there.
+    /// Counts a write that is no longer blocked as a sign of life, because h2 may not read while it cannot
+    /// write.
     fn on_write<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         let was_blocked = replace(&mut self.is_write_blocked, written.is_pending());
         if written.is_pending() {

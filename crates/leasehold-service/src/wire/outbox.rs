@@ -1,11 +1,13 @@
 //! Decides which request, reply or event goes to one process next. Callers and leaders use the same rule.
 //!
-//! They go in parts, one after the other, as the [window](super::window) allows. Once more than a window is waiting, the line is
-//! *crowded* until it is empty again. The oldest and the smallest then share the link evenly, so neither size starves the other. And one
-//! that has waited half of its spare time is *late*, and goes last. Otherwise all would begin at their last moment, and none arrive.
-//! A late request that cannot arrive in time any more is refused.
+//! Requests and replies go in parts, one after the other, as the [window](super::window) allows. Once more
+//! than a window is waiting, the line is *crowded* until it is empty again. The oldest and the smallest then
+//! share the link evenly, so neither size starves the other. A transfer that has waited half of its spare
+//! time is *late*, and goes last. Otherwise all would begin at their last moment, and none arrive. A late
+//! request that cannot arrive in time any more is refused.
 //!
-//! Events have no deadline, so they have a line of their own, in which the subscriptions take turns. The two lines share the link evenly.
+//! Events have no deadline, so they have a line of their own, in which the subscriptions take turns. The two
+//! lines share the link evenly.
 
 use super::{
     stream::{Message, PART_BYTES, tag},
@@ -22,10 +24,10 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// About what an item needs beside its request or reply.
+/// The approximate bytes of an item, apart from its request or reply.
 const ITEM_OVERHEAD: usize = 128;
 
-/// What the streams to one process share.
+/// The send queue and the window that all streams to one process share.
 pub(crate) struct Outbox {
     state: Mutex<State>,
     /// The times in receipts count from here.
@@ -44,18 +46,18 @@ pub(crate) struct Writer<'a> {
     lane: u64,
     pub(crate) message: Message,
     now: Instant,
-    /// Up to this size of the message, new ones need not get in line. Zero if any is waiting.
+    /// While the message is below this size, new transfers skip the line. Zero if any transfer is waiting.
     free_until: usize,
 }
 
 /// The requests or replies that a lane has in line, by their calls. The outbox knows only their sizes.
 pub(crate) trait Contents {
-    /// A leader [pauses](Lane::resume) a reply after so many bytes.
+    /// A leader [pauses](Lane::resume) a reply after this many bytes.
     const PAUSE_AT: Option<usize>;
 
     fn write_part(&mut self, message: &mut Message, call: u64, part: Range<usize>, trip: Trip);
 
-    /// Returns whether it could be refused.
+    /// Refuses a transfer that cannot arrive in time. Returns false if it must be sent anyway.
     fn refuse(&mut self, call: u64) -> bool;
 }
 
@@ -75,22 +77,23 @@ struct TransferId {
 
 #[derive(Default)]
 struct State {
-    /// There is no window if the other process sends no receipts, as releases up to 0.1.5. Only HTTP/2 then bounds what is in flight.
+    /// There is no window if the other process sends no receipts, as releases up to 0.1.5. Only HTTP/2 then
+    /// bounds what is in flight.
     window: Option<Window>,
     lanes: BTreeMap<u64, LaneState>,
     last_lane: u64,
     line: BTreeMap<TransferId, Transfer>,
     /// The bytes that the line has left to send.
     backlog: usize,
-    /// The line by the bytes that each has left, while it is crowded.
+    /// The transfers of the line, ordered by their remaining bytes. It exists only while the line is crowded.
     by_size: Option<BTreeSet<(usize, TransferId)>>,
-    /// How many more bytes the smallest have had than the oldest.
+    /// How many more bytes were sent for the smallest transfers than for the oldest.
     lead_of_smallest: isize,
     late: BTreeMap<TransferId, Transfer>,
     paused: BTreeMap<TransferId, Transfer>,
     /// The lanes that have events to send, in the order of their turns.
     subscriptions: VecDeque<u64>,
-    /// How many more bytes the events have had than the calls, while both were waiting.
+    /// How many more bytes were sent for events than for calls, while both were waiting.
     lead_of_events: isize,
 }
 
@@ -99,7 +102,7 @@ struct LaneState {
     writer: Option<Waker>,
     /// The latest mark of the other process and its arrival, until its receipt is written.
     receipt: Option<(u64, Instant)>,
-    /// Whether it is among the subscriptions that wait.
+    /// Whether the lane is in `State::subscriptions`.
     has_events: bool,
 }
 
@@ -121,12 +124,13 @@ struct Transfer {
 }
 
 impl Outbox {
-    /// All outboxes that answer the same one must have the same `epoch`.
+    /// Creates an outbox. All outboxes that send receipts to the same peer outbox must have the same `epoch`.
     pub(crate) fn new(epoch: Instant) -> Arc<Self> {
         Arc::new(Self { state: Mutex::default(), epoch })
     }
 
-    /// Begins to bound the bytes in flight, with a first guess of the round trip. The other process must send receipts.
+    /// Begins to bound the bytes in flight, with a first guess of the round trip. The other process must send
+    /// receipts.
     pub(crate) fn bound(&self, round_trip: Duration) {
         lock(&self.state).window.get_or_insert_with(|| Window::new(round_trip));
     }
@@ -174,7 +178,7 @@ impl Lane {
         });
     }
 
-    /// Frees the room that waits for this lane's receipts.
+    /// Frees the part of the window that waits for this lane's receipts.
     pub(crate) fn forget_marks(&self) {
         self.change(|state| {
             if let Some(window) = &mut state.window {
@@ -183,7 +187,7 @@ impl Lane {
         });
     }
 
-    /// Drops what is left, so that it holds up no other lane.
+    /// Drops the lane's remaining transfers, so that they hold up no other lane.
     pub(crate) fn close(&self) {
         self.change(|state| {
             state.remove_subscription(self.id);
@@ -236,7 +240,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Takes a new request or reply. Returns whether it is to be written at once, and whole. Otherwise it is in line.
+    /// Takes a new request or reply. Returns whether it is to be written at once, and whole. Otherwise it is
+    /// in line.
     pub(crate) fn offer(&mut self, call: u64, bytes: usize, deadline: Instant) -> bool {
         if bytes <= PART_BYTES && self.message.len() < self.free_until {
             return true;
@@ -249,7 +254,7 @@ impl Writer<'_> {
         false
     }
 
-    /// Adds what may be sent of the line.
+    /// Ends the message, after adding as much of the line as may be sent now.
     pub(crate) fn finish(self, contents: &mut impl Contents) -> Message {
         let trip = self.trip();
         self.finish_with(|state, lane, message| {
@@ -261,7 +266,8 @@ impl Writer<'_> {
         })
     }
 
-    /// Ends the message of a subscription's lane. Splits off and adds what may be sent of the rest of a batch.
+    /// Ends the message of a subscription's lane. Splits off and adds what may be sent of the rest of a
+    /// batch.
     pub(crate) fn finish_events(mut self, batch: &mut Bytes) -> Message {
         if !batch.is_empty() {
             self.state.add_subscription(self.lane);
@@ -314,7 +320,7 @@ impl Drop for Lane {
 
 impl State {
     fn window_size(&self) -> usize {
-        self.window.as_ref().map_or(window::MOST, Window::size)
+        self.window.as_ref().map_or(window::MAX_SIZE, Window::size)
     }
 
     /// A message ends with the item that reaches this size, so that a window holds several.
@@ -361,7 +367,8 @@ impl State {
             Some(by_size) if self.lead_of_smallest <= 0 => by_size.first(),
             _ => None,
         };
-        // Of the late ones, the newest has the most time. It gives way to newer ones, but not to the rest of an older, larger one.
+        // Of the late transfers, the newest has the most time. It gives way to newer ones, but not to the
+        // rest of an older, larger one.
         let newest_late = self.late.last_key_value();
         if let Some((smallest_bytes, smallest_id)) = smallest {
             if let Some((late_id, late)) = newest_late
@@ -427,7 +434,7 @@ impl State {
             // A transfer that has begun is finished, or its bytes would be wasted.
             let has_begun = transfer.rest.start > 0;
             if !has_begun && (transfer.is_late || (is_crowded && self.is_late(&transfer, now))) {
-                if self.is_hopeless(&transfer, now) {
+                if self.would_miss_deadline(&transfer, now) {
                     let is_refused = contents.refuse(id.call);
                     if is_refused {
                         continue;
@@ -463,8 +470,9 @@ impl State {
         now - *added > spare / 2
     }
 
-    /// Whether it would leave less than a tenth of its time for the answer, if it went after the whole line.
-    fn is_hopeless(&self, Transfer { rest, added, deadline, .. }: &Transfer, now: Instant) -> bool {
+    /// Whether the transfer would leave less than a tenth of its time for the answer, if it went after the
+    /// whole line.
+    fn would_miss_deadline(&self, Transfer { rest, added, deadline, .. }: &Transfer, now: Instant) -> bool {
         self.time_for(self.backlog + rest.len()) + (*deadline - *added) / 10 > *deadline - now
     }
 

@@ -1,12 +1,14 @@
 //! The method `Calls`: one stream that carries many calls and their answers.
 //!
-//! Each gRPC message is a sequence of *items*: a tag of one byte, the call's number in 8 bytes, and a body after its length in 4
-//! bytes. Numbers are big-endian. A message has what is ready when the connection asks for it, so no call waits for another.
+//! Each gRPC message is a sequence of *items*: a tag of one byte, the call's number in 8 bytes, and a body
+//! after its length in 4 bytes. Numbers are big-endian. A message has what is ready when the connection asks
+//! for it, so no call waits for another.
 //!
 //! # Events
-//! A paced subscription is a stream of the same items. Each batch of events comes like a reply, in parts. The caller reads all of them at
-//! once, because the link's other traffic waits for their receipts. So HTTP/2 does not hold a leader back for a slow subscriber, and
-//! [`tag::TAKEN`] does. The caller ends the stream, also after the last batch.
+//! A paced subscription is a stream of the same items. Each batch of events comes like a reply, in parts. The
+//! caller reads all of them at once, because the link's other traffic waits for their receipts. So HTTP/2
+//! does not hold a leader back for a slow subscriber, and [`tag::TAKEN`] does. The caller ends the stream,
+//! also after the last batch.
 
 use super::{Envelope, Metadata, Raw};
 use crate::{
@@ -31,10 +33,10 @@ pub(crate) const PART_BYTES: usize = 16 << 10;
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
 /// How much of a reply is sent before its caller has asked for [more](tag::MORE).
 pub(crate) const UNASKED_BYTES: usize = 256 << 10;
-/// A leader begins no batch of events while so many of its bytes are not [taken](tag::TAKEN).
+/// A leader begins no new batch while this many bytes of events are not [taken](tag::TAKEN).
 pub(crate) const UNTAKEN_BYTES: u64 = 256 << 10;
 
-/// What an item is. Unknown tags are skipped.
+/// The types of items. Unknown tags are skipped.
 pub(crate) mod tag {
     /// From the caller: a [`Request`](super::Request).
     pub(crate) const CALL: u8 = 1;
@@ -51,14 +53,15 @@ pub(crate) mod tag {
     pub(crate) const FAILURE: u8 = 7;
     /// From the leader: it shuts down, and has not delivered the calls that it has not answered.
     pub(crate) const END: u8 = 8;
-    /// From the caller: the next item has only the first part of a request of this size, in 4 bytes. So it can be refused unread.
+    /// From the caller: the next item has only the first part of a request of this size, in 4 bytes. So it
+    /// can be refused unread.
     pub(crate) const SIZE: u8 = 9;
-    /// From either: it asks for a receipt. It has a number of its own in place of a call's.
+    /// From either side: a request for a receipt. The item's number is that of the mark, and not of a call.
     pub(crate) const MARK: u8 = 10;
-    /// From either: all up to the mark of this number has arrived. The body says when, in 8 bytes of microseconds from any
-    /// fixed moment.
+    /// From either side: everything up to the mark of this number has arrived. The body says when, in 8 bytes
+    /// of microseconds from any fixed moment.
     pub(crate) const RECEIPT: u8 = 11;
-    /// From a subscriber: its number is that of the bytes of all batches that it has taken.
+    /// From a subscriber: the item's number is the total bytes of the batches that it has taken.
     pub(crate) const TAKEN: u8 = 12;
 }
 
@@ -128,8 +131,8 @@ pub(crate) struct Head {
     pub(crate) metadata: Bytes,
 }
 
-/// A call as the leader reads it: the [wait](Envelope::wait) in milliseconds; the recipient, the `traceparent`, the `tracestate`
-/// and the metadata, each after its length; and the request.
+/// A call as the leader reads it: the [wait](Envelope::wait) in milliseconds; the recipient, the
+/// `traceparent`, the `tracestate` and the metadata, each after its length; and the request.
 pub(crate) struct Request {
     pub(crate) to: Bytes,
     pub(crate) envelope: Envelope,
@@ -163,7 +166,7 @@ pub(crate) fn item(message: &mut Bytes) -> Option<(u8, u64, Bytes)> {
     Some((tag, call, body))
 }
 
-/// Takes bytes after their length.
+/// Splits off a length-prefixed field.
 fn field(bytes: &mut Bytes) -> Option<Bytes> {
     let length = bytes.try_get_u32().ok()? as usize;
     if length <= bytes.len() { Some(bytes.split_to(length)) } else { None }

@@ -1,22 +1,24 @@
 //! Bounds the bytes in flight to one process, because nothing can overtake what is in the buffers on the way.
 //!
-//! The sender puts [marks](super::stream::tag::MARK) among its messages, and their receipts show the rate of the link. The window is
-//! what that rate carries in a round trip and [`QUEUE`], plus [`LEAST`]. So it grows until the link is full, and several senders
-//! share a link. FAST TCP has the same rule.
+//! The sender puts [marks](super::stream::tag::MARK) among its messages, and their receipts show the rate of
+//! the link. The window is what that rate carries in a round trip and [`TARGET_DELAY`], plus [`MIN_SIZE`]. So it grows
+//! until the link is full, and several senders share a link. FAST TCP has the same rule.
 //!
-//! A receipt says when its mark has arrived. That tells a queue on the way there, which the sender must keep short, from one on the way
-//! back, which it must bridge. Only differences of those times are used, so the two clocks need not agree.
+//! A receipt says when its mark has arrived. That tells a queue on the way there, which the sender must keep
+//! short, from one on the way back, which it must bridge. Only differences of those times are used, so the
+//! two clocks need not agree.
 
 use super::STREAM_WINDOW;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
-/// The window before anything is known. Two parts keep the slowest link busy.
-const LEAST: usize = 2 * super::stream::PART_BYTES;
+/// The smallest window, which also applies before the link is measured. Two parts keep the slowest link busy.
+const MIN_SIZE: usize = 2 * super::stream::PART_BYTES;
 /// The largest window for one stream. HTTP/2 lets no more through it.
-pub(super) const MOST: usize = STREAM_WINDOW as usize;
-/// How long bytes may wait on the way. With much less, a busy process would pass for a full link.
-const QUEUE: Duration = Duration::from_millis(200);
+pub(super) const MAX_SIZE: usize = STREAM_WINDOW as usize;
+/// The target for the queueing delay on the link. With a much lower one, a busy process would look like a
+/// full link.
+const TARGET_DELAY: Duration = Duration::from_millis(200);
 /// How often the idle link is measured, at most.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// The shortest round trip that a rate is computed from. A paused clock can show one of zero.
@@ -52,9 +54,10 @@ struct Mark {
     sent: Instant,
     /// The bytes since the mark before it.
     covers: usize,
-    /// The bytes of its own message. The others may have arrived long ago, and so say nothing about the rate.
+    /// The bytes of the message that carries the mark. Earlier bytes may have arrived long ago, and so say
+    /// nothing about the rate.
     own: usize,
-    /// What the link has to carry before the receipt. Zero for a mark that measures the idle link.
+    /// The bytes that the link has to carry before the receipt. Zero for a mark that measures the idle link.
     load: usize,
 }
 
@@ -74,11 +77,11 @@ impl Window {
     }
 
     fn size_for(&self, streams: usize) -> usize {
-        let carried = self.bytes_per_second * (self.round_trip + QUEUE).as_secs_f64();
-        LEAST.saturating_add(carried as usize).min(MOST.saturating_mul(streams))
+        let carried = self.bytes_per_second * (self.round_trip + TARGET_DELAY).as_secs_f64();
+        MIN_SIZE.saturating_add(carried as usize).min(MAX_SIZE.saturating_mul(streams))
     }
 
-    /// Whether so many streams, which take turns, may send more. If not, a receipt is to come.
+    /// Whether `streams` streams, which take turns, may send more. If not, a receipt is outstanding.
     pub(super) fn has_room(&self, streams: usize) -> bool {
         self.marks.is_empty() || self.in_flight() < self.size_for(streams)
     }
@@ -87,7 +90,7 @@ impl Window {
         self.marks.iter().fold(self.unmarked, |sum, mark| sum + mark.covers)
     }
 
-    /// How long so many further bytes take to arrive. Zero while the rate is unknown.
+    /// How long `bytes` further bytes take to arrive. Zero while the rate is unknown.
     pub(super) fn time_for(&self, bytes: usize) -> Duration {
         Duration::try_from_secs_f64((self.in_flight() + bytes) as f64 / self.bytes_per_second)
             .unwrap_or_default()
@@ -107,7 +110,8 @@ impl Window {
         Some(self.mark(lane, 0, 0, now))
     }
 
-    /// Counts a message. Returns the mark that it is to end with. Few have one, so small calls hardly pay for receipts.
+    /// Counts a message. Returns the mark that it is to end with. Few have one, so small calls hardly pay for
+    /// receipts.
     pub(super) fn on_message(&mut self, lane: u64, bytes: usize, now: Instant) -> Option<u64> {
         self.unmarked += bytes;
         if bytes == 0 || self.unmarked < self.size() / 4 {
@@ -125,7 +129,7 @@ impl Window {
         number
     }
 
-    /// A receipt stands for the earlier marks of its lane, too.
+    /// Updates the round trip and the rate. A receipt also acknowledges the earlier marks of its lane.
     pub(super) fn on_receipt(&mut self, lane: u64, number: u64, arrived: Duration, now: Instant) {
         while let Some(at) = self.marks.iter().position(|mark| mark.lane == lane && mark.number <= number)
             && let Some(Mark { sent, load, .. }) = self.marks.remove(at)
@@ -144,7 +148,8 @@ impl Window {
             self.round_trip = (now - sent).saturating_sub(queued);
             let rate = load as f64 / (now - sent).max(SHORTEST_TRIP).as_secs_f64();
             // Without a queue, the link may be able to carry more.
-            self.bytes_per_second = if queued > QUEUE { rate } else { rate.max(self.bytes_per_second) };
+            self.bytes_per_second =
+                if queued > TARGET_DELAY { rate } else { rate.max(self.bytes_per_second) };
         }
     }
 

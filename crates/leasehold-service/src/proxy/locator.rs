@@ -1,16 +1,18 @@
-//! The way of one call or subscription to its key, which may have moved to another group.
+//! Finds the hub for one call or subscription, whose key may have moved to another group.
 
 use super::relay::{Hub, Start};
 use crate::{Reason, limits::DEFAULT_TIMEOUT};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The pause before each move but the first. For a few seconds after a change, two groups can each name the other.
+/// The pause before each move but the first. For a few seconds after a change, two groups can each name the
+/// other.
 const MOVE_PAUSE: Duration = Duration::from_millis(50);
-/// The pause after a subscription has looked for its key in vain. Nobody waits for an answer, so it can be long.
+/// The pause after a subscription has looked for its key in vain. Nobody waits for an answer, so it can be
+/// long.
 const SEARCH_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) struct Way<'a> {
+pub(super) struct KeyLocator<'a> {
     /// The hub in the group that the caller has named.
     origin: &'a Hub,
     /// `None` if the call is not for an entity.
@@ -19,11 +21,11 @@ pub(super) struct Way<'a> {
     has_moved: bool,
 }
 
-impl<'a> Way<'a> {
+impl<'a> KeyLocator<'a> {
     pub(super) fn new(origin: &'a Hub, key: Option<&'a str>) -> Self {
-        let mut way = Self { origin, key, successor: None, has_moved: false };
-        way.find_successor();
-        way
+        let mut locator = Self { origin, key, successor: None, has_moved: false };
+        locator.find_successor();
+        locator
     }
 
     fn find_successor(&mut self) {
@@ -75,7 +77,7 @@ impl<'a> Way<'a> {
 /// Reaches the leader of a key, however long that takes.
 pub(super) async fn find(origin: Arc<Hub>, key: Arc<str>) -> Start {
     loop {
-        if let Ok(start) = Way::new(&origin, Some(&key)).join(DEFAULT_TIMEOUT).await {
+        if let Ok(start) = KeyLocator::new(&origin, Some(&key)).join(DEFAULT_TIMEOUT).await {
             return start;
         }
         sleep(SEARCH_PAUSE).await;
