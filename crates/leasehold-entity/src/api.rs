@@ -1,4 +1,5 @@
-//! What users see. Only this layer knows their types: [`runner`] turns them into JSON for the others.
+//! The public API. Only this layer knows the users' types: [`runner`] turns them into JSON for the other
+//! layers.
 
 pub(crate) mod bulk;
 pub(crate) mod check;

@@ -1,10 +1,12 @@
 //! The database as one process uses it. All its terms share one stream of commits, and one of reads.
 //!
-//! Each stream has one batch in flight. No timer collects a batch: the next one has what has arrived in the meantime.
+//! Each stream has one batch in flight. No timer collects a batch: the next one has what has arrived in the
+//! meantime.
 //!
-//! This layer knows neither shards nor keys. An [`Owner`] takes [`room`] for a [`change`], and submits it. The [`queue`] chooses the
-//! changes of the next batch, within a [`limit`]. The [`batcher`] commits them, and calls each sender back when its change has ended.
-//! The [`reader`] batches reads with a queue of its own. Both report to [`health`], as do the jobs of [`upkeep`].
+//! This layer knows neither shards nor keys. An [`Owner`] takes [`room`] for a [`change`], and submits it.
+//! The [`queue`] chooses the changes of the next batch, within a [`limit`]. The [`batcher`] commits them, and
+//! calls each sender back when its change has ended. The [`reader`] batches reads with a queue of its own.
+//! Both report to [`health`], as do the jobs of [`upkeep`].
 
 mod batcher;
 mod change;
@@ -25,19 +27,20 @@ use crate::database::{Database, Swept};
 use change::Change;
 use destinations::{Destinations, count_backlogs};
 use health::Health;
-use reader::Reading;
+use reader::ReadRequest;
 use room::Room;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The room for all uncommitted changes: four full batches of 1,024 times 4 KiB. A party alone gets half, so it can fill one batch
-/// while another is in flight.
+/// The memory budget for all uncommitted changes: four full batches of 1,024 times 4 KiB. A single party gets
+/// half, so it can fill one batch while another is in flight.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
 
 /// Why a key has work. The sorts take turns wherever they meet, so that none waits for a backlog of another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Sort {
-    /// A caller waits. What a term does for itself, and the save of a checkpoint, count as calls too.
+    /// A caller waits for the work. What a term does for itself, and the save of a checkpoint, count as calls
+    /// too.
     Call,
     /// A commit or a hint has announced a row.
     Announced,
@@ -68,7 +71,7 @@ pub(crate) struct Backend {
     pub(crate) destinations: Destinations,
     uncommitted: Arc<Room>,
     changes: UnboundedSender<Change>,
-    readings: UnboundedSender<Reading>,
+    readings: UnboundedSender<ReadRequest>,
 }
 
 impl Backend {
@@ -85,7 +88,7 @@ impl Backend {
         })
     }
 
-    /// Starts the jobs that send requests of their own accord.
+    /// Starts the background jobs: the sweeps, and the count of messages.
     pub(crate) fn start_upkeep(self: &Arc<Self>) {
         let sweeps =
             [("the sweep of receipts", Swept::Receipts), ("the sweep of histories", Swept::Histories)];
@@ -97,7 +100,8 @@ impl Backend {
         self.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
     }
 
-    /// Takes all room, for the test cluster. Each party can then have only one small change uncommitted.
+    /// Uses up the budget of uncommitted changes, for the test cluster. Each party can then have only one
+    /// small change uncommitted.
     pub(crate) fn fill_room(&self) -> room::Share {
         self.uncommitted.charge(room::Party::new(0, Sort::Call, 0), UNCOMMITTED_BYTES)
     }

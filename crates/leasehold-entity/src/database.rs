@@ -1,7 +1,8 @@
 //! What a database does for entities and checkpoints. Each method is one transaction, and is tried once.
 //!
-//! Each shard and each checkpoint has an *owner row*: the fencing token and the process of the term that has claimed it, and the
-//! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
+//! Each shard and each checkpoint has an *owner row*: the fencing token and the process of the term that has
+//! claimed it, and the sequence number of that term's last commit. A [`Part`] is written only if the row is
+//! as its term has left it.
 
 pub(crate) mod admin;
 pub(crate) mod bulk;
@@ -47,9 +48,11 @@ use std::{
 
 /// The kind of the rows of checkpoints. Their owner rows are made by their first claim.
 pub(crate) const CHECKPOINT: &str = "checkpoint";
-/// A key's *slot* is its shard in a group of this many. So its shard in any group is its slot modulo the count.
+/// A key's *slot* is its shard in a group of this many. So its shard in any group is its slot modulo the
+/// count.
 pub(crate) const SLOTS: u32 = 4096;
-/// Tells this process from another with the same fencing token, which a store of leases issues if it has lost its data.
+/// A random id that distinguishes this process from another with the same fencing token, which a store of
+/// leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
 /// The name and the count of the group that has the kind.
@@ -64,7 +67,8 @@ pub(crate) async fn ping(database: &dyn Database) -> Result<(), Fault> {
     database.query("SELECT ''", &[]).await.map(drop)
 }
 
-/// Whether erasures can find the receipts of a key. A migration on PostgreSQL leaves that index to the operator if there are many.
+/// Whether erasures can find the receipts of a key. A migration on PostgreSQL leaves that index to the
+/// operator if there are many.
 pub(crate) async fn has_receipt_index(database: &dyn Database) -> Result<bool, Fault> {
     const FIND: &str = "SELECT '' WHERE to_regclass('@receipt_key') IS NOT NULL";
     if !database.is_postgres() {
@@ -127,9 +131,9 @@ pub(crate) fn retry_pauses() -> Backoff {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Install {
     Always,
-    /// This installs always on SQLite, and on PostgreSQL if the address has `migrate=true`.
+    /// Always install on SQLite, and on PostgreSQL if the address has `migrate=true`.
     ByAddress,
-    /// The command line only looks at a database, which may be a backup.
+    /// Never install. The command line only inspects a database, which may be a backup.
     Never,
 }
 
@@ -144,7 +148,8 @@ pub(crate) trait Database: Send + Sync {
         self.address().starts_with("postgres:")
     }
 
-    /// The random id that the tables got when they were made, and what tells them from a copy on the same server or host.
+    /// The random id that the tables got when they were made, and what tells them from a copy on the same
+    /// server or host.
     fn id(&self) -> Answer<'_, String>;
 
     /// The name under which users find one of the tables.
@@ -156,22 +161,25 @@ pub(crate) trait Database: Send + Sync {
     /// Asks for the revision of the tables. A migration or a restore can change it at any time.
     fn revision(&self) -> Answer<'_, Revision>;
 
-    /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or `bigint`s; NULL is
-    /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
-    /// a copy of the database, `@now` for the time, `@epoch` for the beginning of 1970, and `@millis(column)` for a time in
-    /// milliseconds since then. `@numbers($1)` selects the numbers of a value that is a JSON array, as the column `value`.
-    /// `@transaction` is equal for the rows of the table `message` that one transaction has inserted.
+    /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or
+    /// `bigint`s; NULL is returned as the empty text. `@` stands for what the names of the tables begin with,
+    /// `@instance` for a text that differs in a copy of the database, `@now` for the time, `@epoch` for the
+    /// beginning of 1970, and `@millis(column)` for a time in milliseconds since then. `@numbers($1)` selects
+    /// the numbers of a value that is a JSON array, as the column `value`. `@transaction` is equal for the
+    /// rows of the table `message` that one transaction has inserted.
     ///
-    /// Two more keep SQLite from choosing by its statistics. `id = @each($2)` holds for each number of the last value, which is such an
-    /// array; SQLite runs the statement once for each. `@indexed_by(name)` follows a table, and names the index that SQLite must use;
-    /// `TABLE_pkey` is its primary key.
+    /// Two more keep SQLite from choosing by its statistics. `id = @each($2)` holds for each number of the
+    /// last value, which is such an array; SQLite runs the statement once for each. `@indexed_by(name)`
+    /// follows a table, and names the index that SQLite must use; `TABLE_pkey` is its primary key.
     ///
-    /// `postgres/sql/idioms.sql` explains the idioms that steer PostgreSQL. These statements have three more. `kind || '' = $1` is a
-    /// condition that no index can serve. `(task IS NULL) = (SELECT 1 = 1)` has a subquery in place of a variable. `LIMIT (SELECT …)`
-    /// hides the limit, or PostgreSQL may sort on the tables of release 0.1.6, where it plans without the settings of the functions.
+    /// `postgres/sql/idioms.sql` explains the idioms that steer PostgreSQL. These statements have three more.
+    /// `kind || '' = $1` is a condition that no index can serve. `(task IS NULL) = (SELECT 1 = 1)` has a
+    /// subquery in place of a variable. `LIMIT (SELECT …)` hides the limit, or PostgreSQL may sort on the
+    /// tables of release 0.1.6, where it plans without the settings of the functions.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
-    /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.
+    /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of
+    /// the kind's group.
     fn assign<'a>(
         &'a self,
         kind: &'a str,
@@ -197,20 +205,23 @@ pub(crate) trait Database: Send + Sync {
     /// Finds the key and the type of due tasks, the oldest first.
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>>;
 
-    /// Writes each mark, or deletes it if it has no interruption. The change need not survive a crash of the database.
+    /// Writes each mark, or deletes it if it has no interruption. The change need not survive a crash of the
+    /// database.
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()>;
 
     /// Counts the waiting messages and the dead letters of a kind.
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
-    /// Deletes up to `limit` rows that have expired, and as many that are erased. Returns `limit` if more may be left.
+    /// Deletes up to `limit` rows that have expired, and as many that are erased. Returns `limit` if more may
+    /// be left.
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32>;
 
     /// Takes one step of a correction of expiries. It needs the current tables.
     fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected>;
 }
 
-/// What a sweep deletes. Each table has a sweep of its own, because the database can refuse one and allow the other.
+/// What a sweep deletes. Each table has a sweep of its own, because the database can refuse one and allow the
+/// other.
 #[derive(Clone, Copy)]
 pub(crate) enum Swept {
     Receipts,
@@ -232,7 +243,8 @@ pub(crate) enum FaultKind {
     Unknown,
     /// Nothing was changed, because of a value in the request.
     Rejected,
-    /// Nothing was changed, because another transaction has locked the row of a key, or this role may not change its history.
+    /// Nothing was changed, because another transaction has locked the row of a key, or this role may not
+    /// change its history.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite has no row locks and no roles"))]
     Blocked,
     /// Nothing was changed, because the disk is full.
@@ -252,23 +264,25 @@ pub(crate) struct Part {
     /// The name of the owner row.
     pub(crate) lease: Arc<str>,
     pub(crate) fence: i64,
-    /// The sequence number that the owner row must have. `None` for a claim, which needs a row with a lower fencing token, or with
-    /// the same token and process and a lower number.
+    /// The sequence number that the owner row must have. `None` for a claim, which needs a row with a lower
+    /// fencing token, or with the same token and process and a lower number.
     pub(crate) previous: Option<i64>,
     /// The number that the row gets. If it is `previous`, the part writes nothing.
     pub(crate) sequence: i64,
-    /// A key has at most one state and one alarm in a part. `None` deletes the row.
+    /// The new state of each key. A key has at most one state and one alarm in a part. `None` deletes the
+    /// row.
     pub(crate) states: Vec<(Arc<str>, Option<State>)>,
     pub(crate) alarms: Vec<(Arc<str>, Option<Alarm>)>,
     pub(crate) receipts: Vec<(Arc<str>, Receipt)>,
-    /// The changes of one key are together, and in their order.
+    /// The changes to messages, timers and tasks. Those of one key are adjacent, and in their order.
     pub(crate) mail: Vec<(Arc<str>, Arc<Mail>)>,
-    /// The entries of one key are together too. They are appended last, so none may be of a turn before an erasure.
+    /// The new history entries, with those of one key adjacent. They are appended last, so none may be of a
+    /// turn before an erasure.
     pub(crate) entries: Vec<(Arc<str>, Arc<NewEntry>)>,
 }
 
 impl Part {
-    /// A part that writes nothing only reads its owner row.
+    /// Whether the part writes anything. If not, it only checks its owner row.
     pub(crate) fn writes(&self) -> bool {
         self.previous != Some(self.sequence)
     }
@@ -297,7 +311,7 @@ pub(crate) struct State {
 #[derive(Clone, Copy)]
 pub(crate) struct Alarm {
     pub(crate) slot: u32,
-    /// The delay is counted from the commit.
+    /// The time from the commit until the alarm is due.
     pub(crate) delay: Duration,
     pub(crate) failures: i64,
 }
@@ -310,13 +324,14 @@ pub(crate) struct Receipt {
     pub(crate) keep: Duration,
 }
 
-/// One question about a key.
+/// One read of a key's rows.
 #[derive(Clone)]
 pub(crate) struct Read {
     pub(crate) kind: Arc<str>,
     pub(crate) key: Arc<str>,
     pub(crate) of: Table,
-    /// The bytes for which the reader has room. For a page, that is for its messages, its timers and each type of its tasks.
+    /// The bytes for which the reader has reserved memory. For a page, that is for its messages, its timers
+    /// and each type of its tasks.
     pub(crate) allowance: usize,
 }
 
@@ -332,14 +347,15 @@ impl Read {
 pub(crate) enum Table {
     State,
     Receipt(Arc<str>),
-    /// The receipt of a user's id with the mark of release 0.1.6. The answer can also be the packed receipt of another entity.
+    /// The receipt of a user's id with the mark of release 0.1.6. The answer can also be the packed receipt
+    /// of another entity.
     MarkedReceipt(Arc<str>),
-    /// An alarm is found only if it is due.
+    /// The key's alarm, which is found only if it is due.
     Alarm,
     Page(PageRead),
-    /// The answer is the head of the key's history.
+    /// The head of the key's history.
     History,
-    /// The key of this read is a lease.
+    /// An owner row. The key of this read is the name of a lease.
     Owner,
 }
 
@@ -353,7 +369,7 @@ pub(crate) enum Record {
     },
     Page(Rows),
     Head(Head),
-    /// The state or the reply is beyond the allowance, and has so many bytes.
+    /// The state or the reply is beyond the allowance, and has this many bytes.
     TooLarge(usize),
     Owner {
         fence: i64,
@@ -399,12 +415,13 @@ fn leases(layout: &Layout) -> Vec<String> {
     (0..layout.count()).map(|shard| layout.lease(shard).to_string()).collect()
 }
 
-/// The result is rounded up, so that no alarm is early.
+/// Converts to milliseconds, and rounds up so that no alarm is early.
 pub(crate) fn millis(duration: Duration) -> i64 {
     duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(i64::MAX)
 }
 
-/// The difference of two times of the database. It is negative if that clock has stepped back, and then counts as zero.
+/// The difference of two times of the database. It is negative if that clock has stepped back, and then
+/// counts as zero.
 fn duration_of(millis: i64) -> Duration {
     Duration::from_millis(millis.try_into().unwrap_or(0))
 }

@@ -8,7 +8,7 @@ use leasehold::{
 use leasehold_service::{NetworkError, Reason};
 use std::{error::Error, fmt::Display};
 
-/// An error travels in a header of HTTP/2.
+/// The length at which an error is cut, because it travels in an HTTP/2 header.
 const MAX_ERROR_BYTES: usize = 500;
 
 /// A database cannot be used, or a checkpoint was not loaded or saved.
@@ -21,7 +21,8 @@ pub enum StorageError {
     /// The database cannot be reached, or has failed.
     #[error("{0}")]
     Database(String),
-    /// A value is too large, cannot be written as JSON and read again, or was rejected by the database. It was not saved.
+    /// A value is too large, cannot be written as JSON and read again, or was rejected by the database. It
+    /// was not saved.
     #[error("{0}")]
     Invalid(String),
     /// The stored value has another version, or does not fit the type. It was not changed.
@@ -52,7 +53,8 @@ impl StorageError {
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// A setting cannot work, the database has failed, the kind belongs to another group, or a strict program does not fit the rows.
+    /// A setting cannot work, the database has failed, the kind belongs to another group, or a strict program
+    /// does not fit the rows.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The network cannot serve, or the group was not joined.

@@ -32,19 +32,19 @@ pub enum Verb {
 #[derive(Debug)]
 pub struct Request {
     pub verb: Verb,
-    /// The entities whose states it writes or reads.
+    /// The entities whose states the request writes or reads.
     pub keys: Vec<Arc<str>>,
     /// The size of the states that it writes.
     pub bytes: usize,
     pub carries: Carries,
 }
 
-/// What a commit has.
+/// What a commit contains.
 #[derive(Debug, Default)]
 pub struct Carries {
-    /// The receipt of a call.
+    /// Whether the commit has the receipt of a call.
     pub receipt: bool,
-    /// The result of a task.
+    /// Whether the commit has the result of a task.
     pub result: bool,
     pub checkpoint: bool,
     /// The key of the receiver of its first message.
@@ -65,13 +65,15 @@ pub enum Failure {
 /// What happens to a request.
 #[derive(Debug)]
 pub struct Fate {
-    /// `None` if it is never carried out. Only a commit can be carried out after its answer.
+    /// The delay until the request is carried out. `None` if it is never carried out. Only a commit can be
+    /// carried out after its answer.
     pub runs_after: Option<Duration>,
     pub answers_after: Duration,
     pub failure: Option<Failure>,
 }
 
-/// Runs statements in one step, with `@` for what the names of the tables begin with. Returns the number that the last one selects.
+/// Runs statements in one step, with `@` for what the names of the tables begin with. Returns the number that
+/// the last one selects.
 pub type Sql = Box<dyn Fn(&[&str]) -> Result<Option<i64>, crate::StorageError>>;
 
 /// A database like `memory:` whose time begins at `start`, its clock, and a way to its tables.
@@ -106,12 +108,12 @@ impl Intercepted {
 
     fn without_keys<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
         let fate = (self.decide)(&Request { verb, keys: Vec::new(), bytes: 0, carries: Carries::default() });
-        meet(fate, request)
+        apply_fate(fate, request)
     }
 }
 
 /// Runs a request, delays it or fails it, as its fate says.
-fn meet<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a, T> {
+fn apply_fate<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a, T> {
     Box::pin(async move {
         let mut left = fate.answers_after;
         let mut answer = None;
@@ -185,21 +187,21 @@ impl Database for Intercepted {
         let database = self.inner().clone();
         let commit = Box::pin(async move { database.commit(parts).await });
         let Some(delay) = fate.runs_after.filter(|delay| *delay > fate.answers_after) else {
-            return meet(fate, commit);
+            return apply_fate(fate, commit);
         };
         // The commit arrives even if its sender has crashed by then.
         self.storage.backend.health.runtime.spawn(async move {
             sleep(delay).await;
             commit.await
         });
-        meet(fate, Box::pin(std::future::pending()))
+        apply_fate(fate, Box::pin(std::future::pending()))
     }
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
         let states = reads.iter().filter(|read| matches!(read.of, Table::State) && &*read.kind != CHECKPOINT);
         let keys = states.map(|read| read.key.clone()).collect();
         let request = Request { verb: Verb::Read, keys, bytes: 0, carries: Carries::default() };
-        meet((self.decide)(&request), Box::pin(async move { self.inner().read(reads).await }))
+        apply_fate((self.decide)(&request), Box::pin(async move { self.inner().read(reads).await }))
     }
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {

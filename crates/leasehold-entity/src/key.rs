@@ -6,13 +6,14 @@
 //! ticket ─► page ─► row ┘
 //! ```
 //!
-//! [`machine`] decides, and is the only code that changes what a key knows. A key with work has a [`driver`], which waits and acts
-//! for it. The next turn does not wait for the commit of the one before. A key is *active* until its last turn is committed. Then only
-//! its state is kept, in the cache.
+//! [`machine`] decides, and is the only code that changes what a key knows. A key with work has a [`driver`],
+//! which waits and acts for it. The next turn does not wait for the commit of the one before. A key is
+//! *active* until its last turn is committed. Then only its state is kept, in the cache.
 //!
-//! *Room* is memory that is taken before it is used. A *page* is the due rows of a key that one read brings, and a *ticket* lets
-//! the key read one. The *allowance* of a read is how many bytes it may bring. A call is *parked* while its caller has too many unread
-//! replies. A *lineage* is the changes of a key that build on each other: if one is rejected, so are all later ones.
+//! *Room* is memory that is taken before it is used. A *page* is the due rows of a key that one read brings,
+//! and a *ticket* lets the key read one. The *allowance* of a read is how many bytes it may bring. A call is
+//! *parked* while its caller has too many unread replies. A *lineage* is the changes of a key that build on
+//! each other: if one is rejected, so are all later ones.
 
 mod after_commit;
 mod cache;
@@ -36,7 +37,7 @@ pub(crate) use common::Common;
 use crate::{
     commit::{Lineage, Sort, room::Share},
     lock,
-    shard::{self, Shard, Ticket},
+    shard::{self, PageTicket, Shard},
 };
 use cache::CacheKey;
 use call::Call;
@@ -67,23 +68,24 @@ pub(crate) struct Keys {
     all_idle: Notify,
 }
 
-/// One lock guards both, so that a key knows of each repetition that it has queued.
+/// The active keys and the repeated calls. One lock guards both, so that a key knows of each repetition that
+/// it has queued.
 #[derive(Default)]
 struct Registry {
     active: HashMap<Arc<str>, Box<Active>>,
     repetitions: Repetitions,
 }
 
-/// A key's machine, and what it holds in the world outside.
+/// The state machine of a key that has work, and the resources that it holds.
 struct Active {
     key: Key<Box<Call>>,
     lineage: Arc<Lineage>,
-    /// The room for its state and its page.
+    /// The memory that is reserved for the key's state and page.
     share: Option<Share>,
     /// Whether a turn has used that share. After that, the key gives way to others that wait.
     has_had_turn: bool,
     /// The ticket and the room for a page that is still to be read.
-    ticket: Option<Box<(Ticket, Share)>>,
+    ticket: Option<Box<(PageTicket, Share)>>,
     has_driver: bool,
     /// The channel exists while the machine recovers a row. It is closed after that, which wakes the driver.
     recovery: Option<watch::Receiver<()>>,
@@ -150,7 +152,7 @@ impl Keys {
         let lineage = active.lineage.clone();
         drop(registry);
         let mut driver = Driver::new(self.clone(), lineage);
-        // A method that took the driver by value would have room for it twice.
+        // `run` borrows the driver, because a future that took it by value would store it twice.
         self.shard.owner.term.spawn(async move { driver.run().await });
     }
 
@@ -213,7 +215,7 @@ impl Keys {
 }
 
 impl shard::Keys for Keys {
-    fn open(self: Arc<Self>, ticket: Ticket, share: Share) {
+    fn open(self: Arc<Self>, ticket: PageTicket, share: Share) {
         self.activate(ticket.key.clone(), ticket.sort, |active, _| {
             if active.has_driver {
                 ticket.step_aside();
@@ -228,7 +230,8 @@ impl Handler for Keys {
         Box::pin(async move { self.shard.start(actor).await })
     }
 
-    /// The calls are answered by now, but the turns of pages may still be running.
+    /// Waits until no key is active, and then stops the shard. The calls are answered by now, but the turns
+    /// of pages may still be running.
     fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             while !lock(&self.registry).active.is_empty() {

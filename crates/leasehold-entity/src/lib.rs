@@ -1,9 +1,11 @@
 //! An actor for each key, whose state is a row in your PostgreSQL or SQLite database.
 //!
-//! A reply means that the change is committed, a repeated call takes effect once, and a former owner can neither write nor
-//! answer. [`docs/guide/entities.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/entities.md) and
-//! [`docs/guide/messages.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/messages.md) have the guarantees and the
-//! limits.
+//! A reply means that the change is committed, a repeated call takes effect once, and a former owner can
+//! neither write nor answer.
+//! [`docs/guide/entities.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/entities.md)
+//! and
+//! [`docs/guide/messages.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/messages.md)
+//! have the guarantees and the limits.
 //!
 //! ```
 //! use leasehold_entity::prelude::*;
@@ -39,8 +41,10 @@
 //! ```
 //!
 //! # Map
-//! * [`Replica`]: starts one process of a service, and stops it in order. [`prelude`]: what most programs import.
-//! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given, to send messages and set timers.
+//! * [`Replica`]: starts one process of a service, and stops it in order. [`prelude`]: what most programs
+//!   import.
+//! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given, to send messages and set
+//!   timers.
 //! * [`Task`] and [`Run`]: slow work that does not hold up its entity.
 //! * [`Storage`]: the database. [`Host`] serves one kind of entity from it.
 //! * [`Entities`], [`EntityRef`] and [`Watch`]: the side of the callers.
@@ -48,10 +52,12 @@
 //! * [`Check`]: compares a program with what is stored, before a deploy.
 //! * [`TestEntity`]: runs the handlers of one entity in your tests.
 //! * [`Storage::send_to_many`] and [`Storage::send_to_all`]: imports, and other work on all keys.
-//! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from outside.
+//! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from
+//!   outside.
 //!
-//! The features `sqlite`, which is on by default, and `postgres` add the databases, also as stores of leases. A program that only
-//! calls needs neither. `tls`, which is on by default, and `telemetry` are those of [`service`].
+//! The features `sqlite`, which is on by default, and `postgres` add the databases, also as stores of leases.
+//! A program that only calls needs neither. `tls`, which is on by default, and `telemetry` are those of
+//! [`service`].
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 // Without a database, nothing reads a batch.
@@ -91,7 +97,8 @@ pub use error::{ServeError, StorageError};
 pub use leasehold;
 pub use leasehold_service as service;
 
-/// What a service with entities usually imports: `use leasehold_entity::prelude::*;`. It replaces the prelude of [`service`].
+/// What a service with entities usually imports: `use leasehold_entity::prelude::*;`. It replaces the prelude
+/// of [`service`].
 pub mod prelude {
     pub use crate::{Entities, Entity, EntityRef, NetworkExt, Replica, Run, Storage, Task, Turn, Update};
     pub use leasehold_service::prelude::*;
@@ -100,7 +107,7 @@ pub mod prelude {
 use leasehold::store::sync::lock;
 use leasehold_service::extension::check_name;
 
-/// Of all spans and log messages.
+/// The target of all spans and log messages.
 const TARGET: &str = "leasehold::entity";
 
 /// The largest state, checkpoint, reply or message, in bytes of JSON.

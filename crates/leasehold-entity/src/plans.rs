@@ -1,5 +1,5 @@
-//! No plan depends on statistics. Every statement runs on large tables, after analyses that mislead the planner, and may read only
-//! what its request needs.
+//! Tests that no query plan depends on statistics. Every statement runs on large tables, after analyses that
+//! mislead the planner, and may read only what its request needs.
 //!
 //! * `tables`: the rows, and the analyses.
 //! * `requests`: what the driver is asked, and how many rows each request may read.
@@ -58,7 +58,8 @@ impl Report {
         }
     }
 
-    /// Each of `expected` is a statement or a part of one, as the pieces of text that it must have.
+    /// Fails if a statement has read too much, or an expected one has not run. Each of `expected` is a
+    /// statement or a part of one, as the pieces of text that it must have.
     fn assert_passed(&self, expected: &[Vec<String>]) {
         let mut failures = Vec::new();
         for ((request, sql), (plan, cases)) in &self.excesses {
@@ -74,7 +75,7 @@ impl Report {
     }
 }
 
-/// With one space between its words.
+/// Joins the words of `sql` with single spaces.
 fn one_line(sql: &str) -> String {
     sql.split_whitespace().collect::<Vec<_>>().join(" ")
 }

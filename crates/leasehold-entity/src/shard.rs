@@ -1,8 +1,8 @@
 //! One term of one shard: it claims its rows, says whether turns may begin, and ends when its owner does.
 //!
-//! The files below have what the shards of a [`Kind`] share. The [`search`] finds stored work that is due, and wakes its keys. These
-//! wait in the lines of [`due`] for room; a task first waits for one of the [`places`]. This layer runs no turn. It hands a [`Ticket`]
-//! to the keys.
+//! The files below have what the shards of a [`Kind`] share. The [`search`] finds stored work that is due,
+//! and wakes its keys. These wait in the lines of [`due`] for room; a task first waits for one of the
+//! [`places`]. This layer runs no turn. It hands a [`PageTicket`] to the keys.
 
 mod assignment;
 mod due;
@@ -15,7 +15,7 @@ mod search;
 mod task_runs;
 
 pub(crate) use assignment::{Applicant, Takeover};
-pub(crate) use due::{FIRST_ALLOWANCE, Ticket, Wanted, weight};
+pub(crate) use due::{FIRST_ALLOWANCE, PageTicket, Wanted, weight};
 pub(crate) use kind::{Kind, Services, Settings};
 pub(crate) use places::{Running, TaskPlace};
 pub(crate) use probation::{CrashCounts, MAX_CRASHES, Probation, Step, Suspect, Suspects};
@@ -38,7 +38,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A term that cannot claim its rows within this time makes way for another replica. By default, a request times out in half of it.
+/// A term that cannot claim its rows within this time makes way for another replica. By default, a request
+/// times out in half of it.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 /// How long a handoff waits for the database, so that its subscribers need no gap.
 const VERIFY_WITHIN: Duration = Duration::from_secs(1);
@@ -46,7 +47,7 @@ const VERIFY_WITHIN: Duration = Duration::from_secs(1);
 /// The keys of a shard.
 pub(crate) trait Keys: Send + Sync {
     /// Lets a key read a page of its due rows, within the room of `share`.
-    fn open(self: Arc<Self>, ticket: Ticket, share: Share);
+    fn open(self: Arc<Self>, ticket: PageTicket, share: Share);
 }
 
 pub(crate) struct Shard {
@@ -109,7 +110,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Spares the subscribers a gap, if the database still has all commits of the term. No key may be active any more.
+    /// Spares the subscribers a gap, if the database still has all commits of the term. No key may be active
+    /// any more.
     pub(crate) async fn stop(&self) {
         if self.kind.backend.health.failure().is_some() {
             return;
@@ -137,7 +139,8 @@ impl Shard {
         } else if let Err(error) = self.owner.claim().await {
             self.retire_if_replaced(error).await?;
         } else {
-            // The database may lose commits whose events have left. So the term ends with a gap, unless `stop` rules that out.
+            // The database may lose commits whose events have left. So the term ends with a gap, unless
+            // `stop` rules that out.
             self.outlet.promise();
             // Nobody has watched the database since the last term, unless that has handed over.
             if !matches!(self.owner.term.predecessor().end_reason(), EndReason::None | EndReason::HandedOff) {
@@ -158,7 +161,8 @@ impl Shard {
         matches!(read, Ok(Ok(_)))
     }
 
-    /// Ends the term when its owner ends. No other code turns the error of a read or a commit into the end of the term.
+    /// Ends the term when its owner ends. No other code turns the error of a read or a commit into the end of
+    /// the term.
     async fn end_with_owner(self: Arc<Self>) {
         let error = self.owner.ended().await;
         if let Err(error) = self.retire_if_replaced(error).await {
@@ -166,8 +170,8 @@ impl Shard {
         }
     }
 
-    /// Retires the shard if another group or store has its kind, and otherwise returns the error. A missing owner row alone proves
-    /// nothing, because a restore also removes it.
+    /// Retires the shard if another group or store has its kind, and otherwise returns the error. A missing
+    /// owner row alone proves nothing, because a restore also removes it.
     async fn retire_if_replaced(&self, error: StorageError) -> Result<(), StorageError> {
         if self.owner.lacks_row()
             && let Some(reason) = self.kind.check_assignment().await?
@@ -178,7 +182,7 @@ impl Shard {
         Err(error)
     }
 
-    /// The term goes on only to refuse calls with this reason.
+    /// Retires the shard: the term goes on only to refuse calls with this reason.
     fn retire(&self, reason: Reason) {
         self.outlet.retire(reason);
         let _ = self.is_retired.set(());

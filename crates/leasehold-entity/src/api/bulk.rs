@@ -1,4 +1,5 @@
-//! Sends a message to many keys, or to all. A checkpoint commits each page of messages together with its position in the source.
+//! Sends a message to many keys, or to all. A checkpoint commits each page of messages together with its
+//! position in the source.
 
 use super::{
     checkpoint::{SEPARATOR, while_held},
@@ -29,12 +30,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The name of the checkpoint of [`Storage::send_to_many`].
 const TO_MANY: &str = "leasehold.send_to_many";
-/// The name of the checkpoint of [`Storage::send_to_all`]. Each message has it as a part of its sender, by which the receiver knows it.
+/// The name of the checkpoint of [`Storage::send_to_all`]. It is a part of each message's sender, which is
+/// how the receiver recognises these messages.
 const TO_ALL: &str = "leasehold.send_to_all";
 /// The version of [`Saved`].
 const VERSION: u32 = 1;
-/// One commit sends up to so many messages. It waits until fewer keys than this have waiting messages, and its own receivers have fewer messages
-/// of the send. So the receivers have a full batch of work while the next page is on its way, and a live message finds at most two pages before it.
+/// The maximum number of messages in one commit. A commit waits until fewer keys than this have waiting
+/// messages, and its own receivers have fewer messages of the send. So the receivers have a full batch of
+/// work while the next page is on its way, and a live message finds at most two pages before it.
 const PAGE: usize = 512;
 /// How often the log shows the progress. A send of an hour then takes a few hundred lines.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -45,8 +48,8 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 pub struct BulkSend {
     /// How many messages all terms of its lease have sent together.
     pub sent: u64,
-    /// Whether all messages are sent; the last ones may still wait for their turns. If not, the term was asked to stop, and the next
-    /// one goes on.
+    /// Whether all messages are sent; the last ones may still wait for their turns. If not, the term was
+    /// asked to stop, and the next one goes on.
     pub is_done: bool,
 }
 
@@ -55,7 +58,8 @@ pub struct BulkSend {
 struct Saved<P> {
     kind: String,
     sent: u64,
-    /// The position of the last message that was sent. It is removed at the end, because it may be a key that is erased later.
+    /// The position of the last message that was sent. It is removed at the end, because it may be a key that
+    /// is erased later.
     after: Option<P>,
     is_done: bool,
 }
@@ -63,23 +67,27 @@ struct Saved<P> {
 impl Storage {
     /// Sends a message for each row of a source of your own, exactly once, as for the import of a table.
     ///
-    /// `source` returns the next rows behind a position, or the first rows for `None`, and no rows at the end. Each row has its position,
-    /// the key of its receiver, and its message. A position must be unique, like a primary key, and the rows must come in a fixed order
-    /// of their positions. A page may have any length, and may be asked for again.
+    /// `source` returns the next rows behind a position, or the first rows for `None`, and no rows at the
+    /// end. Each row has its position, the key of its receiver, and its message. A position must be unique,
+    /// like a primary key, and the rows must come in a fixed order of their positions. A page may have any
+    /// length, and may be asked for again.
     ///
-    /// The name of the term's lease names the job. Its progress is the checkpoint `leasehold.send_to_many` of that lease, so a later term goes on
-    /// where this one has ended, and returns at once if the job is done. The log shows the progress every 10 s.
+    /// The name of the term's lease names the job. Its progress is the checkpoint `leasehold.send_to_many` of
+    /// that lease, so a later term goes on where this one has ended, and returns at once if the job is done.
+    /// The log shows the progress every 10 s.
     ///
-    /// The send pauses while 512 of its own messages wait for the receivers of its next 512 rows, while 512 keys of the kind have waiting
-    /// messages, while the kind is full, and while the database fails. A mailbox that others have filled does not hold it up. During a pause,
-    /// or a wait for `source`, a warning gives the progress and the reason every 10 s. The send returns early if the term is asked to stop.
-    /// A message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
+    /// The send pauses while 512 of its own messages wait for the receivers of its next 512 rows, while 512
+    /// keys of the kind have waiting messages, while the kind is full, and while the database fails. A
+    /// mailbox that others have filled does not hold it up. During a pause, or a wait for `source`, a warning
+    /// gives the progress and the reason every 10 s. The send returns early if the term is asked to stop. A
+    /// message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
     ///
     /// # Errors
-    /// Those of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`]. [`StorageError::Invalid`] for an invalid key or
-    /// message, with the position of its row, and for a page that has the given position, or one position twice in a row.
-    /// [`StorageError::Config`] if this term has already been told that the job is done, because a second job needs a lease of its own, and
-    /// if the lease has sent to another kind. If that kind has been renamed, the job goes on under the new name.
+    /// The errors of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`].
+    /// [`StorageError::Invalid`] for an invalid key or message, with the position of its row, and for a page
+    /// that has the given position, or one position twice in a row. [`StorageError::Config`] if this term has
+    /// already been told that the job is done, because a second job needs a lease of its own, and if the
+    /// lease has sent to another kind. If that kind has been renamed, the job goes on under the new name.
     /// After any error, a later call goes on behind the last message that was committed.
     pub async fn send_to_many<To, P, F>(
         &self,
@@ -94,17 +102,21 @@ impl Storage {
         Job::claim::<To>(self, term, TO_MANY).await?.run::<To, F>(source).await
     }
 
-    /// Sends a message to each entity of a kind that has a stored state, exactly once. Keys that get their state meanwhile may be left
-    /// out. It is paced and resumed like [`send_to_many`](Self::send_to_many), with the checkpoint `leasehold.send_to_all`.
+    /// Sends a message to each entity of a kind that has a stored state, exactly once. Keys that get their
+    /// state meanwhile may be left out. It is paced and resumed like [`send_to_many`](Self::send_to_many),
+    /// with the checkpoint `leasehold.send_to_all`.
     ///
-    /// These messages differ from others in two ways, unless a replica of release 0.1.6 or earlier handles them:
+    /// These messages differ from others in two ways, unless a replica of release 0.1.6 or earlier handles
+    /// them:
     ///
-    /// * If the entity has no state when its message is due, the message is dropped without a turn. So a deleted entity stays deleted.
-    /// * The turn stores a state that was [upgraded](Entity::upgrade), even if the handler changes nothing. From release 0.1.8 on, it also
-    ///   stores one that has a [removed field](Entity::REMOVED_FIELDS).
+    /// * If the entity has no state when its message is due, the message is dropped without a turn. So a
+    ///   deleted entity stays deleted.
+    /// * The turn stores a state that was [upgraded](Entity::upgrade), even if the handler changes nothing.
+    ///   From release 0.1.8 on, it also stores one that has a [removed field](Entity::REMOVED_FIELDS).
     ///
     /// # Errors
-    /// Like [`send_to_many`](Self::send_to_many). [`StorageError::Config`] if the database does not have the kind, or is renaming it.
+    /// Like [`send_to_many`](Self::send_to_many). [`StorageError::Config`] if the database does not have the
+    /// kind, or is renaming it.
     ///
     /// # Example
     /// ```
@@ -149,7 +161,8 @@ impl Storage {
         let database = &**self.database();
         let mut pauses = None;
         loop {
-            // A renaming marks the kind before it moves a state. So the page lacks no key if the kind has no mark afterwards.
+            // A renaming marks the kind before it moves a state. So the page lacks no key if the kind has no
+            // mark afterwards.
             let read = async {
                 let states = states::versions(database, kind, &after, PAGE).await?;
                 Ok::<_, Fault>((states, group_of(database, kind).await?))
@@ -196,7 +209,7 @@ struct Job<'a, P> {
     storage: &'a Storage,
     term: &'a Term,
     checkpoint: Checkpoint,
-    /// The positions of a send to all are keys, which may be secret.
+    /// Whether errors may show positions. The positions of `send_to_all` are keys, which may be secret.
     may_show_positions: bool,
     saved: Saved<P>,
     logged_at: Instant,
@@ -227,7 +240,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         Ok(job)
     }
 
-    /// Gives the job to `kind` if its former kind is gone, which only a renaming does. Another lease would send all messages again.
+    /// Gives the job to `kind` if its former kind is gone, which only a renaming does. Another lease would
+    /// send all messages again.
     async fn follow_renaming(&mut self, kind: &str) -> Result<(), StorageError> {
         let database = &**self.storage.database();
         let former = &self.saved.kind;
@@ -282,7 +296,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         Ok(BulkSend { sent: self.saved.sent, is_done: self.saved.is_done })
     }
 
-    /// Refuses a page before any of it is sent. A source that ignores the position would otherwise send its rows again and again.
+    /// Refuses a page before any of it is sent. A source that ignores the position would otherwise send its
+    /// rows again and again.
     fn check_positions<'p>(&'p self, positions: impl Iterator<Item = &'p P>) -> Result<(), StorageError> {
         let last_sent = self.saved.after.as_ref();
         let mut previous = None;
@@ -359,7 +374,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         self.mark_finished()
     }
 
-    /// Fails the second time in a term. That call is meant as another job, which would seem to be done without having sent anything.
+    /// Records that this term was told that the job is done. A second call in the same term fails: it is
+    /// meant as another job, which would seem to be done without having sent anything.
     fn mark_finished(&self) -> Result<(), StorageError> {
         let mark =
             Arc::new(FinishedSend { checkpoint: self.checkpoint.key().to_owned(), fence: self.term.fence() });
@@ -400,7 +416,8 @@ async fn reason_to_pause(
         return Ok(Some(format!("the kind is full; see `leasehold entity stuck {kind} --by count`")));
     }
     let database = &**storage.database();
-    // The search of a group with one shard visits all mailboxes, with one probe for each. So a long mailbox costs no more than a short one.
+    // The search of a group with one shard visits all mailboxes, with one probe for each. So a long mailbox
+    // costs no more than a short one.
     let search = MessageSearch {
         kind: kind.into(),
         count: 1,

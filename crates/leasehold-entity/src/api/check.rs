@@ -27,11 +27,12 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// So many rows are listed by one request. That takes a few milliseconds, because a list has no whole values.
+/// How many rows one request lists. That takes a few milliseconds, because a list has no whole values.
 const LISTED_ROWS: usize = 500;
-/// So many values are read by one request. If all have the largest size, that is 16 MiB.
+/// How many values one request reads. If all have the largest size, that is 16 MiB.
 const READ_ROWS: usize = 64;
-/// So long a start waits for its sample, unless it is strict. Without the sample, each row is still compared when it is read.
+/// How long a start waits for its sample, unless it is strict. Without the sample, each row is still compared
+/// when it is read.
 const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Compares the type `E` with all rows of its kind, without serving. Created by [`Storage::check`].
@@ -48,31 +49,36 @@ const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 ///
 /// # Blank fields
 ///
-/// A field that the type lacks is no mismatch if it is *blank*: `null`, `false`, zero, a text of only zeros and punctuation, or a list or object of
-/// only such values. That may be the default of a later program, or a value such as `Some(0)`. So it stays in its place when a state or a
-/// checkpoint is rewritten. If its place is gone, or it is in a message or a task, a warning names it, unless it is `null`. The same
-/// holds if the later program can read the row only without the kept field, as when that stands beside its own alias.
+/// A field that the type lacks is no mismatch if it is *blank*: `null`, `false`, zero, a text of only zeros
+/// and punctuation, or a list or object of only such values. That may be the default of a later program, or a
+/// value such as `Some(0)`. So it stays in its place when a state or a checkpoint is rewritten. If its place
+/// is gone, or it is in a message or a task, a warning names it, unless it is `null`. The same holds if the
+/// later program can read the row only without the kept field, as when that stands beside its own alias.
 ///
 /// # What no comparison finds
 ///
-/// * A field that your code reads and then discards, as in an `upgrade` that parses the field and does not copy it.
+/// * A field that your code reads and then discards, as in an `upgrade` that parses the field and does not
+///   copy it.
 /// * A value that is written in another form, such as `900` as `900.0`, or with less precision.
-/// * A key of a map that is read as the variant of `#[serde(other)]`, and an element of a list that your reader skips.
+/// * A key of a map that is read as the variant of `#[serde(other)]`, and an element of a list that your
+///   reader skips.
 /// * A value whose meaning has changed, such as euros to cents.
 /// * Dead letters, which are compared when they are revived, and the values in histories.
 /// * Changed fields beyond the first 64 of a row. In a large row, fewer are compared: 8 at 256 KiB.
-/// * With `panic = "abort"`, the dropped fields of rows that need `upgrade`. A check in a test still finds them.
+/// * With `panic = "abort"`, the dropped fields of rows that need `upgrade`. A check in a test still finds
+///   them.
 ///
-/// The keys of maps are shown as `*`. But if you replace a map by a struct, a former key that looks like a name
-/// is shown as a field.
+/// The keys of maps are shown as `*`. But if you replace a map by a struct, a former key that looks like a
+/// name is shown as a field.
 ///
 /// # The sample at a start
 ///
-/// A replica that starts lists only the first and the last 500 keys, and up to 2,000 messages, timers and tasks. Of these,
-/// it reads 64 states and 64 other rows, spread over their versions and variants.
+/// A replica that starts lists only the first and the last 500 keys, and up to 2,000 messages, timers and
+/// tasks. Of these, it reads 64 states and 64 other rows, spread over their versions and variants.
 ///
-/// Two findings can be wrong, and so refuse no start: a field that `upgrade` seems to ignore, and a text that seems to be read as the variant of
-/// `#[serde(other)]`. They are logged, and fail only the strict turns of their own keys.
+/// Two findings can be wrong, and so refuse no start: a field that `upgrade` seems to ignore, and a text that
+/// seems to be read as the variant of `#[serde(other)]`. They are logged, and fail only the strict turns of
+/// their own keys.
 #[must_use = "nothing happens until `run` is called"]
 pub struct Check<E: Entity> {
     storage: Storage,
@@ -85,7 +91,8 @@ pub struct Check<E: Entity> {
 pub struct CheckReport {
     /// The kind of the entities.
     pub kind: &'static str,
-    /// How many states were read. With a wrong database or a changed [`KIND`](Entity::KIND), there are none, and nothing else is found.
+    /// How many states were read. With a wrong database or a changed [`KIND`](Entity::KIND), there are none,
+    /// and nothing else is found.
     pub states: u64,
     /// How many messages, timers, tasks and results were read. Dead letters are left out.
     pub messages: u64,
@@ -97,22 +104,23 @@ pub struct CheckReport {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Mismatch {
-    /// `state`, `task`, or `message`, which includes timers and results.
+    /// What was stored: `state`, `task`, or `message`, which includes timers and results.
     pub stored: &'static str,
-    /// The [path](Entity::REMOVED_FIELDS) of the field, the variant, the kind of the task, or a version, such as `version 2`. The path
-    /// within a task follows its kind and a dot.
+    /// The [path](Entity::REMOVED_FIELDS) of the field, the variant, the kind of the task, or a version, such
+    /// as `version 2`. The path within a task follows its kind and a dot.
     pub name: String,
     /// A sentence about the first such row. Its wording may change.
     pub description: String,
-    /// How many rows have it.
+    /// How many rows have this mismatch.
     pub rows: u64,
-    /// The key of the first such row, for `leasehold entity show`. `Debug` leaves it out, because it may be a secret.
+    /// The key of the first such row, for `leasehold entity show`. `Debug` leaves it out, because it may be a
+    /// secret.
     pub key: String,
 }
 
 impl Storage {
-    /// Sets up a comparison of the type `E` with what is stored. It only reads, so it can run before a deploy, on a
-    /// [read-only](Self::connect_read_only) storage, and beside running replicas.
+    /// Sets up a comparison of the type `E` with what is stored. It only reads, so it can run before a
+    /// deploy, on a [read-only](Self::connect_read_only) storage, and beside running replicas.
     pub fn check<E: Entity>(&self) -> Check<E> {
         Check { storage: self.clone(), tasks: Vec::new() }
     }
@@ -125,11 +133,12 @@ impl<E: Entity> Check<E> {
         self
     }
 
-    /// Reads each state, message, timer, task and result of the kind as a turn would, but runs no handler and no task. The time grows
-    /// with the rows, and the memory does not. It holds no snapshot, so it may miss rows that are written meanwhile.
+    /// Reads each state, message, timer, task and result of the kind as a turn would, but runs no handler and
+    /// no task. The time grows with the rows, and the memory does not. It holds no snapshot, so it may miss
+    /// rows that are written meanwhile.
     ///
     /// # Errors
-    /// [`StorageError::Database`] if the database fails. Mismatches are no error.
+    /// [`StorageError::Database`] if the database fails. Mismatches are not errors.
     pub async fn run(self) -> Result<CheckReport, StorageError> {
         let mut report = CheckReport { kind: E::KIND, states: 0, messages: 0, mismatches: Vec::new() };
         self.check_states(&mut report).await?;
@@ -186,7 +195,8 @@ impl CheckReport {
     }
 }
 
-/// How a type of entity compares itself with rows. It is not generic, so that a start is compiled once.
+/// The functions that compare a type of entity with stored rows. The struct is not generic, so that a start
+/// is compiled once.
 pub(super) struct Comparer {
     kind: &'static str,
     state: fn(&State) -> Vec<Finding>,
@@ -299,7 +309,8 @@ async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec
     Ok(choose(listed, sort_of))
 }
 
-/// Chooses the rows of one request. Each sort gets the same share, and its rows are spread over the list.
+/// Chooses the rows of one request. Each class that `sort_of` returns gets the same share, and its rows are
+/// spread over the list.
 fn choose<T, S: Ord>(listed: Vec<T>, sort_of: impl Fn(&T) -> S) -> Vec<T> {
     let mut sorts = BTreeMap::<S, Vec<T>>::new();
     for row in listed {
@@ -338,7 +349,8 @@ fn compare_message<E: Entity>(row: &WaitingRow) -> Vec<Finding> {
     findings_of("message", &name, &compare)
 }
 
-/// A row that cannot be read has one finding. A turn would survive a panic of the user's code, so a start must too.
+/// Runs `compare`, and turns an error or a panic into one finding. A turn would survive a panic of the user's
+/// code, so a start must too.
 fn findings_of(
     stored: &'static str,
     name: &dyn Fn() -> String,

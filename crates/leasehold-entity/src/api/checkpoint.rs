@@ -28,15 +28,18 @@ use tokio::time::sleep;
 
 /// The character between the lease and the name in the key of a named checkpoint. No name of a lease has it.
 pub(crate) const SEPARATOR: char = '\t';
-/// How often a checkpoint checks its owner row. [`Storage::checkpoint`] promises that a reset ends the term within this time.
+/// How often a checkpoint checks its owner row. [`Storage::checkpoint`] promises that a reset ends the term
+/// within this time.
 const CONFIRM_EVERY: Duration = Duration::from_secs(2);
-/// A worker may claim a checkpoint late in its stop, so the stop ends only a claim that has waited for so long.
+/// How long a claim may wait even if the worker's time to stop is running out. A worker may claim a
+/// checkpoint late in its stop.
 const CLAIM_AT_LEAST: Duration = Duration::from_secs(2);
-/// How often a save looks whether a full receiver has room again. That only reads memory, so it can be frequent.
+/// How often a save checks whether a full receiver has room again. That only reads memory, so it can be
+/// frequent.
 const ROOM_EVERY: Duration = Duration::from_millis(100);
 
-/// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the term that has
-/// claimed it last can save it. Created by [`Storage::checkpoint`].
+/// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the
+/// term that has claimed it last can save it. Created by [`Storage::checkpoint`].
 ///
 /// ```
 /// use leasehold::{BoxError, Term};
@@ -64,34 +67,36 @@ pub struct Checkpoint {
     pub(super) waits_for_room: bool,
     mismatches: Mismatches,
     outbox: Outbox,
-    /// All saves from the first message on share this lineage. Once a save with messages is rejected, a later value must not pass
-    /// over them.
+    /// All saves from the first message on share this lineage. Once a save with messages is rejected, a later
+    /// value must not pass over them.
     lineage: Option<Arc<Lineage>>,
-    /// Objects to other stores of leases while the checkpoint lives. `None` under a session lock.
+    /// Keeps another store of leases from taking the checkpoint over while this handle lives. `None` under a
+    /// session lock.
     _lease_store: Option<Arc<LeaseStore>>,
 }
 
 impl Storage {
-    /// Claims the checkpoint of the term's lease, and reads it. From then on, no former term can save it, and neither can an
-    /// earlier [`Checkpoint`] of this term. While the database fails, this waits. A wait of more than 2 s ends when
-    /// half of the worker's time to stop is over.
+    /// Claims the checkpoint of the term's lease, and reads it. From then on, no former term can save it, and
+    /// neither can an earlier [`Checkpoint`] of this term. While the database fails, this waits. A wait of
+    /// more than 2 s ends when half of the worker's time to stop is over.
     ///
     /// If somebody [resets](crate::StoredCheckpoint::reset) the checkpoint, the term ends within 2 s.
     ///
-    /// From this call on, the term's election or group needs the database. If that fails for this replica, the lease is handed to
-    /// one for which it works, and the worker has 5 s to end.
+    /// From this call on, the term's election or group needs the database. If that fails for this replica,
+    /// the lease is handed to one for which it works, and the worker has 5 s to end.
     ///
     /// # Errors
-    /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fencing token has claimed the
-    /// checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`] if the checkpoint belongs to a lease of
-    /// this name in another store, if the term is [shared](Term::is_shared), or if it is a place of a semaphore, which unrelated work gets in turn.
+    /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fencing
+    /// token has claimed the checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`]
+    /// if the checkpoint belongs to a lease of this name in another store, if the term is
+    /// [shared](Term::is_shared), or if it is a place of a semaphore, which unrelated work gets in turn.
     /// [`StorageError::Database`] if a stop has ended the wait.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         self.claim_checkpoint(term, term.name().as_str().into()).await
     }
 
-    /// Like [`checkpoint`](Self::checkpoint), for one of several checkpoints of the same lease. Each is claimed and saved on its
-    /// own. A name has 1 to 200 bytes, and no NUL.
+    /// Like [`checkpoint`](Self::checkpoint), for one of several checkpoints of the same lease. Each is
+    /// claimed and saved on its own. A name has 1 to 200 bytes, and no NUL.
     ///
     /// # Errors
     /// Like [`checkpoint`](Self::checkpoint); [`StorageError::Config`] for an invalid name.
@@ -155,7 +160,8 @@ impl Storage {
         })
     }
 
-    /// Refuses the term of a semaphore. Release 0.1.4 gave each place a checkpoint. The semaphores that have used this keep it.
+    /// Refuses the term of a semaphore. Release 0.1.4 gave each place a checkpoint. The semaphores that have
+    /// used this keep it.
     async fn refuse_semaphore(&self, term: &Term) -> Result<(), StorageError> {
         static WARNING: Once = Once::new();
         let Some(semaphore) = extension::semaphore_of(term) else { return Ok(()) };
@@ -192,7 +198,8 @@ async fn bind_to_store(lease_store: &LeaseStore, term: &Term) -> Result<(), Stor
     }
 }
 
-/// Awaits `work` until the term ends. The work is polled first, so that its own error is told if that has ended the term.
+/// Awaits `work` until the term ends. The work is polled first, so that its own error is returned if that has
+/// ended the term.
 pub(super) async fn while_held<T>(
     term: &Term,
     work: impl Future<Output = Result<T, StorageError>>,
@@ -242,9 +249,9 @@ async fn keep_confirming(owner: Weak<Owner>) {
 }
 
 impl Checkpoint {
-    /// Whether a [save](Self::save) fails if the value of an earlier term has the same version, and has a field that the type would
-    /// drop. Default: it only logs a warning. To remove a field on purpose, save with another version. A
-    /// [blank field](crate::Check#blank-fields) is kept in either case.
+    /// Whether a [save](Self::save) fails if the value of an earlier term has the same version, and has a
+    /// field that the type would drop. Default: it only logs a warning. To remove a field on purpose, save
+    /// with another version. A [blank field](crate::Check#blank-fields) is kept in either case.
     #[must_use]
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.mismatches.is_strict = is_strict;
@@ -257,7 +264,8 @@ impl Checkpoint {
         self.saved.as_ref().map(|saved| saved.version.try_into().unwrap_or(u32::MAX))
     }
 
-    /// The value that was saved last, by any term; `None` if there has been none. This does not ask the database.
+    /// The value that was saved last, by any term; `None` if there has been none. This does not ask the
+    /// database.
     ///
     /// # Errors
     /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`.
@@ -268,9 +276,9 @@ impl Checkpoint {
             .transpose()
     }
 
-    /// Sends a message to an entity with the next [`save`](Self::save), in the same commit. So a worker that saves its offset
-    /// delivers each record exactly once. The guarantees and limits are those of [`Turn::send`](crate::Turn::send). Each
-    /// message begins a trace of its own.
+    /// Sends a message to an entity with the next [`save`](Self::save), in the same commit. So a worker that
+    /// saves its offset delivers each record exactly once. The guarantees and limits are those of
+    /// [`Turn::send`](crate::Turn::send). Each message begins a trace of its own.
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
         if self.lineage.is_none() {
             self.lineage = Some(self.owner.lineage());
@@ -283,7 +291,7 @@ impl Checkpoint {
         self.outbox.check().map(drop)
     }
 
-    /// The key of its row, which its messages have as their sender.
+    /// The key of the checkpoint's row, which its messages have as their sender.
     pub(super) fn key(&self) -> &str {
         &self.owner.row
     }
@@ -293,15 +301,17 @@ impl Checkpoint {
         self.outbox.room_for(MAX_JSON_BYTES) > 0
     }
 
-    /// Saves a value, with the version of its type, and waits for the commit. This waits while the database fails, and while a
-    /// receiver of its [messages](Self::send) is full. Once the worker is asked to stop, a full receiver gets them all the same. If you
-    /// drop the future, the value may still be saved. It cannot overwrite a later value, and no later value is saved unless the
-    /// messages of this one are sent.
+    /// Saves a value, with the version of its type, and waits for the commit. This waits while the database
+    /// fails, and while a receiver of its [messages](Self::send) is full. Once the worker is asked to stop, a
+    /// full receiver gets them all the same. If you drop the future, the value may still be saved. It cannot
+    /// overwrite a later value, and no later value is saved unless the messages of this one are sent.
     ///
     /// # Errors
-    /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and for messages
-    /// beyond the limits; after the latter, all saves fail. [`StorageError::Config`] for a message to a kind that the database has never
-    /// had. [`StorageError::Unreadable`] if it is [strict](Self::strict), and would drop a field. After any other error, the value may have been saved, and the checkpoint is of no further use.
+    /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and
+    /// for messages beyond the limits; after the latter, all saves fail. [`StorageError::Config`] for a
+    /// message to a kind that the database has never had. [`StorageError::Unreadable`] if it is
+    /// [strict](Self::strict), and would drop a field. After any other error, the value may have been saved,
+    /// and the checkpoint is of no further use.
     pub async fn save<T: Serialize + DeserializeOwned>(
         &mut self,
         version: u32,
@@ -325,13 +335,14 @@ impl Checkpoint {
             .map_err(StorageError::Invalid)
     }
 
-    /// `load` cannot do this, because its type need not be one that can be written.
+    /// Finds the fields of the saved value that `T` would drop. `load` cannot do this, because its type need
+    /// not implement `Serialize`.
     fn compare_saved<T: Serialize + DeserializeOwned>(&self, version: u32) -> Result<Former, StorageError> {
         let Some(saved) = &self.saved else { return Ok(Former::default()) };
         if self.is_own || saved.version != i64::from(version) {
             return Ok(Former::default());
         }
-        // A value that is no `T` is replaced on purpose.
+        // A value that is not a `T` is replaced on purpose.
         let Ok(Accepted { value, json, refused }) = read_row(&saved.json, parse::<T>) else {
             return Ok(Former::default());
         };
@@ -345,7 +356,8 @@ impl Checkpoint {
         Ok(Former { stored: json, written, blanks })
     }
 
-    /// Removes the checkpoint, as when its partition is gone for good. Messages that were not saved are sent with this.
+    /// Removes the checkpoint, as when its partition is gone for good. Messages that were not saved are sent
+    /// with this.
     ///
     /// # Errors
     /// Like [`save`](Self::save).
@@ -366,7 +378,8 @@ impl Checkpoint {
             loop {
                 let room = self.owner.room(Sort::Call, bytes).await;
                 let is_full = self.waits_for_room && backend.destinations.is_full(sent);
-                // A worker that stops has little left to send, and its receivers may stay full for longer than it has.
+                // A worker that stops has little left to send, and its receivers may stay full for longer
+                // than it has.
                 if !is_full || stop.is_made() || self.owner.check().is_err() {
                     return Ok(room);
                 }

@@ -1,10 +1,12 @@
 //! Finds the values in stored JSON that a program would drop.
 //!
-//! The program reads the JSON, and writes it again. A field that is then missing may be dropped, but it may also have an alias, a default
-//! that is not written, or a conversion in `upgrade`. A *probe* tells these apart: the program reads the JSON with another value in that
-//! field. If it writes the same whatever the field has, it drops the field.
+//! The program reads the JSON, and writes it again. A field that is then missing may be dropped, but it may
+//! also have an alias, a default that is not written, or a conversion in `upgrade`. A *probe* tells these
+//! apart: the program reads the JSON with another value in that field. If it writes the same whatever the
+//! field has, it drops the field.
 //!
-//! `serde_ignored` cannot answer this. It sees nothing within `flatten`, untagged and internally tagged enums, or `upgrade`.
+//! `serde_ignored` cannot answer this. It sees nothing within `flatten`, untagged and internally tagged
+//! enums, or `upgrade`.
 
 use super::raw::{MAX_NESTING, elements, fields, hash, offset, root};
 use serde_json::Value;
@@ -14,16 +16,17 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// So many fields of one value are probed at most, and as many blank ones. A release changes far fewer, but
-/// each key of a map that has moved looks like one.
+/// The maximum number of probed fields in one value, and again of blank fields. A release changes far fewer,
+/// but each key of a map that has moved looks like one.
 const MAX_PROBED_FIELDS: usize = 64;
-/// Each probe reads the whole value, and blocks its thread. So the probed fields times the size of the value stay below this.
+/// Each probe reads the whole value, and blocks its thread. So the probed fields times the size of the value
+/// stay below this.
 const MAX_PROBED_BYTES: usize = 2 << 20;
-/// The elements of a list are mostly alike, so only so many fields of one path are probed.
+/// The maximum number of probed fields with one path. The elements of a list are mostly alike.
 const MAX_PROBED_OF_PATH: usize = 4;
-/// No type but an untyped one accepts this value.
+/// A probe value that only untyped JSON accepts.
 const MISFIT: &str = r#"[[{"leasehold":[-1.5]}]]"#;
-/// A search within a field goes no deeper. Each level reads the field again.
+/// The maximum depth of a search within a field. Each level reads the field again.
 const MAX_DEPTH: usize = 8;
 /// A longer name, or one with more digits, is more likely an id than the name of a field.
 const MAX_NAME_BYTES: usize = 64;
@@ -35,9 +38,10 @@ const ANY: &str = "*";
 pub(super) struct Program<'a> {
     /// Reads JSON, and writes the result. `None` if that fails.
     pub(super) rewrite: &'a dyn Fn(&str) -> Option<Vec<u8>>,
-    /// The names of the fields and variants in what it has read. Only these, and the dropped field, are named in a path.
+    /// The names of the fields and variants in the value that the program has read. Only these, and the
+    /// dropped field, are named in a path.
     pub(super) names: &'a dyn Fn() -> BTreeSet<&'static str>,
-    /// The paths that it drops on purpose.
+    /// The paths that the program drops on purpose.
     pub(super) removed: &'a [&'a str],
     /// Whether it is a loss that an unknown variant is read as that of `#[serde(other)]`.
     pub(super) must_keep_variants: bool,
@@ -46,19 +50,20 @@ pub(super) struct Program<'a> {
 /// What a program does not write again.
 #[derive(Default)]
 pub(super) struct Dropped {
-    /// The paths of the fields that it lacks, unless they are blank.
+    /// The paths of the fields that the program lacks, unless they are blank.
     pub(super) fields: BTreeSet<String>,
-    /// The paths of the texts that it seems to read as the variant of `#[serde(other)]`.
+    /// The paths of the texts that the program seems to read as the variant of `#[serde(other)]`.
     pub(super) variants: BTreeSet<String>,
     pub(super) blanks: Vec<Blank>,
-    /// Whether there is a field that it drops on purpose.
+    /// Whether there is a field that the program drops on purpose.
     pub(super) has_removed: bool,
 }
 
-/// A field that the program lacks, and that is empty, zero or `false`. A later program writes such a default into each row as soon as it has
-/// the field, so it must not be refused. But `Some(0)` looks the same, so it must not be dropped either.
+/// A field that the program lacks, and that is empty, zero or `false`. A later program writes such a default
+/// into each row as soon as it has the field, so it must not be refused. But `Some(0)` looks the same, so it
+/// must not be dropped either.
 pub(super) struct Blank {
-    /// As it may be shown.
+    /// The path of the field without users' values, so that it may be logged.
     pub(super) path: String,
     /// The offset of its object in the stored JSON.
     pub(super) parent: usize,
@@ -66,12 +71,12 @@ pub(super) struct Blank {
     pub(super) json: String,
 }
 
-/// `written` is what the program writes after it has read `stored`.
+/// Finds what `program` drops. `written` is what it writes after it has read `stored`.
 pub(super) fn find(stored: &[u8], written: &[u8], program: &Program<'_>) -> Dropped {
     if stored == written {
         return Dropped::default();
     }
-    // An `upgrade` may read what is no JSON, which then has no fields.
+    // An `upgrade` may read what is not JSON, which then has no fields.
     let Some(stored) = root(stored) else { return Dropped::default() };
     let Some(written) = root(written) else { return Dropped::default() };
     let mut search = Search {
@@ -109,7 +114,7 @@ pub(super) fn shown_name(name: &str) -> &str {
 
 /// A part of the stored JSON that is not written as it was.
 struct Place<'a> {
-    /// A position in a list is [`ANY`].
+    /// The names that lead from the root to this part. A position in a list is [`ANY`].
     path: Vec<String>,
     /// The path as a [`Digest`] has it.
     path_hash: u64,
@@ -134,11 +139,11 @@ struct Parent<'a> {
 enum Verdict {
     Read,
     Unknown,
-    /// It is within a field that serde writes but does not read, so nothing was meant to be kept.
+    /// The field is within another that serde writes but does not read, so nothing was meant to be kept.
     Skipped,
 }
 
-/// Goes through the places breadth first, so that the limits spare the outer fields.
+/// A breadth-first search, so that the outer fields are probed before a limit is reached.
 struct Search<'a> {
     prober: Prober<'a>,
     names: OnceCell<BTreeSet<&'static str>>,
@@ -146,7 +151,8 @@ struct Search<'a> {
     max_probed: usize,
     /// How many fields of each path were probed.
     probed: BTreeMap<String, usize>,
-    /// Each blank of a long list must be found. So one verdict stands for all with the same path, in parents of the same shape.
+    /// The verdicts on blank fields, by path and shape of the parent. Every blank of a long list must be
+    /// found, so one probe stands for all that are alike.
     blank_verdicts: BTreeMap<(String, u64), Verdict>,
     dropped: Dropped,
 }
@@ -180,11 +186,11 @@ impl<'a> Search<'a> {
             return;
         }
         if !self.take_probe(&path) {
-            // It counts as read, and may have blanks.
+            // Without a probe, the field counts as read. It may still contain blanks.
             return self.descend(place);
         }
         match self.prober.verdict(place.stored, parent.json) {
-            // It is renamed as a whole, so its parts need no probes.
+            // The field is renamed as a whole, so its parts need no probes.
             Verdict::Read if parent.has_copy => {}
             Verdict::Read => self.descend(place),
             Verdict::Unknown => {
@@ -291,14 +297,16 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Whether a declared path names this one. Its last step must be exact, or one declaration would hide all later mistakes beside it.
+/// Whether a declared path names this one. Its last step must be exact, or one declaration would hide all
+/// later mistakes beside it.
 fn matches(declared: &str, path: &[String]) -> bool {
     let steps: Vec<_> = declared.split('.').collect();
     let are_steps_alike = steps.iter().zip(path).all(|(declared, step)| *declared == ANY || declared == step);
     steps.len() == path.len() && are_steps_alike && steps.last().copied() == path.last().map(String::as_str)
 }
 
-/// Whether a value is what `#[serde(default)]` usually gives. This only decides between keeping a field and reporting it.
+/// Whether a value is what `#[serde(default)]` usually gives. This only decides between keeping a field and
+/// reporting it.
 pub(super) fn is_blank(json: &str) -> bool {
     is_blank_within(json, MAX_DEPTH)
 }
@@ -355,7 +363,8 @@ impl Prober<'_> {
         part.len() == self.stored.len() || self.has_effect(part, MISFIT, None)
     }
 
-    /// A difference at `own_path` counts even if that path is unsteady, because the text may be what makes it so.
+    /// Whether replacing `part` changes what the program writes. A difference at `own_path` counts even if
+    /// that path is unsteady, because the text may be what makes it so.
     fn has_effect(&self, part: &str, replacement: &str, own_path: Option<u64>) -> bool {
         let start = offset(self.stored, part);
         let changed = [&self.stored[..start], replacement, &self.stored[start + part.len()..]].concat();
@@ -404,15 +413,16 @@ fn near_value(scalar: &str) -> String {
             text.push(last);
             Value::from(text)
         }
-        // Zero is avoided, because it is the most common default, and no divisor.
+        // Zero is avoided, because it is the most common default, and a program may divide by the value.
         Ok(number) if number.as_f64() == Some(1.0) => Value::from(2),
         _ => Value::from(1),
     };
     near.to_string()
 }
 
-/// For the hash of each path, the sum of the hashes of its values. So the order of a hash set or a hash map does not matter.
-/// Nor does the order within a text, because a set may be written as one. A probe changes a character, and so still shows.
+/// For the hash of each path, the sum of the hashes of its values. So the order of a hash set or a hash map
+/// does not matter. Nor does the order within a text, because a set may be written as one. A probe changes a
+/// character, and so still shows.
 struct Digest(BTreeMap<u64, u64>);
 
 impl Digest {

@@ -1,4 +1,4 @@
-//! What a user implements.
+//! The trait [`Entity`], which users implement, and the [`Turn`] that their handlers get.
 
 use super::{
     json::encode,
@@ -23,16 +23,18 @@ use std::{
 /// Longer delays count as this one, so that adding a delay to a time cannot overflow.
 pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
-/// The state of one key, and its handlers. A key gets its row with its first change, and until then begins each turn as `Default`.
+/// The state of one key, and its handlers. A key gets its row with its first change, and until then begins
+/// each turn as `Default`.
 ///
-/// A *turn* is one run of [`handle`](Self::handle) or [`alarm`](Self::alarm). The turns of a key run one after the other. Each
-/// begins with the state as it is read from its JSON, so a field that serde skips is not kept. A value that JSON would change
-/// to `null` fails the turn: a NaN, an infinity, `Some(None)` or `Some(())`. Variants of an untagged enum must differ in their JSON:
-/// if an earlier variant would be read and drop a field, a [strict](crate::Host::strict) turn fails, and any other warns.
+/// A *turn* is one run of [`handle`](Self::handle) or [`alarm`](Self::alarm). The turns of a key run one
+/// after the other. Each begins with the state as it is read from its JSON, so a field that serde skips is
+/// not kept. A value that JSON would change to `null` fails the turn: a NaN, an infinity, `Some(None)` or
+/// `Some(())`. Variants of an untagged enum must differ in their JSON: if an earlier variant would be read
+/// and drop a field, a [strict](crate::Host::strict) turn fails, and any other warns.
 ///
-/// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes nothing, and
-/// concerns no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with the first 500 bytes of the
-/// error. A state and a reply may each have 256 KiB as JSON.
+/// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes
+/// nothing, and concerns no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with
+/// the first 500 bytes of the error. A state and a reply may each have 256 KiB as JSON.
 ///
 /// # Example
 /// ```
@@ -76,37 +78,42 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 /// # }
 /// ```
 pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
-    /// Names the rows of this type in the database, so a program with another name starts with empty entities, unless
-    /// you first run `leasehold entity rename`. 1 to 200 bytes, and not `checkpoint`.
+    /// Names the rows of this type in the database, so a program with another name starts with empty
+    /// entities, unless you first run `leasehold entity rename`. 1 to 200 bytes, and not `checkpoint`.
     ///
-    /// A start with a changed name is refused if the group belongs to another kind. If the group has changed too, and
-    /// `replacing` names the former group, a strict replica is refused, and any other replica warns. Without `replacing`, the
-    /// replica starts, and warns only if another kind has no replica within its first ten minutes.
+    /// A start with a changed name is refused if the group belongs to another kind. If the group has changed
+    /// too, and `replacing` names the former group, a strict replica is refused, and any other replica warns.
+    /// Without `replacing`, the replica starts, and warns only if another kind has no replica within its
+    /// first ten minutes.
     ///
-    /// After a renaming, a sender that still runs can store messages for the old name for up to 20 s, and then its turns
-    /// fail. A sender of release 0.1.6 goes on storing them.
+    /// After a renaming, a sender that still runs can store messages for the old name for up to 20 s, and
+    /// then its turns fail. A sender of release 0.1.6 goes on storing them.
     const KIND: &'static str;
 
-    /// The version of the state, which is stored with each row. Raise it when you add or change a field: a program that does
-    /// not know the field would drop it. Older rows pass through [`upgrade`](Self::upgrade). The calls of a newer row fail.
+    /// The version of the state, which is stored with each row. Raise it when you add or change a field: a
+    /// program that does not know the field would drop it. Older rows pass through
+    /// [`upgrade`](Self::upgrade). The calls of a newer row fail.
     const VERSION: u32 = 1;
 
-    /// The newest version that this program can read. It reads a row of a newer version than its own directly, and the row keeps
-    /// that version. For a rollout in which no call fails, first deploy the new type with this raised, and then raise
-    /// [`VERSION`](Self::VERSION). The second program does not [`upgrade`](Self::upgrade) a row that already has its version, so
-    /// it must be able to read whatever the first one writes there.
+    /// The newest version that this program can read. It reads a row of a newer version than its own
+    /// directly, and the row keeps that version. For a rollout in which no call fails, first deploy the new
+    /// type with this raised, and then raise [`VERSION`](Self::VERSION). The second program does not
+    /// [`upgrade`](Self::upgrade) a row that already has its version, so it must be able to read whatever the
+    /// first one writes there.
     const READS_UP_TO: u32 = Self::VERSION;
 
-    /// The stored fields that this program drops on purpose. Any other such field is logged, or fails the turn if the kind is
-    /// [strict](crate::Host::strict). If it is empty, zero or `false`, it stays in the row instead.
+    /// The stored fields that this program drops on purpose. Any other such field is logged, or fails the
+    /// turn if the kind is [strict](crate::Host::strict). If it is empty, zero or `false`, it stays in the
+    /// row instead.
     ///
-    /// Each is a path as the warning shows it: the names in the JSON, joined by dots. `*` stands for any position in a list or key of
-    /// a map, as in `lines.*.discount`. The path covers all within that field. Keep it while rows have the field.
-    /// [`Storage::send_to_all`](crate::Storage::send_to_all) removes the field from all rows.
+    /// Each is a path as the warning shows it: the names in the JSON, joined by dots. `*` stands for any
+    /// position in a list or key of a map, as in `lines.*.discount`. The path covers all within that field.
+    /// Keep it while rows have the field. [`Storage::send_to_all`](crate::Storage::send_to_all) removes the
+    /// field from all rows.
     const REMOVED_FIELDS: &'static [&'static str] = &[];
 
-    /// Like [`REMOVED_FIELDS`](Self::REMOVED_FIELDS), for waiting messages, timers and results. A path begins with the variant, as in
-    /// `Renew.coupon`.
+    /// Like [`REMOVED_FIELDS`](Self::REMOVED_FIELDS), for waiting messages, timers and results. A path begins
+    /// with the variant, as in `Renew.coupon`.
     const REMOVED_MESSAGE_FIELDS: &'static [&'static str] = &[];
 
     /// The enum of the requests, which is declared with [`protocol!`](leasehold_service::protocol).
@@ -116,34 +123,35 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     type Shared: Send + Sync + 'static;
 
     /// Handles one call, [message](Turn::send), [timer](Turn::timer) or result of a [`Task`]. If a call has a
-    /// [`Reply`](leasehold_service::Reply), send it before you return `Ok`. It goes to the caller after the commit.
+    /// [`Reply`](leasehold_service::Reply), send it before you return `Ok`. It goes to the caller after the
+    /// commit.
     ///
-    /// A call that has no effect writes no state. If it has a [`once`](crate::EntityRef::once) id, its reply is stored all the
-    /// same, and later calls with that id get the stored reply.
+    /// A call that has no effect writes no state. If it has a [`once`](crate::EntityRef::once) id, its reply
+    /// is stored all the same, and later calls with that id get the stored reply.
     ///
-    /// The handler may run again for the same request, and may see changes of earlier turns that are never committed. See
-    /// [`Turn::committed`].
+    /// The handler may run again for the same request, and may see changes of earlier turns that are never
+    /// committed. See [`Turn::committed`].
     fn handle(
         &mut self,
         request: Self::Protocol,
         turn: &mut Turn<Self>,
     ) -> impl Future<Output = Result<(), BoxError>> + Send;
 
-    /// Handles the [alarm](Turn::alarm_in), which is cleared unless you set it again. After a failure, the alarm comes again,
-    /// with a pause that grows from 1 s to 5 minutes. By default, it fails.
+    /// Handles the [alarm](Turn::alarm_in), which is cleared unless you set it again. After a failure, the
+    /// alarm comes again, with a pause that grows from 1 s to 5 minutes. By default, it fails.
     fn alarm(&mut self, turn: &mut Turn<Self>) -> impl Future<Output = Result<(), BoxError>> + Send {
         let _ = turn;
         async { Err("this program does not implement `Entity::alarm`".into()) }
     }
 
-    /// Reads the JSON of a row whose version is below [`VERSION`](Self::VERSION). The row is rewritten with its next change,
-    /// or by [`Storage::send_to_all`](crate::Storage::send_to_all).
+    /// Reads the JSON of a row whose version is below [`VERSION`](Self::VERSION). The row is rewritten with
+    /// its next change, or by [`Storage::send_to_all`](crate::Storage::send_to_all).
     ///
-    /// It must have no side effects. To find out whether a field is dropped, it is also called with another value in that field, and
-    /// may then fail. So return errors, and do not unwrap.
+    /// It must have no side effects. To find out whether a field is dropped, it is also called with another
+    /// value in that field, and may then fail. So return errors, and do not unwrap.
     ///
-    /// If it only asks whether a field has one certain value, as in `old["status"] == "active"`, the other values count as dropped. Then declare
-    /// that field as [removed](Self::REMOVED_FIELDS).
+    /// If it only asks whether a field has one certain value, as in `old["status"] == "active"`, the other
+    /// values count as dropped. Then declare that field as [removed](Self::REMOVED_FIELDS).
     ///
     /// # Errors
     /// By default, always. The calls of that key then fail, and its row stays as it is.
@@ -153,8 +161,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     }
 }
 
-/// What a handler knows of its turn, and what it can do beside changing its state. All of that is committed together, or
-/// not at all.
+/// What a handler knows of its turn, and what it can do beside changing its state. All of that is committed
+/// together, or not at all.
 ///
 /// # Example
 /// ```
@@ -196,7 +204,7 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
 /// ```
 pub struct Turn<E: Entity> {
     pub(super) setup: Arc<Setup<E>>,
-    /// `None` in a [`TestEntity`](crate::TestEntity).
+    /// The claim on the shard's rows. `None` in a [`TestEntity`](crate::TestEntity).
     pub(super) owner: Option<Arc<Owner>>,
     pub(super) lineage: Arc<Lineage>,
     pub(super) call_id: Option<CallId>,
@@ -218,64 +226,69 @@ impl<E: Entity> Turn<E> {
         &self.setup.shared
     }
 
-    /// The time of day by the database's clock, within a round trip. In the turn of a timer, it is not before that timer's time.
-    /// With the database `memory:`, and in a [`TestEntity`](crate::TestEntity), it follows tokio's clock, which
-    /// may be paused.
+    /// The time of day by the database's clock, within a round trip. In the turn of a timer, it is not before
+    /// that timer's time. With the database `memory:`, and in a [`TestEntity`](crate::TestEntity), it follows
+    /// tokio's clock, which may be paused.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.setup.clock.time()
     }
 
-    /// The id of the call: that of [`once`](crate::EntityRef::once), or else one of hexadecimal digits and a hyphen that its proxy
-    /// has made. It stays the same when the call is repeated. `None` if this turn is not that of a call.
+    /// The id of the call: that of [`once`](crate::EntityRef::once), or else one of hexadecimal digits and a
+    /// hyphen that its proxy has made. It stays the same when the call is repeated. `None` if this turn is
+    /// not that of a call.
     ///
-    /// An id of `once` is as its caller has chosen it, so calls to other keys can have it too. If you pass it on as an idempotency
-    /// key, combine it with the kind and the [key](Self::key).
+    /// An id of `once` is as its caller has chosen it, so calls to other keys can have it too. If you pass it
+    /// on as an idempotency key, combine it with the kind and the [key](Self::key).
     #[must_use]
     pub fn call_id(&self) -> Option<&str> {
         self.call_id.as_ref().map(CallId::shown)
     }
 
-    /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this entity. A
-    /// [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key; a tab and the name
-    /// follow if it has one. `None` for a call, an alarm, and a
-    /// message from SQL. With it, a handler can refuse a result that a caller has made up.
+    /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this
+    /// entity. A [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key; a
+    /// tab and the name follow if it has one. `None` for a call, an alarm, and a message from SQL. With it, a
+    /// handler can refuse a result that a caller has made up.
     #[must_use]
     pub fn sender(&self) -> Option<(&str, &str)> {
         self.sender.as_ref().map(|(kind, key)| (&**kind, &**key))
     }
 
-    /// When this message was sent, by the database's clock. For a timer, that is when it was set, and for a result, when its task
-    /// was started. `None` for a call and an alarm, and on PostgreSQL while the tables are those of an earlier release.
+    /// When this message was sent, by the database's clock. For a timer, that is when it was set, and for a
+    /// result, when its task was started. `None` for a call and an alarm, and on PostgreSQL while the tables
+    /// are those of an earlier release.
     #[must_use]
     pub const fn sent_at(&self) -> Option<SystemTime> {
         self.sent_at
     }
 
-    /// How many more messages, timers or tasks of the size of `message` this turn can have within the [limits](Self::send).
+    /// How many more messages, timers or tasks of the size of `message` this turn can have within the
+    /// [limits](Self::send).
     #[must_use]
     pub fn room_for(&self, message: &impl Serialize) -> usize {
         serde_json::to_vec(message).map_or(0, |json| self.effects.outbox.room_for(json.len()))
     }
 
-    /// Sends a message to an entity of any kind in this database. It exists only if this turn commits, and takes effect in exactly
-    /// one committed turn of the receiver, or [remains](crate::Host::max_failures) as a dead letter. The messages from one entity to
-    /// another are handled in their order. If the variant has a `Reply`, pass
-    /// [`Reply::none`](leasehold_service::Reply::none).
+    /// Sends a message to an entity of any kind in this database. It exists only if this turn commits, and
+    /// takes effect in exactly one committed turn of the receiver, or [remains](crate::Host::max_failures) as
+    /// a dead letter. The messages from one entity to another are handled in their order. If the variant has
+    /// a `Reply`, pass [`Reply::none`](leasehold_service::Reply::none).
     ///
-    /// This turn fails if the key is invalid, if the database has never had that kind, or if the message has over 256 KiB as JSON.
-    /// A turn may have 1,024 new messages, timers and tasks, with 1 MiB in all. If the receiver has 10,000 waiting messages, or its
-    /// kind 1,000,000, a call that sends ends as [`Overloaded`](leasehold_service::Reason::Overloaded), and has no effect.
+    /// This turn fails if the key is invalid, if the database has never had that kind, or if the message has
+    /// over 256 KiB as JSON. A turn may have 1,024 new messages, timers and tasks, with 1 MiB in all. If the
+    /// receiver has 10,000 waiting messages, or its kind 1,000,000, a call that sends ends as
+    /// [`Overloaded`](leasehold_service::Reason::Overloaded), and has no effect.
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
         let body = message_body::<To>(&{ message }, &self.setup.mismatches);
         self.effects.outbox.push::<To>(key.as_ref(), None, body);
     }
 
-    /// Sends this entity a message after a delay, and replaces the timer or task of that name. A name has 1 to 200 bytes. The delay
-    /// is counted from the commit, by the database's clock. More than 100 years count as 100 years.
+    /// Sends this entity a message after a delay, and replaces the timer or task of that name. A name has 1
+    /// to 200 bytes. The delay is counted from the commit, by the database's clock. More than 100 years count
+    /// as 100 years.
     ///
-    /// A timer is never early, and can be a second late. If its turn fails, it comes again, with a pause that grows from 1 s to 5
-    /// minutes. The limits are those of [`send`](Self::send).
+    /// A timer is never early, and can be a second late. If its turn fails, it comes again, with a pause that
+    /// grows from 1 s to 5 minutes. The limits are those of [`send`](Self::send).
     pub fn timer(&mut self, name: impl AsRef<str>, delay: Duration, message: E::Protocol) {
         let named = Named { name: name.as_ref(), due: Due::After(delay.min(LONGEST_DELAY)), task: None };
         let body = message_body::<E>(&{ message }, &self.setup.mismatches);
@@ -292,8 +305,8 @@ impl<E: Entity> Turn<E> {
         self.effects.outbox.push::<E>(&self.lineage.key, Some(named), body);
     }
 
-    /// Starts a task after the commit, and replaces the timer or task of that name. This turn fails if `T` was not
-    /// [registered](crate::Host::task). The limits are those of [`timer`](Self::timer).
+    /// Starts a task after the commit, and replaces the timer or task of that name. This turn fails if `T`
+    /// was not [registered](crate::Host::task). The limits are those of [`timer`](Self::timer).
     pub fn start<T: Task<Entity = E>>(&mut self, name: impl AsRef<str>, task: T) {
         if !self.setup.can_start::<T>() {
             let why = format!("the task `{}` is not registered: add it with `Host::task`", T::KIND);
@@ -305,23 +318,24 @@ impl<E: Entity> Turn<E> {
         self.effects.outbox.push::<E>(&self.lineage.key, Some(named), body);
     }
 
-    /// Removes the timer or task of that name, if there is one. No later turn gets its message. A running task is dropped after
-    /// the commit, but may have done its work.
+    /// Removes the timer or task of that name, if there is one. No later turn gets its message. A running
+    /// task is dropped after the commit, but may have done its work.
     pub fn cancel(&mut self, name: impl AsRef<str>) {
         self.effects.outbox.cancel(name.as_ref());
     }
 
-    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of this key, after the commit. Events are not stored.
-    /// The turn fails if its events have more than 1 MiB in all. Each event counts as its JSON plus 256 bytes.
+    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of this key, after the commit. Events
+    /// are not stored. The turn fails if its events have more than 1 MiB in all. Each event counts as its
+    /// JSON plus 256 bytes.
     pub fn publish(&mut self, event: &<E::Protocol as Protocol>::Event) {
         self.effects.publish(serde_json::to_vec(event));
     }
 
-    /// Adds a value to this turn's entry in the [history](crate::History) of its key. That is an effect, also if the state stays
-    /// as it is.
+    /// Adds a value to this turn's entry in the [history](crate::History) of its key. That is an effect, also
+    /// if the state stays as it is.
     ///
-    /// The turn fails if its kind [keeps](crate::Host::keep_history) no history, if the value cannot be read again from its JSON, or
-    /// if its values have more than 256 KiB in all.
+    /// The turn fails if its kind [keeps](crate::Host::keep_history) no history, if the value cannot be read
+    /// again from its JSON, or if its values have more than 256 KiB in all.
     pub fn record<V: Serialize + DeserializeOwned>(&mut self, value: &V) {
         self.effects.record(match self.setup.keep_history {
             Some(_) => encode("recorded value", value, None).map(Option::unwrap_or_default),
@@ -329,8 +343,9 @@ impl<E: Entity> Turn<E> {
         });
     }
 
-    /// Sets the one alarm of this entity, and replaces an earlier one. The delay is counted from the commit, by the database's
-    /// clock. More than 100 years count as 100 years. Each process looks for due alarms once a second.
+    /// Sets the one alarm of this entity, and replaces an earlier one. The delay is counted from the commit,
+    /// by the database's clock. More than 100 years count as 100 years. Each process looks for due alarms
+    /// once a second.
     pub fn alarm_in(&mut self, delay: Duration) {
         self.effects.alarm = Some(Some(delay.min(LONGEST_DELAY)));
     }
@@ -340,31 +355,34 @@ impl<E: Entity> Turn<E> {
         self.effects.alarm = Some(None);
     }
 
-    /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set so far. The next turn
-    /// begins with the default. Waiting messages still come, receipts still answer repetitions, and the history stays.
+    /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set
+    /// so far. The next turn begins with the default. Waiting messages still come, receipts still answer
+    /// repetitions, and the history stays.
     pub const fn delete(&mut self) {
         self.effects.deletes = true;
         self.effects.outbox.cancel_all();
         self.cancel_alarm();
     }
 
-    /// Like [`delete`](Self::delete), and also removes the waiting messages, the dead letters and the history of this key, and the
-    /// replies in its receipts. This turn leaves no entry. The messages that it has sent still arrive.
+    /// Like [`delete`](Self::delete), and also removes the waiting messages, the dead letters and the history
+    /// of this key, and the replies in its receipts. This turn leaves no entry. The messages that it has sent
+    /// still arrive.
     ///
-    /// The erasures of one commit together delete up to 5,000 entries of histories. The rest is deleted in the background, and until then
-    /// only SQL sees it.
+    /// The erasures of one commit together delete up to 5,000 entries of histories. The rest is deleted in
+    /// the background, and until then only SQL sees it.
     ///
-    /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call that is under way takes
-    /// effect only once; its repetition fails. The receipt of this call stays for 5 minutes too, with its reply. So may an earlier
-    /// reply without text, such as a number, which PostgreSQL keeps without its key.
+    /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call
+    /// that is under way takes effect only once; its repetition fails. The receipt of this call stays for 5
+    /// minutes too, with its reply. So may an earlier reply without text, such as a number, which PostgreSQL
+    /// keeps without its key.
     pub const fn erase(&mut self) {
         self.effects.erases = true;
         self.delete();
     }
 
-    /// Waits until all earlier turns of this key are committed. Await it before an effect outside of the database that depends
-    /// on the state. This turn can still fail or run again, so that effect needs an idempotency key. A slow database
-    /// does not use up the turn's [timeout](crate::Host::turn_timeout).
+    /// Waits until all earlier turns of this key are committed. Await it before an effect outside of the
+    /// database that depends on the state. This turn can still fail or run again, so that effect needs an
+    /// idempotency key. A slow database does not use up the turn's [timeout](crate::Host::turn_timeout).
     ///
     /// # Errors
     /// If those turns may not have been committed. Return the error.
@@ -375,7 +393,8 @@ impl<E: Entity> Turn<E> {
     }
 }
 
-/// While this lives, the handler waits for the database, which is not its own time.
+/// A guard that marks the handler as waiting for the database. That time does not count against the turn's
+/// timeout.
 struct Awaited<'a>(&'a Lineage);
 
 impl<'a> Awaited<'a> {

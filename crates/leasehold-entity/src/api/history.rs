@@ -11,10 +11,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// The history of one key, if its kind [keeps](crate::Host::keep_history) one. Created by [`Storage::history`].
+/// The history of one key, if its kind [keeps](crate::Host::keep_history) one. Created by
+/// [`Storage::history`].
 ///
-/// It has an entry for each committed turn of a message, timer, result or alarm, and for each call that has had an effect. The entry
-/// is a part of that turn's commit. Reading needs only the database, so the key's owner may be anywhere, or gone.
+/// It has an entry for each committed turn of a message, timer, result or alarm, and for each call that has
+/// had an effect. The entry is a part of that turn's commit. Reading needs only the database, so the key's
+/// owner may be anywhere, or gone.
 ///
 /// # Example
 /// ```
@@ -60,20 +62,22 @@ pub struct History {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HistoryEntry<V> {
-    /// Its place in the order of the key's turns. The numbers of a history are consecutive, and begin above zero. No number returns
-    /// after its entry has expired, so the first one can be higher than 1.
+    /// The entry's position in the order of the key's turns. The numbers of a history are consecutive, and
+    /// begin above zero. No number is reused after its entry has expired, so the first one can be higher
+    /// than 1.
     pub sequence: u64,
-    /// When it was committed, by the database's clock, in whole milliseconds.
+    /// When the turn was committed, by the database's clock, in whole milliseconds.
     pub time: SystemTime,
-    /// `call`, `message`, `timer`, `result` or `alarm`.
+    /// What started the turn: `call`, `message`, `timer`, `result` or `alarm`.
     pub trigger: String,
-    /// The variant of the protocol. `None` for an alarm, and for a protocol that is not an enum in serde's default form.
+    /// The variant of the protocol. `None` for an alarm, and for a protocol that is not an enum in serde's
+    /// default form.
     pub variant: Option<String>,
     /// The kind and the key of the [sender](crate::Turn::sender).
     pub sender: Option<(String, String)>,
     /// The 32 hexadecimal digits of the turn's trace. `None` if its replica records no traces.
     pub trace_id: Option<String>,
-    /// In their order.
+    /// The recorded values, in the order in which the handler recorded them.
     pub values: Vec<V>,
 }
 
@@ -86,13 +90,14 @@ impl Storage {
 }
 
 impl History {
-    /// The next entries behind the number `sequence`, the oldest first. Begin with 0, and go on with the number of the last entry
-    /// until a page is empty. A page has at most `limit` and 1,000 entries, and ends early after 1 MiB of values.
+    /// The next entries after the number `sequence`, the oldest first. Begin with 0, and go on with the
+    /// number of the last entry until a page is empty. A page has at most `limit` and 1,000 entries, and ends
+    /// early after 1 MiB of values.
     ///
     /// With [`IgnoredAny`](serde::de::IgnoredAny) or `serde_json::Value` as `V`, any values can be read.
     ///
     /// # Errors
-    /// [`StorageError::Unreadable`] if a value is no `V`, [`StorageError::Config`] for an invalid key, and
+    /// [`StorageError::Unreadable`] if a value is not a `V`, [`StorageError::Config`] for an invalid key, and
     /// [`StorageError::Database`] if the database fails.
     pub async fn after<V: DeserializeOwned>(
         &self,
@@ -142,7 +147,7 @@ pub(super) fn typed<V: DeserializeOwned>(row: HistoryRow) -> Result<HistoryEntry
     })
 }
 
-/// Without the key, which may be a secret.
+/// The output omits the key, which may be a secret.
 impl fmt::Debug for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "History({} in {:?})", self.kind, self.storage)

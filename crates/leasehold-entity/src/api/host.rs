@@ -1,4 +1,4 @@
-//! Serving one kind of entity.
+//! The settings and the start of one kind of entity on a replica.
 
 use super::{
     check::{Comparer, check_sample},
@@ -24,10 +24,11 @@ use leasehold_service::{Network, NetworkError, extension};
 use std::{any::TypeId, fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could overflow.
+/// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could
+/// overflow.
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
-/// How long the database and the kind of a replica that has crashed still count as those of its group. A group that
-/// moves to a new database must wait for this long.
+/// How long the database and the kind of a replica that has crashed still count as those of its group. A
+/// group that moves to a new database must wait for this long.
 const ROSTER_TTL: Duration = Duration::from_secs(15);
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
@@ -62,20 +63,21 @@ impl Storage {
 }
 
 impl<E: Entity> Host<E> {
-    /// How many idle entities this process keeps in memory. The least recently used go first, and are read again with their
-    /// next call. Default: 100,000.
+    /// How many idle entities this process keeps in memory. The least recently used go first, and are read
+    /// again with their next call. Default: 100,000.
     pub const fn max_cached(mut self, entities: usize) -> Self {
         self.settings.max_cached = entities;
         self
     }
 
-    /// How much memory the entities of this kind may use in this process. Default: 256 MiB. Idle entities leave the memory when
-    /// others need it for their work. If it is still full, further work waits.
+    /// How much memory the entities of this kind may use in this process. Default: 256 MiB. Idle entities
+    /// leave the memory when others need it for their work. If it is still full, further work waits.
     ///
-    /// The use is estimated from the size of the JSON. An idle entity counts as its key and its JSON, and needs about 250 bytes
-    /// beyond that. An entity with work counts as several times its JSON. While there is room, large states are also cached in their
-    /// parsed form, whose real size can be above the estimate. What a handler or a task allocates is not counted. Work may exceed the
-    /// limit by 16 MiB, so that a small limit does not stop it.
+    /// The use is estimated from the size of the JSON. An idle entity counts as its key and its JSON, and
+    /// needs about 250 bytes beyond that. An entity with work counts as several times its JSON. While there
+    /// is room, large states are also cached in their parsed form, whose real size can be above the estimate.
+    /// What a handler or a task allocates is not counted. Work may exceed the limit by 16 MiB, so that a
+    /// small limit does not stop it.
     pub const fn max_cached_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_cached_bytes = bytes;
         self
@@ -87,52 +89,57 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// How long a turn may take before it is dropped and fails. This also ends a cycle of entities that call each other. A
-    /// handler that blocks its thread cannot be dropped. Waits for the database or for memory do not count. Default: 10 s. It must
-    /// not be zero.
+    /// How long a turn may take before it is dropped and fails. This also ends a cycle of entities that call
+    /// each other. A handler that blocks its thread cannot be dropped. Waits for the database or for memory
+    /// do not count. Default: 10 s. It must not be zero.
     pub const fn turn_timeout(mut self, timeout: Duration) -> Self {
         self.settings.turn_timeout = timeout;
         self
     }
 
-    /// How long the reply to a call with [`once`](crate::EntityRef::once) is kept, at least. After that, a call with the same id
-    /// runs again. Default: 24 hours. From 5 minutes to 10 years.
+    /// How long the reply to a call with [`once`](crate::EntityRef::once) is kept, at least. After that, a
+    /// call with the same id runs again. Default: 24 hours. From 5 minutes to 10 years.
     pub const fn keep_receipts(mut self, time: Duration) -> Self {
         self.settings.keep_receipts = time;
         self
     }
 
-    /// Keeps a [history](crate::History) of each key, whose entries expire after this time. Default: none. From 1 s to 100 years.
-    /// Set it on all replicas. An entry keeps the time with which it was written, and never expires before an earlier one of its key.
-    /// `leasehold entity keep-history` corrects the stored entries.
+    /// Keeps a [history](crate::History) of each key, whose entries expire after this time. Default: none.
+    /// From 1 s to 100 years. Set it on all replicas. An entry keeps the time with which it was written, and
+    /// never expires before an earlier one of its key. `leasehold entity keep-history` corrects the stored
+    /// entries.
     pub const fn keep_history(mut self, time: Duration) -> Self {
         self.settings.keep_history = Some(time);
         self
     }
 
-    /// Whether the spans of turns and tasks have the attribute `key`. Default: they do not, because a key may be personal or secret.
+    /// Whether the spans of turns and tasks have the attribute `key`. Default: they do not, because a key may
+    /// be personal or secret.
     pub const fn keys_in_spans(mut self, has_keys: bool) -> Self {
         self.settings.has_keys_in_spans = has_keys;
         self
     }
 
-    /// Whether this replica refuses stored values that its types would drop. Default: it does not, and logs one warning for each field
-    /// or variant.
+    /// Whether this replica refuses stored values that its types would drop. Default: it does not, and logs
+    /// one warning for each field or variant.
     ///
     /// If it is strict, a turn fails if its state or message has a field that the type neither reads nor
-    /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Messages, timers and tasks wait for another program, and do
-    /// not become dead letters for that. A turn also fails if it would store such a value itself. A field that is empty, zero or `false` is
-    /// [kept, and not refused](crate::Check#blank-fields).
+    /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Messages, timers and tasks wait
+    /// for another program, and do not become dead letters for that. A turn also fails if it would store such
+    /// a value itself. A field that is empty, zero or `false` is [kept, and not
+    /// refused](crate::Check#blank-fields).
     ///
-    /// [`serve`](Self::serve) then also fails if a sample of the rows has such a field, or a version, variant or type of task that the
-    /// program cannot read. A message from SQL is only logged there. The sample can miss rare rows; [`Storage::check`] reads all.
-    /// It fails too if the kind is new, and a group that this one [replaces](Self::replacing), or is replaced by, has another kind.
+    /// [`serve`](Self::serve) then also fails if a sample of the rows has such a field, or a version, variant
+    /// or type of task that the program cannot read. A message from SQL is only logged there. The sample can
+    /// miss rare rows; [`Storage::check`] reads all. It fails too if the kind is new, and a group that this
+    /// one [replaces](Self::replacing), or is replaced by, has another kind.
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.is_strict = is_strict;
         self
     }
 
-    /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep this while rows have such tasks.
+    /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep this while rows have such
+    /// tasks.
     pub fn task<T: Task<Entity = E>>(mut self) -> Self {
         if self.tasks.iter().all(|task| task.type_id != TypeId::of::<T>()) {
             self.tasks.push(TaskEntry::of::<T>());
@@ -141,31 +148,34 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// How many tasks of these entities run in this process at once. Default: 256. It must not be zero. Further tasks wait in the
-    /// database, and their keys take turns.
+    /// How many tasks of these entities run in this process at once. Default: 256. It must not be zero.
+    /// Further tasks wait in the database, and their keys take turns.
     ///
-    /// One key can use at most half of this number. If the kind has several types of tasks, one type can use at most half of it, and
-    /// one key half of that.
+    /// One key can use at most half of this number. If the kind has several types of tasks, one type can use
+    /// at most half of it, and one key half of that.
     pub const fn max_running_tasks(mut self, tasks: usize) -> Self {
         self.settings.max_running_tasks = tasks;
         self
     }
 
-    /// After how many failures a message becomes a dead letter, so that the later messages of its key go on. The pause after a
-    /// failure grows from 1 s to 5 minutes. Default: 10, which takes about nine minutes. It must not be zero.
+    /// After how many failures a message becomes a dead letter, so that the later messages of its key go on.
+    /// The pause after a failure grows from 1 s to 5 minutes. Default: 10, which takes about nine minutes. It
+    /// must not be zero.
     pub const fn max_failures(mut self, failures: u32) -> Self {
         self.settings.max_failures = failures;
         self
     }
 
-    /// Takes this kind over from the group `former` at the start, to change the number of shards in a rolling deploy. No row is moved.
-    /// Callers of the former group follow the kind, and their subscriptions get a gap. Callers of release 0.1.6 and earlier fail.
+    /// Takes this kind over from the group `former` at the start, to change the number of shards in a rolling
+    /// deploy. No row is moved. Callers of the former group follow the kind, and their subscriptions get a
+    /// gap. Callers of release 0.1.6 and earlier fail.
     ///
-    /// If the former group is fit, [`serve`](Self::serve) waits up to 5 s until this one is fit too, and another process has reached this
-    /// replica. Otherwise the replica starts without the kind, sends its callers on, and takes the kind as soon as both hold.
+    /// If the former group is fit, [`serve`](Self::serve) waits up to 5 s until this one is fit too, and
+    /// another process has reached this replica. Otherwise the replica starts without the kind, sends its
+    /// callers on, and takes the kind as soon as both hold.
     ///
-    /// The former group can commit nothing while this one has the kind. If this group loses its last replica, running replicas of the
-    /// former one take the kind back, unless they are of release 0.1.6 or earlier.
+    /// The former group can commit nothing while this one has the kind. If this group loses its last replica,
+    /// running replicas of the former one take the kind back, unless they are of release 0.1.6 or earlier.
     ///
     /// Call this once for each former group that a caller may still name.
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
@@ -173,16 +183,18 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// Joins the group, and serves the entities of the shards that this replica leads. The number of shards must be a power of
-    /// two. A kind belongs to the first group that serves it, and each kind needs a group of its own. A group that
-    /// another has [replaced](Self::replacing) still starts, and sends its callers on.
+    /// Joins the group, and serves the entities of the shards that this replica leads. The number of shards
+    /// must be a power of two. A kind belongs to the first group that serves it, and each kind needs a group
+    /// of its own. A group that another has [replaced](Self::replacing) still starts, and sends its callers
+    /// on.
     ///
     /// The group's warm-up is replaced by a check of the database.
     ///
     /// # Errors
-    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a new group for a kind that has one, a kind
-    /// that belongs to another store of leases or is being renamed, a group that has another kind or database, or a database or store
-    /// that does not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
+    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a new group for a kind
+    /// that has one, a kind that belongs to another store of leases or is being renamed, a group that has
+    /// another kind or database, or a database or store that does not answer. The kind is taken over in the
+    /// last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings, tasks, is_strict } = self;
         let comparer = Comparer::of(&tasks);
@@ -227,7 +239,8 @@ impl ErasedHost {
 
     async fn start(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, settings, is_strict, comparer, make_runner, lead } = self;
-        // Entities find the fatal message, and the other keys of its shard go on.
+        // Entities isolate a message that crashes the process, so the shard need not pause, and its other
+        // keys go on.
         let shards = shards.pause_after_crashes(false);
         // The warm-up of entities is a check, which must be repeated for each move.
         let shards = shards.keep_warm(false);
@@ -339,8 +352,8 @@ fn check_tasks(kinds: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
-/// Each replica names its database and its kind in a roster of the group. One with another database or kind would serve the keys
-/// of its shards from the default.
+/// Announces this replica's database and kind in rosters of the group, and fails if other replicas disagree.
+/// A replica with another database or kind would serve its keys from the default state.
 async fn announce(
     storage: &Storage,
     kind: &str,

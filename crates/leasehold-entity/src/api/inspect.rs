@@ -9,8 +9,8 @@ pub(super) fn null_options(value: &impl Serialize) -> usize {
     inspect(value, |_| {})
 }
 
-/// The names of the fields and variants in `value`, which JSON cannot tell from the keys of maps. Serde writes a struct that has
-/// `flatten` as a map, so the names of its fields are missing.
+/// The names of the fields and variants in `value`, which JSON cannot tell from the keys of maps. Serde
+/// writes a struct that has `flatten` as a map, so the names of its fields are missing.
 pub(super) fn names(value: &impl Serialize) -> BTreeSet<Name> {
     let mut names = BTreeSet::new();
     inspect(value, |name| {
@@ -21,12 +21,12 @@ pub(super) fn names(value: &impl Serialize) -> BTreeSet<Name> {
 
 fn inspect(value: &impl Serialize, on_name: impl FnMut(Name)) -> usize {
     let mut inspector = Inspector { null_options: 0, on_name };
-    // Writing the JSON has the same error.
+    // The error is ignored here, because writing the JSON reports it.
     let _ = value.serialize(&mut inspector);
     inspector.null_options
 }
 
-/// Writes nothing. Each method returns whether its value is `null` in JSON.
+/// A serializer that writes nothing. Each method returns whether its value is `null` in JSON.
 struct Inspector<F> {
     null_options: usize,
     on_name: F,

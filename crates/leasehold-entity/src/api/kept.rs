@@ -1,8 +1,9 @@
 //! Keeps the [blank](Blank) fields that a program lacks when it rewrites a row.
 //!
-//! Such a field belongs to a stored object, its *parent*. The parent is followed in two steps: through the reading, which may rename and
-//! reorder, and through the change. An object stays the same while it stays in its place. In a list, it also does so while it moves unchanged,
-//! or keeps its [key](pair_by_key). Nothing is matched by likeness, because that could give a value to an unrelated object.
+//! Such a field belongs to a stored object, its *parent*. The parent is followed in two steps: through the
+//! reading, which may rename and reorder, and through the change. An object stays the same while it stays in
+//! its place. In a list, it also does so while it moves unchanged, or keeps its [key](pair_by_key). Nothing
+//! is matched by likeness, because that could give a value to an unrelated object.
 
 use super::{
     dropped::Blank,
@@ -11,8 +12,8 @@ use super::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-/// This stands before the name of each kept field, so that a later program can [refuse](super::refused) it. It is white space to all
-/// readers of JSON, and serde writes none. It is a stored format.
+/// The character before the name of each kept field, so that a later program can [refuse](super::refused) it.
+/// It is white space to all readers of JSON, and serde writes none. It is a stored format.
 pub(super) const MARK: char = '\t';
 /// How deep within an element its key is sought. Each level reads the list again.
 const MAX_KEY_DEPTH: usize = 4;
@@ -26,12 +27,13 @@ pub(super) struct Rewrite<'a> {
     pub(super) stored: &'a [u8],
     /// What the program writes for `stored`.
     pub(super) before: &'a [u8],
-    /// What it writes after the change.
+    /// What the program writes after the change.
     pub(super) after: &'a [u8],
 }
 
-/// Returns `rewrite.after` with the blanks of `rewrite.stored`, and the blanks that have no place in it. `ignores` says whether the
-/// program reads a JSON and ignores so many blanks in it. A place may now have another variant, which reads or refuses a field.
+/// Returns `rewrite.after` with the blanks of `rewrite.stored`, and the blanks that have no place in it.
+/// `ignores` says whether the program reads a JSON and ignores the given number of blanks in it. A place may
+/// now have another variant, which reads or refuses a field.
 pub(super) fn carry_over<'b>(
     rewrite: Rewrite<'_>,
     blanks: &'b [Blank],
@@ -65,7 +67,7 @@ pub(super) fn carry_over<'b>(
     if ignores(&json, placed.len()) {
         return (json, lost);
     }
-    // A field that does not fit must not cost the others.
+    // Try path by path, so that one field that does not fit does not lose the others.
     let paths: BTreeSet<_> = placed.iter().map(|(_, blank)| &blank.path).collect();
     let mut fitting = Vec::new();
     for path in paths {
@@ -140,8 +142,9 @@ fn pairs_of_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
     pair_by_key(&old, &new).unwrap_or(equals)
 }
 
-/// Pairs the elements of a list that works like a map. A *key* is a part, such as an id, that tells the elements of each list apart, and
-/// finds a partner for all of the shorter one. An amount can do that by chance, so all keys must agree, and must leave the order as it is.
+/// Pairs the elements of a list that works like a map. A *key* is a part, such as an id, that tells the
+/// elements of each list apart, and finds a partner for all of the shorter one. An amount can do that by
+/// chance, so all keys must agree, and must leave the order as it is.
 fn pair_by_key<'a>(old: &[&'a str], new: &[&'a str]) -> Option<Pairs<'a>> {
     let mut pairings = BTreeSet::new();
     let mut level = vec![[old, new].concat()];
@@ -195,7 +198,8 @@ impl Reading<'_> {
             let mut old = fields(old);
             let mut new = fields(new);
             let mut pairs = take_same_names(&mut old, &mut new);
-            // An alias changes the name, and leaves the content. Names have no order that could tell equal contents apart.
+            // An alias changes the name, and leaves the content. Names have no order that could tell equal
+            // contents apart.
             let new = group(new.into_values(), of_new);
             for (content, old) in group(old.into_values(), of_old) {
                 if let [old] = old[..]
@@ -256,7 +260,8 @@ fn take_same_names<'a>(
     pairs
 }
 
-/// Pairs the elements with equal hashes, in their order. If one of several equals is gone, nothing shows which, so none is paired.
+/// Pairs the elements with equal hashes, in their order. If one of several equals is gone, nothing shows
+/// which, so none is paired.
 fn pair_equals<'a>(
     old: &[&'a str],
     new: &[&'a str],

@@ -5,17 +5,21 @@ use crate::{TARGET, lock};
 use leasehold::{LeaseName, extension::Instruments};
 use std::{collections::BTreeSet, sync::Mutex};
 
-/// So many different mismatches of a kind are logged or reported. Their names come from the rows, so they need a limit.
+/// How many different mismatches of a kind are logged or reported. Their names come from the rows, so they
+/// need a limit.
 pub(super) const MAX_MISMATCHES: usize = 100;
 
-/// One way in which a row does not fit the program. It has no value of a user.
+/// One way in which a row does not fit the program. It contains none of the user's values.
 pub(super) struct Finding {
-    /// `state`, `message`, `task` or `checkpoint`. Timers and results count as messages, because they have the same type.
+    /// What was stored: `state`, `message`, `task` or `checkpoint`. Timers and results count as messages,
+    /// because they have the same type.
     pub(super) stored: &'static str,
-    /// The field, variant, version or type of task. Findings with the same `stored` and name have the same cause.
+    /// The field, variant, version or type of task. Findings with the same `stored` and name have the same
+    /// cause.
     pub(super) name: String,
     pub(super) description: String,
-    /// Whether the user's code may well use the value in a way that no probe shows. Such a finding refuses no start.
+    /// Whether the user's code may well use the value in a way that no probe shows. Such a finding refuses no
+    /// start.
     pub(super) is_guess: bool,
 }
 
@@ -24,7 +28,7 @@ pub(super) struct Finding {
 pub(super) struct Comparison {
     pub(super) findings: Vec<Finding>,
     pub(super) blanks: Vec<Blank>,
-    /// Whether it has a field that is declared as removed.
+    /// Whether the value has a field that is declared as removed.
     pub(super) has_removed: bool,
 }
 
@@ -39,7 +43,7 @@ impl Finding {
     }
 }
 
-/// What has been logged.
+/// The causes that have been logged, so that each is logged once.
 struct Causes(Mutex<BTreeSet<(&'static str, String)>>);
 
 impl Causes {
@@ -47,7 +51,7 @@ impl Causes {
         Self(Mutex::new(BTreeSet::new()))
     }
 
-    /// Returns false if the cause is known, or is one too many.
+    /// Adds a cause. Returns false if it is known, or if the set is full.
     fn insert(&self, stored: &'static str, name: &str) -> bool {
         let mut causes = lock(&self.0);
         causes.len() < MAX_MISMATCHES && causes.insert((stored, name.to_owned()))
@@ -60,7 +64,7 @@ pub(crate) struct Mismatches {
     pub(super) is_strict: bool,
     logged: Causes,
     logged_blanks: Causes,
-    /// Where they are counted, and for which group. The term of a checkpoint has no instruments.
+    /// Where mismatches are counted, and for which group. The term of a checkpoint has no instruments.
     pub(super) metric: Option<(Instruments, LeaseName)>,
 }
 
@@ -80,7 +84,8 @@ impl Mismatches {
         }
     }
 
-    /// Warns once of each blank field that no row keeps. It is mostly a default, as in any safe deploy, so it raises no alert.
+    /// Warns once of each blank field that no row keeps. It is mostly a default, as in any safe deploy, so it
+    /// raises no alert.
     pub(super) fn log_lost<'a>(&self, stored: &'static str, blanks: impl IntoIterator<Item = &'a Blank>) {
         for Blank { path, json, .. } in blanks {
             // Serde reads a missing option as it reads `null`.
@@ -90,7 +95,8 @@ impl Mismatches {
         }
     }
 
-    /// Like [`admit`](Self::admit), for a message or a task. Its row is used up, and so cannot keep its blanks.
+    /// Like [`admit`](Self::admit), for a message or a task. Its row is used up, and so cannot keep its
+    /// blanks.
     pub(super) fn admit_work(&self, stored: &'static str, comparison: &Comparison) -> Result<(), String> {
         self.admit(&comparison.findings)?;
         self.log_lost(stored, &comparison.blanks);

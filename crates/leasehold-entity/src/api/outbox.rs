@@ -17,11 +17,13 @@ use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
 
-/// How many new rows one commit may have. A change cannot be split, so all of them must fit into one request to the database.
+/// How many new rows one commit may have. A change cannot be split, so all of them must fit into one request
+/// to the database.
 const MAX_ROWS: usize = 1024;
 /// How many bytes the bodies of these rows may have, for the same reason.
 const MAX_BYTES: usize = 1 << 20;
-/// How many names one turn may set or cancel. Each new timer or task counts as one, so this leaves as many again for cancellations.
+/// How many names one turn may set or cancel. Each new timer or task counts as one, so this leaves as many
+/// again for cancellations.
 const MAX_NAMES: usize = 2 * MAX_ROWS;
 
 #[derive(Default)]
@@ -57,7 +59,8 @@ pub(super) fn task_body<T: Task>(task: &T, mismatches: &Mismatches) -> Result<By
     body("task", task, mismatches, dropped_of_task)
 }
 
-/// The JSON of a new row. It is compared as its reader will compare it, so that a strict program stores no work that it would refuse.
+/// The JSON of a new row. It is compared as its reader will compare it, so that a strict program stores no
+/// work that it would refuse.
 fn body<T: Serialize + DeserializeOwned>(
     what: &str,
     value: &T,
@@ -65,7 +68,7 @@ fn body<T: Serialize + DeserializeOwned>(
     compare: fn(&[u8], &T) -> Comparison,
 ) -> Result<Bytes, String> {
     let (json, read_again) = round_trip(what, value)?;
-    // Any other program warns when it reads the row.
+    // A program that is not strict warns when it reads the row instead.
     if mismatches.is_strict {
         mismatches.admit_own(&compare(&json, &read_again).findings)?;
     }
@@ -113,7 +116,7 @@ impl Outbox {
         }
     }
 
-    /// How many more rows with a body of so many bytes fit.
+    /// How many more rows with a body of this size fit.
     pub(crate) fn room_for(&self, bytes: usize) -> usize {
         if bytes > MAX_JSON_BYTES {
             return 0;
@@ -162,7 +165,8 @@ impl Outbox {
     pub(crate) fn finish(self) -> Result<Option<Box<Mail>>, String> {
         self.check()?;
         let mut mail = self.mail;
-        // `cancel_all` also cancels the timers and tasks that this turn has set before it. Its messages are still sent.
+        // `cancel_all` also cancels the timers and tasks that this turn has set before it. Its messages are
+        // still sent.
         mail.sent.extract_if(..self.before_cancel_all, |new| new.name.is_some()).for_each(drop);
         let is_empty = mail.sent.is_empty() && mail.cancelled.is_empty() && !mail.cancels_all;
         if is_empty { Ok(None) } else { Ok(Some(Box::new(mail))) }

@@ -1,4 +1,4 @@
-//! The caller's side.
+//! The proxies through which callers reach entities.
 
 use super::watch::Start;
 use crate::{Watch, check_name, database::SLOTS, key::CallId};
@@ -10,10 +10,12 @@ use leasehold_service::{
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// The longest time limit of a call. It is well within the time for which a receipt is kept, so that each repetition finds that.
+/// The longest time limit of a call. It is well within the time for which a receipt is kept, so that each
+/// repetition finds the receipt.
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Calls the entities of one group, on whichever replicas they run. `P` is their [protocol](crate::Entity::Protocol).
+/// Calls the entities of one group, on whichever replicas they run. `P` is their
+/// [protocol](crate::Entity::Protocol).
 ///
 /// It watches the leases of the group, so make it once, and clone it. It needs no database. If another group
 /// [replaces](crate::Host::replacing) this one, calls, subscriptions and watches follow the entities there.
@@ -25,14 +27,15 @@ impl<P: Protocol> Entities<P> {
     /// A proxy for the group `name`, which has `count` shards.
     ///
     /// # Errors
-    /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is out of range.
+    /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is
+    /// out of range.
     pub fn new(network: &Network, name: impl AsRef<str>, count: u32) -> Result<Self, NetworkError> {
         check_count(count).map_err(NetworkError::Config)?;
         Ok(Self { shards: extension::entities(network, name.as_ref(), count)? })
     }
 
-    /// The entity with this key. This is cheap. Keys are compared byte by byte. One has 1 to 200 bytes and no NUL; calls to
-    /// any other are refused.
+    /// The entity with this key. This is cheap. Keys are compared byte by byte. One has 1 to 200 bytes and no
+    /// NUL; calls to any other are refused.
     #[must_use]
     pub fn key(&self, key: impl AsRef<str>) -> EntityRef<P> {
         let key = key.as_ref();
@@ -70,25 +73,26 @@ pub struct EntityRef<P> {
 }
 
 impl<P: Protocol> EntityRef<P> {
-    /// A clone whose calls have this id, such as the idempotency key of an HTTP request. Once a call to this entity with the id
-    /// is committed, all others with it get the same reply, and have no effect, whatever their arguments. That holds
-    /// for [24 hours](crate::Host::keep_receipts), and for all processes. An id has 1 to 200 bytes, and no NUL.
+    /// A clone whose calls have this id, such as the idempotency key of an HTTP request. Once a call to this
+    /// entity with the id is committed, all others with it get the same reply, and have no effect, whatever
+    /// their arguments. That holds for [24 hours](crate::Host::keep_receipts), and for all processes. An id
+    /// has 1 to 200 bytes, and no NUL.
     ///
-    /// Another variant of the protocol under a used id is refused as [`Malformed`](Reason::Malformed). That needs serde's
-    /// default form of an enum, without `tag` or `untagged`.
+    /// Another variant of the protocol under a used id is refused as [`Malformed`](Reason::Malformed). That
+    /// needs serde's default form of an enum, without `tag` or `untagged`.
     ///
-    /// Each entity has its own ids. Two calls to one entity need two ids, even if they come from different entities. Within a task,
-    /// [`Run::id`](crate::Run::id) is such an id.
+    /// Each entity has its own ids. Two calls to one entity need two ids, even if they come from different
+    /// entities. Within a task, [`Run::id`](crate::Run::id) is such an id.
     ///
-    /// A read with an id returns an old reply when it is repeated. A read without one writes nothing, but still asks the database whether its
-    /// replica owns the key.
+    /// A read with an id returns an old reply when it is repeated. A read without one writes nothing, but
+    /// still asks the database whether its replica owns the key.
     #[must_use]
     pub fn once(&self, id: impl AsRef<str>) -> Self {
         Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }
     }
 
-    /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s. More than 2 minutes
-    /// count as 2 minutes.
+    /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s.
+    /// More than 2 minutes count as 2 minutes.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         Self { proxy: self.proxy.timeout(timeout.min(LONGEST_TIMEOUT)), ..self.clone() }
@@ -100,15 +104,15 @@ impl<P: Protocol> EntityRef<P> {
         Self { proxy: self.proxy.metadata(key, value), ..self.clone() }
     }
 
-    /// Sends the request that `request` builds around a [`Reply`], and waits for the answer, which means that the turn is
-    /// committed. [`call!`](leasehold_service::call) is short for this.
+    /// Sends the request that `request` builds around a [`Reply`], and waits for the answer, which means that
+    /// the turn is committed. [`call!`](leasehold_service::call) is short for this.
     ///
-    /// If the owner is lost, the call is repeated at the next one, up to three times, and takes effect at most once. If you drop
-    /// the future, the outcome is unknown.
+    /// If the owner is lost, the call is repeated at the next one, up to three times, and takes effect at
+    /// most once. If you drop the future, the outcome is unknown.
     ///
     /// # Errors
-    /// [`CallError::NotDelivered`] and [`CallError::Failed`] if this call has had no effect. After [`CallError::Unknown`], only
-    /// a call with [`once`](Self::once) is safe to send again.
+    /// [`CallError::NotDelivered`] and [`CallError::Failed`] if this call has had no effect. After
+    /// [`CallError::Unknown`], only a call with [`once`](Self::once) is safe to send again.
     pub async fn ask<T: DeserializeOwned>(
         &self,
         request: impl FnOnce(Reply<T>) -> P::Request,
@@ -124,23 +128,27 @@ impl<P: Protocol> EntityRef<P> {
         self.send::<IgnoredAny>(request).await.map(drop)
     }
 
-    /// Subscribes to the [events](crate::Turn::publish) of this entity, like [`Proxy::subscribe`]. The process receives those of
-    /// the whole shard, so their sequence numbers skip, and a [`Gap`](leasehold_service::Gap) may concern only other keys.
+    /// Subscribes to the [events](crate::Turn::publish) of this entity, like [`Proxy::subscribe`]. The
+    /// process receives those of the whole shard, so their sequence numbers skip, and a
+    /// [`Gap`](leasehold_service::Gap) may concern only other keys.
     ///
     /// # Errors
-    /// If the key is invalid, if no leader is reached within the timeout, or if the leader refuses this caller.
+    /// If the key is invalid, if no leader is reached within the timeout, or if the leader refuses this
+    /// caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
         check_name("key", &self.key).map_err(Reason::Malformed)?;
         extension::subscribe(&self.proxy, &self.key).await
     }
 
-    /// Asks like [`ask`](Self::ask), and follows the entity from there: the [`Watch`] yields the reply, and then exactly the
-    /// [events](crate::Turn::publish) of later turns, also through handoffs. Wherever a subscription would have a gap, it asks
-    /// again, and yields the fresh reply. So the request must only read. An id of [`once`](Self::once) is ignored.
+    /// Asks like [`ask`](Self::ask), and follows the entity from there: the [`Watch`] yields the reply, and
+    /// then exactly the [events](crate::Turn::publish) of later turns, also through handoffs. Wherever a
+    /// subscription would have a gap, it asks again, and yields the fresh reply. So the request must only
+    /// read. An id of [`once`](Self::once) is ignored.
     ///
     /// # Errors
-    /// Like [`ask`](Self::ask). [`CallError::Failed`] if the turn would have an effect. An owner of release 0.1.4 handles the
-    /// request like a call, which ends as [`CallError::Unknown`] with [`Reason::Malformed`].
+    /// Like [`ask`](Self::ask). [`CallError::Failed`] if the turn would have an effect. An owner of release
+    /// 0.1.4 handles the request like a call, which ends as [`CallError::Unknown`] with
+    /// [`Reason::Malformed`].
     pub async fn watch<T: DeserializeOwned + Send + 'static>(
         &self,
         request: impl Fn(Reply<T>) -> P::Request + Send + 'static,

@@ -1,4 +1,5 @@
-//! Takes JSON apart without reading its numbers or reordering its fields. Each part is a slice of the whole, and so knows its place.
+//! Takes JSON apart without reading its numbers or reordering its fields. Each part is a slice of the whole,
+//! and so knows its place.
 
 use serde_json::value::RawValue;
 use std::{
@@ -9,7 +10,7 @@ use std::{
 /// `serde_json` reads no type that is nested deeper.
 pub(super) const MAX_NESTING: usize = 128;
 
-/// The value without the white space around it. `None` if it is no JSON.
+/// The value without the white space around it. `None` if it is not JSON.
 pub(super) fn root(json: &[u8]) -> Option<&str> {
     serde_json::from_slice::<&RawValue>(json).ok().map(RawValue::get)
 }

@@ -58,7 +58,8 @@ pub(super) fn unregistered_task(kind: &str) -> String {
     format!("this program has not registered the task `{kind}` with `Host::task`")
 }
 
-/// The variant of a message, also one that this program lacks. A message from SQL could have any value in that place.
+/// The variant of a message, also one that this program lacks. A message from SQL could have any value in
+/// that place.
 pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Option<&str> {
     let variant = first_text(body).filter(|text| is_like_name(text))?;
     (version.is_some() && is_plain_enum::<E::Protocol>()).then_some(variant)
@@ -69,13 +70,14 @@ pub(super) fn first_text(json: &[u8]) -> Option<&str> {
     str::from_utf8(json.split(|byte| *byte == b'"').nth(1)?).ok()
 }
 
-/// Whether a type is an enum in serde's default form. Only such a type takes a text for the name of a variant.
+/// Whether a type is an enum in serde's default form. Only such a type takes a text for the name of a
+/// variant.
 pub(super) fn is_plain_enum<T: DeserializeOwned>() -> bool {
     let read = T::deserialize(value::StrDeserializer::<value::Error>::new("\0"));
     read.is_err_and(|error| error.to_string().starts_with("unknown variant"))
 }
 
-/// `entity` was read from `stored`, and `written` is its JSON.
+/// Finds what `E` would drop from a stored state. `entity` was read from `stored`, and `written` is its JSON.
 pub(super) fn dropped_of_state<E: Entity>(
     version: i64,
     stored: &[u8],
@@ -83,7 +85,7 @@ pub(super) fn dropped_of_state<E: Entity>(
     written: &[u8],
 ) -> Comparison {
     let is_upgraded = version < E::VERSION.into();
-    // A probe can make an `upgrade` panic that unwraps, which must not end the process.
+    // A probe can make `upgrade` panic if it unwraps, and that must not abort the process.
     if is_upgraded && cfg!(panic = "abort") {
         return Comparison::default();
     }
@@ -118,7 +120,8 @@ pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8
     dropped_of("checkpoint", saved, value, &[])
 }
 
-/// `value` was read from `json`. The program's own code gets the variant of `#[serde(other)]`, and can decide about it.
+/// Finds what was dropped when `value` was read from `json`. The program's own code gets the variant of
+/// `#[serde(other)]`, and can decide about it.
 fn dropped_of<T: Serialize + DeserializeOwned>(
     stored: &'static str,
     json: &[u8],

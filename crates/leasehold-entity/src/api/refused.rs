@@ -1,7 +1,8 @@
 //! Reads a row without the [kept](super::kept) fields that make it unreadable.
 //!
-//! The program that keeps a field cannot know whether that still fits the type of a later one. It may have written the field's alias beside
-//! it, or changed its variant. So it marks the field, and the later program decides.
+//! The program that keeps a field cannot know whether that still fits the type of a later one. It may have
+//! written the field's alias beside it, or changed its variant. So it marks the field, and the later program
+//! decides.
 
 use super::{
     dropped::{Blank, is_blank, shown_name},
@@ -11,7 +12,8 @@ use super::{
 use bytes::Bytes;
 use std::{collections::VecDeque, ops::Range};
 
-/// So many sets of kept fields are tried at most, because each attempt reads the whole row. Those that are not yet accepted then count as refused.
+/// How many sets of kept fields are tried at most, because each attempt reads the whole row. Fields that are
+/// not yet accepted then count as refused.
 const MAX_ATTEMPTS: usize = 64;
 
 /// A stored value as the program has read it.
@@ -19,13 +21,13 @@ pub(super) struct Accepted<T> {
     pub(super) value: T,
     /// The row without the refused fields.
     pub(super) json: Bytes,
-    /// Their paths have only their names.
+    /// The refused fields. The path of each is only its name.
     pub(super) refused: Vec<Blank>,
 }
 
 struct KeptField {
     blank: Blank,
-    /// Its place in the row, from the mark to the end of the value.
+    /// The bytes of the field in the row, from the mark to the end of the value.
     span: Range<usize>,
 }
 
@@ -46,7 +48,8 @@ fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>)
     Some(Accepted { value: value?, json, refused })
 }
 
-/// Returns the last row that `accepts` has taken, and the fields that it lacks. It is not generic, so it is compiled once.
+/// Returns the last row that `accepts` has taken, and the fields that it lacks. It is not generic, so it is
+/// compiled once.
 fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(Bytes, Vec<Blank>)> {
     let kept = kept_fields(row);
     if kept.is_empty() {
@@ -58,7 +61,8 @@ fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(By
         return None;
     }
 
-    // Fields of one name mostly share their fate, so they are tried together, and then in halves.
+    // Fields of one name are mostly all accepted or all refused, so they are tried together, and then in
+    // halves.
     let mut by_name: Vec<_> = (0..kept.len()).collect();
     by_name.sort_by_key(|at| &kept[*at].blank.name);
     let mut sets: VecDeque<_> = by_name.chunk_by(|a, b| kept[*a].blank.name == kept[*b].blank.name).collect();

@@ -5,21 +5,22 @@ use leasehold::{BoxError, Node, shards::ShardsBuilder};
 use leasehold_service::{self as service, Network, variable};
 use std::ops::{Deref, DerefMut};
 
-/// One process of a service with entities. It dereferences to the [`Replica` of a service](service::Replica), which has the fields
-/// `node` and `network`, and [`run`](service::Replica::run). Clones are cheap.
+/// One process of a service with entities. It dereferences to the [`Replica` of a service](service::Replica),
+/// which has the fields `node` and `network`, and [`run`](service::Replica::run). Clones are cheap.
 #[derive(Debug, Clone)]
 pub struct Replica {
-    /// The database of its entities and checkpoints.
+    /// The database of the replica's entities and checkpoints.
     pub storage: Storage,
     service: service::Replica,
 }
 
 impl Replica {
-    /// Like [that of a service](service::Replica::from_env), and [connects](Storage::connect) to `LEASEHOLD_DATABASE`. The default
-    /// is a SQLite file that is named after `service`, such as `shop.db`.
+    /// Like [that of a service](service::Replica::from_env), and [connects](Storage::connect) to
+    /// `LEASEHOLD_DATABASE`. The default is a SQLite file that is named after `service`, such as `shop.db`.
     ///
     /// # Errors
-    /// Also if the database cannot be used, or if only one of `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set.
+    /// For the same reasons as a service's replica, if the database cannot be used, or if only one of
+    /// `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
         let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
@@ -31,7 +32,7 @@ impl Replica {
     /// [for a service](service::Replica::from_env_with_subscriber). This needs the feature `telemetry`.
     ///
     /// # Errors
-    /// Also that of `install`.
+    /// Like [`from_env`](Self::from_env), and the error of `install`.
     #[cfg(feature = "telemetry")]
     pub async fn from_env_with_subscriber<E: Into<BoxError>>(
         service: &str,

@@ -187,7 +187,8 @@ struct Loaded<E> {
 }
 
 impl<E: Entity> Loaded<E> {
-    /// Removes the kept fields that the program refuses from `stored`.
+    /// Uses the cached value, or else parses `stored`, from which it removes the kept fields that the program
+    /// refuses.
     fn new(
         cached: Option<Value>,
         stored: Option<&mut State>,
@@ -203,8 +204,8 @@ impl<E: Entity> Loaded<E> {
         Ok(Self { entity, is_exact: false })
     }
 
-    /// Only the JSON of this very value shows whether a handler changes it. The stored JSON may be that of an older version, and each hash
-    /// map has an order of its own.
+    /// Returns the JSON of the loaded value, which later shows whether the handler has changed it. The stored
+    /// JSON may be that of an older version, and each hash map has an order of its own.
     fn json(&self, stored: Option<&State>) -> Option<Bytes> {
         if self.is_exact {
             return stored.map(|stored| stored.json.clone());
@@ -222,7 +223,7 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         // The entity was deleted after the send had found it.
         return Ok(Outcome::default());
     }
-    // An alarm has none of these.
+    // An alarm has no request, reply, call id or message row.
     let mut request = None;
     let mut reply = None;
     let mut call_id = None;
@@ -260,7 +261,8 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
             dropped_of_state(stored.version, &stored.json, &entity, written);
         setup.mismatches.admit(&findings).map_err(|why| unreadable(Unreadable::Field, why))?;
         former = Former { stored: stored.json.clone(), written: written.clone(), blanks };
-        // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read it.
+        // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read
+        // it.
         if is_to_all && (has_removed || needs_upgrade::<E>(stored)) {
             before = None;
         }

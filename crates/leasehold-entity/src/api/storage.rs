@@ -18,21 +18,23 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-/// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
+/// The database that keeps entities and checkpoints. The leases may be in any store, also in the same
+/// database.
 ///
-/// Make one for each process, and clone it: it commits the turns of all kinds and shards together. On PostgreSQL, it has three
-/// connections. They run on the runtime on which it was made, until the last clone and the last term that uses it are gone.
+/// Make one for each process, and clone it: it commits the turns of all kinds and shards together. On
+/// PostgreSQL, it has three connections. They run on the runtime on which it was made, until the last clone
+/// and the last term that uses it are gone.
 #[derive(Clone)]
 pub struct Storage {
     pub(crate) backend: Arc<Backend>,
     pub(super) probation: Probation,
     lease_stores: Arc<LeaseStores>,
-    /// Each lives as long as its term.
+    /// The bulk sends that were reported as done. Each entry lives as long as its term.
     pub(super) finished_sends: Arc<Mutex<Vec<Weak<FinishedSend>>>>,
     is_read_only: bool,
 }
 
-/// A term has been told that a bulk send is done.
+/// Records that a term has been told that a bulk send is done.
 #[derive(PartialEq, Eq)]
 pub(super) struct FinishedSend {
     pub(super) checkpoint: String,
@@ -42,27 +44,31 @@ pub(super) struct FinishedSend {
 impl Storage {
     /// Opens a database. Addresses are those of the [stores](leasehold::connect).
     ///
-    /// * `postgres://…`, with the feature `postgres`. The tables must be [installed](Self::install), unless the address has
-    ///   `migrate=true`. They are in the schema `leasehold_entity`, or with `schema=NAME` in `NAME_entity`.
-    /// * `sqlite:PATH`, for the processes of one host. The file and the tables, whose names begin with `leasehold_entity_`, are
-    ///   created if they are missing. The file may have other tables, must be in UTF-8, and is switched to a write-ahead log. A
-    ///   new file also gets the tables of a store, so that it can keep the leases too.
-    /// * `memory:`, for tests: a new database that only clones share. Its alarms and timers follow tokio's clock, which may be paused.
+    /// * `postgres://…`, with the feature `postgres`. The tables must be [installed](Self::install), unless
+    ///   the address has `migrate=true`. They are in the schema `leasehold_entity`, or with `schema=NAME` in
+    ///   `NAME_entity`.
+    /// * `sqlite:PATH`, for the processes of one host. The file and the tables, whose names begin with
+    ///   `leasehold_entity_`, are created if they are missing. The file may have other tables, must be in
+    ///   UTF-8, and is switched to a write-ahead log. A new file also gets the tables of a store, so that it
+    ///   can keep the leases too.
+    /// * `memory:`, for tests: a new database that only clones share. Its alarms and timers follow tokio's
+    ///   clock, which may be paused.
     ///
     /// # Errors
-    /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may hide rows from the
-    /// role, or if the tables are missing, are older than those of release 0.1.6, or belong to a release that shuts this one out.
-    /// No error shows a password.
+    /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may
+    /// hide rows from the role, or if the tables are missing, are older than those of release 0.1.6, or
+    /// belong to a release that shuts this one out. No error shows a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         Box::pin(Self::open(url, Install::ByAddress)).await
     }
 
-    /// Like [`connect`](Self::connect), but first creates the tables that are missing. Any number of processes may do so at
-    /// once, also beside running replicas. On PostgreSQL, the role must own the schema, or have the right to create it.
+    /// Like [`connect`](Self::connect), but first creates the tables that are missing. Any number of
+    /// processes may do so at once, also beside running replicas. On PostgreSQL, the role must own the
+    /// schema, or have the right to create it.
     ///
-    /// It also upgrades the tables of an earlier release. If this role may not, or a backup is using them, it logs a warning, and
-    /// then treats them as `connect` does: it works with those of release 0.1.6, and refuses older ones. `leasehold doctor --migrate`
-    /// fails in both cases.
+    /// It also upgrades the tables of an earlier release. If this role may not, or a backup is using them, it
+    /// logs a warning, and then treats them as `connect` does: it works with those of release 0.1.6, and
+    /// refuses older ones. `leasehold doctor --migrate` fails in both cases.
     ///
     /// # Errors
     /// Like [`connect`](Self::connect).
@@ -70,9 +76,10 @@ impl Storage {
         Box::pin(Self::open(url, Install::Always)).await
     }
 
-    /// Opens a database only to read it: for [histories](Self::history), [stored checkpoints](Self::stored_checkpoint) and a
-    /// [check](Self::check). It creates, upgrades and sweeps nothing, even if the address has `migrate=true`. Each method that would
-    /// write fails with [`StorageError::Config`].
+    /// Opens a database only to read it: for [histories](Self::history), [stored
+    /// checkpoints](Self::stored_checkpoint) and a [check](Self::check). It creates, upgrades and sweeps
+    /// nothing, even if the address has `migrate=true`. Each method that would write fails with
+    /// [`StorageError::Config`].
     ///
     /// On PostgreSQL, the role needs only `USAGE` on the schema and `SELECT` on its tables, and may have
     /// `default_transaction_read_only`. A standby is refused.
@@ -84,8 +91,9 @@ impl Storage {
         Ok(Self { is_read_only: true, ..Self::without_upkeep(database) })
     }
 
-    /// The SQL that [`install`](Self::install) runs on PostgreSQL, for your own migrations, whose settings it leaves as they
-    /// were. It begins with the rights that other roles need. `schema` is that of the address, by default `leasehold`.
+    /// The SQL that [`install`](Self::install) runs on PostgreSQL, for your own migrations, whose settings it
+    /// leaves as they were. It begins with the rights that other roles need. `schema` is that of the address,
+    /// by default `leasehold`.
     ///
     /// # Errors
     /// [`StorageError::Config`] for an invalid name.
@@ -135,7 +143,8 @@ impl Storage {
     }
 }
 
-/// Without this parameter, the driver of PostgreSQL takes a read-only session for a sign of the wrong server.
+/// Adds `allow_read_only=true` to a PostgreSQL address. Without it, the driver takes a read-only session for
+/// a sign of the wrong server.
 fn for_read_only_role(url: &str) -> String {
     match normalize(url) {
         Ok(url) if url.starts_with("postgres") && !url.contains("allow_read_only=") => {

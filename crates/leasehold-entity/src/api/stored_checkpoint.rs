@@ -1,4 +1,4 @@
-//! Checkpoints from outside of their workers.
+//! Reads and changes checkpoints from outside of their workers.
 
 use super::{
     checkpoint::{SEPARATOR, key_of, parse_saved},
@@ -13,8 +13,8 @@ use leasehold::LeaseName;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
 
-/// How often a write from outside is tried while new terms claim its rows. An owner row that stays unwritable must not make it
-/// wait for ever.
+/// How often a write from outside is tried while new terms claim its rows. An owner row that stays unwritable
+/// must not make it wait for ever.
 const TRIES: usize = 10;
 
 /// Reads, resets or deletes a [`Checkpoint`](crate::Checkpoint) without holding its lease. Created by
@@ -33,7 +33,8 @@ impl Storage {
         StoredCheckpoint { storage: self.clone(), lease: lease.as_ref().into(), name: None }
     }
 
-    /// The checkpoints that were ever claimed and not deleted, of all leases that begin with `prefix`, in the order of their leases.
+    /// The checkpoints that were ever claimed and not deleted, of all leases that begin with `prefix`, in the
+    /// order of their leases.
     ///
     /// # Errors
     /// [`StorageError::Database`] if the database fails.
@@ -60,13 +61,13 @@ impl StoredCheckpoint {
         Self { name: Some(name.as_ref().into()), ..self }
     }
 
-    /// The name of its lease.
+    /// The name of the checkpoint's lease.
     #[must_use]
     pub fn lease(&self) -> &str {
         &self.lease
     }
 
-    /// Its own name, if it has one.
+    /// The name of the checkpoint, if it is a named one.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
@@ -75,8 +76,9 @@ impl StoredCheckpoint {
     /// The value that was saved last. A running worker is not disturbed.
     ///
     /// # Errors
-    /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`. [`StorageError::Config`] for an
-    /// invalid lease or name, and [`StorageError::Database`] if the database fails.
+    /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`.
+    /// [`StorageError::Config`] for an invalid lease or name, and [`StorageError::Database`] if the database
+    /// fails.
     pub async fn load<T: DeserializeOwned>(&self, version: u32) -> Result<Option<T>, StorageError> {
         let read = Read::whole(CHECKPOINT.into(), self.key()?, Table::State);
         match self.storage.database().read(vec![read]).await?.pop().flatten() {
@@ -85,12 +87,12 @@ impl StoredCheckpoint {
         }
     }
 
-    /// Replaces the value. A running worker can save nothing from then on. Its term ends as outranked, and the next one loads this
-    /// value. The messages that it has sent still arrive.
+    /// Replaces the value. A running worker can save nothing from then on. Its term ends as outranked, and
+    /// the next one loads this value. The messages that it has sent still arrive.
     ///
     /// # Errors
-    /// [`StorageError::Invalid`] for a value that could not be saved, and [`StorageError::Config`] for an invalid lease or name. After
-    /// [`StorageError::Database`], it may have been reset.
+    /// [`StorageError::Invalid`] for a value that could not be saved, and [`StorageError::Config`] for an
+    /// invalid lease or name. After [`StorageError::Database`], it may have been reset.
     pub async fn reset<T: Serialize + DeserializeOwned>(
         &self,
         version: u32,
@@ -122,9 +124,11 @@ impl StoredCheckpoint {
     }
 }
 
-/// Claims an owner row as the next term would, and writes in the same commit. Returns the fencing token that it has used.
+/// Claims an owner row as the next term would, and writes in the same commit. Returns the fencing token that
+/// it has used.
 ///
-/// A running term can then neither commit nor answer. It ends as outranked, and its cache is of no use to the next one.
+/// A running term can then neither commit nor answer. It ends as outranked, and its cache is of no use to the
+/// next one.
 pub(crate) async fn write_as_next_term(
     database: &dyn Database,
     kind: &str,

@@ -11,9 +11,9 @@ use std::{fmt, sync::Arc, time::Duration};
 /// [starts](crate::Turn::start) it, and its result comes to [`Entity::handle`] as a message. Register it with
 /// [`Host::task`](crate::Host::task).
 ///
-/// The value is stored as JSON with the turn. It runs after that commit, on the replica that has the entity, and at least once
-/// unless it is cancelled. It runs again after a failure or a change of the owner, and runs can overlap if a process was paused.
-/// Exactly one result takes effect.
+/// The value is stored as JSON with the turn. It runs after that commit, on the replica that has the entity,
+/// and at least once unless it is cancelled. It runs again after a failure or a change of the owner, and runs
+/// can overlap if a process was paused. Exactly one result takes effect.
 ///
 /// # Example
 /// ```
@@ -75,11 +75,12 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     /// The fields of waiting tasks that this program drops on purpose, as in [`Entity::REMOVED_FIELDS`].
     const REMOVED_FIELDS: &'static [&'static str] = &[];
 
-    /// Who starts it, and gets its result.
+    /// The entity that starts the task, and gets its result.
     type Entity: Entity;
 
-    /// Does the work. After an error or a panic, it runs again, with a pause that grows from 1 s to 5 minutes, and without end.
-    /// It can [choose](Run::retry_in) another pause. To give up, return a message that says so. Only a task that keeps ending its process becomes a dead letter.
+    /// Does the work. After an error or a panic, it runs again, with a pause that grows from 1 s to 5
+    /// minutes, and without end. It can [choose](Run::retry_in) another pause. To give up, return a message
+    /// that says so. Only a task that keeps ending its process becomes a dead letter.
     fn run(
         self,
         run: &Run<Self::Entity>,
@@ -93,7 +94,8 @@ pub struct Run<E: Entity> {
 }
 
 impl<E: Entity> Run<E> {
-    /// An idempotency key of 32 hexadecimal digits. It is the same in all runs of this task, and differs from that of any other.
+    /// An idempotency key of 32 hexadecimal digits. It is the same in all runs of this task, and differs from
+    /// that of any other.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.facts.id
@@ -111,23 +113,25 @@ impl<E: Entity> Run<E> {
         &self.setup.shared
     }
 
-    /// How many runs have failed before. A run that was cut off by a crash or a change of the owner is not counted. Nor is the
-    /// attempt of a program that lacks this type of task, or cannot read the value.
+    /// How many runs have failed before. A run that was cut off by a crash or a change of the owner is not
+    /// counted. Nor is the attempt of a program that lacks this type of task, or cannot read the value.
     #[must_use]
     pub fn failures(&self) -> u32 {
         self.facts.failures.try_into().unwrap_or(u32::MAX)
     }
 
-    /// Chooses the pause before the next run, if this one fails, as a server asks for with `Retry-After`. The task keeps its
-    /// [id](Self::id), and needs no place while it pauses. The next run can be a second late. More than 100 years count as 100 years.
+    /// Chooses the pause before the next run, if this one fails, as a server asks for with `Retry-After`. The
+    /// task keeps its [id](Self::id), and needs no place while it pauses. The next run can be a second late.
+    /// More than 100 years count as 100 years.
     pub fn retry_in(&self, pause: Duration) {
         *lock(&self.facts.pause) = Some(pause.min(LONGEST_DELAY));
     }
 
-    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a commit. If the task
-    /// runs again, subscribers get the events of both runs, and a [watch](crate::Watch::recv_progress) tells them apart. Once a
-    /// turn has cancelled or replaced the task, its events are dropped.
-    /// An event that has over 256 KiB as JSON, or cannot be written, is logged and becomes a gap.
+    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a
+    /// commit. If the task runs again, subscribers get the events of both runs, and a
+    /// [watch](crate::Watch::recv_progress) tells them apart. Once a turn has cancelled or replaced the task,
+    /// its events are dropped. An event that has over 256 KiB as JSON, or cannot be written, is logged and
+    /// becomes a gap.
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {

@@ -13,7 +13,7 @@ use crate::{
     database::{
         State,
         history::{HistoryRow, NewEntry},
-        messages::{Due, Message, Nature, NewMessage},
+        messages::{Due, Message, NewMessage, RowType},
     },
     key::{
         CallId,
@@ -34,11 +34,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call) works with it.
+/// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call)
+/// works with it.
 ///
-/// A turn runs as it does at an owner: all values pass through JSON, the limits of size apply, and a turn that fails changes
-/// nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed) returns at once. To deliver a message
-/// from another entity, pass it to [`receive`](Self::receive).
+/// A turn runs as it does at an owner: all values pass through JSON, the limits of size apply, and a turn
+/// that fails changes nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed)
+/// returns at once. To deliver a message from another entity, pass it to [`receive`](Self::receive).
 ///
 /// ```
 /// # use leasehold::BoxError;
@@ -85,7 +86,7 @@ pub struct TestEntity<E: Entity> {
     events: Vec<Bytes>,
     /// The messages that were not taken, and the timers and tasks.
     rows: Vec<NewMessage>,
-    /// By name: when each timer and task was set.
+    /// When each timer and task was set, by its name.
     set_at: HashMap<Arc<str>, SystemTime>,
     history: Vec<HistoryRow>,
 }
@@ -113,7 +114,7 @@ impl<E: Entity> TestEntity<E> {
         }
     }
 
-    /// Gives it a row with this state.
+    /// Gives the entity a row with this state.
     ///
     /// # Panics
     /// If a turn could not store that state.
@@ -126,7 +127,8 @@ impl<E: Entity> TestEntity<E> {
     /// Runs one turn, like [`EntityRef::ask`](crate::EntityRef::ask).
     ///
     /// # Errors
-    /// [`CallError::Failed`] if the turn fails; another if the request or the reply does not get through JSON.
+    /// [`CallError::Failed`] if the turn fails; another if the request or the reply does not get through
+    /// JSON.
     pub async fn ask<T: DeserializeOwned>(
         &mut self,
         request: impl FnOnce(Reply<T>) -> E::Protocol,
@@ -144,10 +146,12 @@ impl<E: Entity> TestEntity<E> {
         self.ask::<IgnoredAny>(|_| request).await.map(drop)
     }
 
-    /// Runs the turn of a message from the entity of type `From` with the key `sender`, which was sent at this time.
+    /// Runs the turn of a message from the entity of type `From` with the key `sender`, which was sent at
+    /// this time.
     ///
     /// # Errors
-    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if the message does not get through JSON.
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if the message does not get
+    /// through JSON.
     pub async fn receive<From: Entity>(
         &mut self,
         sender: &str,
@@ -176,7 +180,8 @@ impl<E: Entity> TestEntity<E> {
     /// Runs the turn of a timer now. Timers never run by themselves.
     ///
     /// # Errors
-    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no timer of that name.
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no timer of that
+    /// name.
     pub async fn run_timer(&mut self, name: &str) -> Result<(), CallError> {
         self.deliver(name, None).await
     }
@@ -184,8 +189,8 @@ impl<E: Entity> TestEntity<E> {
     /// Runs the turn in which a task's result arrives. Tasks never run here.
     ///
     /// # Errors
-    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name, or the result does
-    /// not get through JSON.
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name,
+    /// or the result does not get through JSON.
     pub async fn finish_task(&mut self, name: &str, result: E::Protocol) -> Result<(), CallError> {
         let json = encode("result", &{ result }, None)
             .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
@@ -198,10 +203,10 @@ impl<E: Entity> TestEntity<E> {
         let row =
             self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
         let message = Message {
-            nature: if result.is_some() {
-                Nature::Result { name: name.into() }
+            row_type: if result.is_some() {
+                RowType::Result { name: name.into() }
             } else {
-                Nature::Timer { name: name.into() }
+                RowType::Timer { name: name.into() }
             },
             sender: Some((E::KIND.into(), row.key.clone())),
             body: result.unwrap_or_else(|| row.body.clone()),
@@ -233,14 +238,14 @@ impl<E: Entity> TestEntity<E> {
     /// The messages to entities of the type `To` that were sent since the last call of this, with their keys.
     pub fn take_messages<To: Entity>(&mut self) -> Vec<(String, To::Protocol)> {
         let rows = self.rows.extract_if(.., |row| row.name.is_none() && row.kind == To::KIND);
-        // A turn has read each once before it was sent.
+        // Decoding cannot fail, because the turn has decoded each message before sending it.
         rows.filter_map(|row| Some((row.key.to_string(), decode(&row.body).ok()?))).collect()
     }
 
-    /// The state in its row. `None` before its first change, and after a deletion.
+    /// The stored state of the entity. `None` before its first change, and after a deletion.
     #[must_use]
     pub fn state(&self) -> Option<E> {
-        // A turn has read it once before it was stored.
+        // Reading cannot fail, because the state was read back before it was stored.
         Some(read_state::<E>(self.stored.as_ref()?).ok()?.value)
     }
 
@@ -258,10 +263,10 @@ impl<E: Entity> TestEntity<E> {
         self.events.drain(..).map(|json| decode(&json).expect("an event that subscribers can read")).collect()
     }
 
-    /// All entries of its [history](crate::History), the oldest first. Here it always keeps one.
+    /// All entries of its [history](crate::History), the oldest first. A test entity always keeps one.
     ///
     /// # Panics
-    /// If a recorded value is no `V`.
+    /// If a recorded value is not a `V`.
     #[must_use]
     pub fn history<V: DeserializeOwned>(&self) -> Vec<HistoryEntry<V>> {
         self.history.iter().map(|row| history::typed(row.clone()).expect("values of this type")).collect()

@@ -1,4 +1,4 @@
-//! A reply, and then exactly the later events.
+//! A watch of an entity, which yields a reply and then exactly the later events.
 
 use futures_util::future::BoxFuture;
 use leasehold_service::{
@@ -11,7 +11,8 @@ use std::fmt;
 /// What a [`Watch`] yields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update<T, E> {
-    /// The answer to the request. It comes first, and again wherever events may be missing. It replaces all earlier updates.
+    /// The answer to the request. It comes first, and again wherever events may be missing. It replaces all
+    /// earlier updates.
     Reply(T),
     /// The next event since that answer.
     Event(E),
@@ -25,7 +26,8 @@ pub enum Progress<T, E> {
     Reply(T),
     /// Like [`Update::Event`].
     Event(E),
-    /// The task of this name has begun a run, whose first [event](crate::Run::publish) follows. Forget those of its earlier runs.
+    /// The task of this name has begun a run, whose first [event](crate::Run::publish) follows. Forget those
+    /// of its earlier runs.
     TaskStarted(String),
 }
 
@@ -37,7 +39,8 @@ pub(super) struct Start<T, E> {
     pub(super) position: Position,
 }
 
-/// Yields `None` if the entity has moved to another group between the subscription and the request.
+/// The future that subscribes and asks. It yields `None` if the entity has moved to another group between the
+/// subscription and the request.
 type Asking<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
 
 /// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
@@ -86,7 +89,8 @@ type Asking<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
 #[must_use = "dropping it unsubscribes"]
 pub struct Watch<T, E> {
     ask: Box<dyn Fn() -> Asking<T, E> + Send>,
-    /// The request for a fresh reply. It is kept here, so that a `recv` that is dropped again and again still gets its reply.
+    /// The request for a fresh reply. It is kept here, so that a `recv` that is dropped again and again still
+    /// gets its reply.
     asking: Option<Asking<T, E>>,
     reply: Option<T>,
     events: Subscription<E>,
@@ -108,8 +112,8 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
     /// Waits for the next update. Cancel safe.
     ///
     /// # Errors
-    /// Like [`EntityRef::watch`](crate::EntityRef::watch), if there is no fresh reply after a gap. The next `recv` asks again at
-    /// once, so pause before it.
+    /// Like [`EntityRef::watch`](crate::EntityRef::watch), if there is no fresh reply after a gap. The next
+    /// `recv` asks again at once, so pause before it.
     pub async fn recv(&mut self) -> Result<Update<T, E>, CallError> {
         loop {
             match self.recv_progress().await? {
@@ -120,8 +124,9 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
         }
     }
 
-    /// Like [`recv`](Self::recv), but also tells when a task starts, or starts over after a failure, a handoff or a crash. If a task's
-    /// events follow a reply without that, their beginning is missing. An owner of release 0.1.5 does not tell.
+    /// Like [`recv`](Self::recv), but also tells when a task starts, or starts over after a failure, a
+    /// handoff or a crash. If a task's events follow a reply without that, their beginning is missing. An
+    /// owner of release 0.1.5 does not tell.
     ///
     /// # Errors
     /// Like [`recv`](Self::recv).

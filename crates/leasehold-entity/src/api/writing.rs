@@ -1,4 +1,5 @@
-//! Writes a state or a checkpoint so that the program accepts its own row, and the blank fields of the former row stay.
+//! Writes a state or a checkpoint so that the program accepts its own row, and the blank fields of the former
+//! row stay.
 
 use super::{
     dropped::Blank,
@@ -26,8 +27,9 @@ pub(super) struct NewRow {
     pub(super) has_blanks: bool,
 }
 
-/// Makes the row for `json`, which the program has written, and has read again as `value`. `compare` gets a JSON, the value that is read from
-/// it, and the JSON of that value. Fails if the program is strict, and would refuse the row.
+/// Makes the row for `json`, which the program has written, and has read again as `value`. `compare` gets a
+/// JSON, the value that is read from it, and the JSON of that value. Fails if the program is strict, and
+/// would refuse the row.
 pub(super) fn new_row<T: Serialize + DeserializeOwned>(
     what: &'static str,
     json: Bytes,

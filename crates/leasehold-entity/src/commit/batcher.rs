@@ -1,15 +1,17 @@
 //! Sends the batches of changes, one at a time, and finds out what became of those that failed.
 //!
-//! A batch has one *part* for each [`Owner`]. The database writes a part only if the owner row still has the part's previous
-//! sequence number, and then gives the row the part's own number.
+//! A batch has one *part* for each [`Owner`]. The database writes a part only if the owner row still has the
+//! part's previous sequence number, and then gives the row the part's own number.
 //!
-//! After an unknown outcome, a part is *in doubt*: it may have been written, or may still be. Its owner then sends nothing but an
-//! empty part with the same previous number, which *settles* the doubt:
+//! After an unknown outcome, a part is *in doubt*: it may have been written, or may still be. Its owner then
+//! sends nothing but an empty part with the same previous number, which *settles* the doubt:
 //!
 //! * If the empty part is accepted, the part in doubt can never be written. Its changes are sent again.
-//! * If the owner row has the number of the part in doubt, that part was written. Its changes are confirmed after one more empty part.
+//! * If the owner row has the number of the part in doubt, that part was written. Its changes are confirmed
+//!   after one more empty part.
 //!
-//! The [`Queue`] isolates the keys of a failed batch. This file decides when a change that keeps failing is rejected.
+//! The [`Queue`] isolates the keys of a failed batch. This file decides when a change that keeps failing is
+//! rejected.
 
 use super::{
     Owner,
@@ -33,18 +35,23 @@ use tokio::{
 };
 use tracing::{Instrument, field::Empty};
 
-/// A batch has up to so many small changes that write. A large change counts as several, so this bounds a batch to about 4 MiB.
+/// The maximum number of small writing changes in a batch. A large change counts as several, so this bounds a
+/// batch to about 4 MiB.
 const BATCH_CHANGES: usize = 1024;
-/// How long a shard that is being handed over waits for a change that fails. A longer wait would hold up a successor that may be
-/// able to commit.
+/// How long a shard that is being handed over waits for a change that fails. A longer wait would hold up a
+/// successor that may be able to commit.
 const LEAVE_AFTER: Duration = Duration::from_secs(2);
-/// Unless the database has refused its row, a change is rejected only after it has failed alone so many times. Fewer may be chance.
+/// Unless the database has refused its row, a change is rejected only after it has failed alone this many
+/// times. Fewer may be chance.
 const REJECT_AFTER_FAILURES: u32 = 5;
-/// Such a change must also have failed for this long while other keys succeed, because quick failures can all fall into one short fault.
+/// How long a change must fail while other keys succeed, before it is rejected. Quick failures can all fall
+/// into one short fault.
 const REJECT_CAUSE_AFTER: Duration = Duration::from_secs(5);
-/// If no other key is written, nothing shows that the change is the cause. It then gets this much more time.
+/// How long a change must fail before it is rejected if no other key is written, so that nothing shows it to
+/// be the cause.
 const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
-/// The pause between attempts while all keys fail. Each key pauses only for itself, so many keys would leave the database no rest.
+/// The pause between attempts while all keys fail. Each key pauses only for itself, so many keys would leave
+/// the database no rest.
 const WIDESPREAD_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<Change> {
@@ -68,16 +75,18 @@ struct Batcher<'a> {
     queue: Queue<'a, Change>,
     /// The latest batch. Its senders are told while the database works on the next one.
     written: Vec<Change>,
-    /// The doubts, in the order in which they are to be settled.
-    doubts: Vec<Doubt>,
-    /// How many doubts the next request settles. A failure halves this, because the row of one owner may be locked for long.
+    /// The parts in doubt, in the order in which they are to be settled.
+    doubts: Vec<InDoubtPart>,
+    /// How many parts in doubt the next request settles. A failure halves this, because the row of one owner
+    /// may be locked for long.
     settle_count: usize,
-    /// When that request may be sent.
+    /// When the next settling request may be sent.
     settle_at: Instant,
     settle_pauses: Backoff,
     /// The error of the latest request that has failed.
     last_error: String,
-    /// The instruments of the latest batch that has failed. Probes and empty parts have none, so their failures are counted here.
+    /// The instruments of the latest batch that has failed. Probes and empty parts have none, so their
+    /// failures are counted here.
     failure_instruments: Option<Instruments>,
 }
 
@@ -91,7 +100,7 @@ fn log_rejection(change: &Change, error: &str) {
 }
 
 /// A part whose outcome is unknown.
-struct Doubt {
+struct InDoubtPart {
     owner: Arc<Owner>,
     /// The sequence number of the part in doubt.
     sequence: i64,
@@ -132,7 +141,7 @@ impl<'a> Batcher<'a> {
                 }
             }
             if self.queue.has_isolated_items() {
-                self.end_hopeless(None);
+                self.end_aborted(None);
             }
             let changes = self.queue.next_beside(self.written.len());
             if !changes.is_empty() {
@@ -145,13 +154,15 @@ impl<'a> Batcher<'a> {
                 if !is_open {
                     return;
                 }
-                // The first change of a burst must not take a commit for itself while the other turns are ready to run.
+                // The first change of a burst must not take a commit for itself while the other turns are
+                // ready to run.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Ends the changes of the latest batch. This must come before any other change ends, since those of one key end in their order.
+    /// Ends the changes of the latest batch. This must come before any other change ends, since those of one
+    /// key end in their order.
     fn confirm_written(&mut self) {
         self.written.drain(..).for_each(Change::confirm);
     }
@@ -159,7 +170,7 @@ impl<'a> Batcher<'a> {
     async fn commit(&mut self, mut changes: Vec<Change>) {
         // The sort is stable, so the changes of one key keep their order.
         changes.sort_by(|a, b| (a.owner.order(), a.key()).cmp(&(b.owner.order(), b.key())));
-        self.remove_hopeless(&mut changes);
+        self.remove_aborted(&mut changes);
         self.defer_successor(&mut changes);
         if changes.is_empty() {
             return;
@@ -200,18 +211,18 @@ impl<'a> Batcher<'a> {
     }
 
     /// Gives up the changes of a sorted batch whose owner has ended, or whose lineage is rejected.
-    fn remove_hopeless(&mut self, changes: &mut Vec<Change>) {
+    fn remove_aborted(&mut self, changes: &mut Vec<Change>) {
         for of_owner in changes.chunk_by(Change::has_same_owner) {
             of_owner[0].owner.end_if_lost();
         }
-        for change in changes.extract_if(.., |change| change.is_hopeless()) {
+        for change in changes.extract_if(.., |change| change.is_aborted()) {
             self.confirm_written();
             change.give_up();
         }
     }
 
-    /// One statement cannot change an owner row twice. So a sorted batch ends before the second owner of the same row, and the rest
-    /// goes back to the queue.
+    /// Ends a sorted batch before the second owner of the same row, and returns the rest to the queue. One
+    /// statement cannot change an owner row twice.
     fn defer_successor(&mut self, changes: &mut Vec<Change>) {
         let is_successor = |pair: &[Change]| {
             !pair[0].has_same_owner(&pair[1])
@@ -223,7 +234,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Sends one request, with its span and its metrics. Returns the index and the owner row of each part that it has not written.
+    /// Sends one request, with its span and its metrics. Returns the index and the owner row of each part
+    /// that it has not written.
     async fn send(
         &self,
         parts: Arc<[Part]>,
@@ -277,7 +289,7 @@ impl<'a> Batcher<'a> {
             if cause == Cause::Row || keeps_failing {
                 let change = lone_key.first();
                 log_rejection(change, &why);
-                // Each call that writes has a receipt.
+                // Each call that writes has a receipt, so a change without one is not a call.
                 let spares_calls = cause == Cause::Row && change.writes.receipt.is_none();
                 change.rejection = Some(Rejection { why, fault, spares_calls });
             }
@@ -289,8 +301,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Notes a failure in its changes, and puts each part in doubt that may have been written. Returns the number of these doubts,
-    /// which go ahead of the older ones.
+    /// Records a failure in its changes, and puts each part in doubt that may have been written. Returns the
+    /// number of these parts, which go ahead of the older ones.
     fn note_failure(
         &mut self,
         changes: &mut [Change],
@@ -304,12 +316,12 @@ impl<'a> Batcher<'a> {
                 change.sent_as = part.sequence;
                 change.fails_since.get_or_insert(sent);
             }
-            // A claim needs no doubt: it has no rows, and the next claim voids it.
+            // A claim is never in doubt: it has no rows, and the next claim voids it.
             let is_claim = part.previous.is_none();
             if fault == FaultKind::Unknown && part.writes() && !is_claim {
                 let owner = of_owner[0].owner.clone();
                 owner.is_in_doubt.store(true, SeqCst);
-                doubts.push(Doubt {
+                doubts.push(InDoubtPart {
                     owner,
                     sequence: part.sequence,
                     settling: new_sequence(),
@@ -323,7 +335,8 @@ impl<'a> Batcher<'a> {
         count
     }
 
-    /// Tells an outage from trouble with the batch, by a request without rows. If there are new doubts, that request settles them.
+    /// Distinguishes an outage from trouble with the batch, by a request without rows. If the batch has left
+    /// parts in doubt, that request settles them.
     async fn find_cause(&mut self, fault: FaultKind, new_doubts: usize) -> Cause {
         if matches!(fault, FaultKind::Rejected | FaultKind::Blocked) {
             return Cause::Row;
@@ -340,8 +353,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Rejects the changes of each key that writes. No probe can show when a full disk has room again, so the callers are told at
-    /// once, and the reads go on.
+    /// Rejects the changes of each key that writes. No probe can show when a full disk has room again, so the
+    /// callers are told at once, and the reads go on.
     fn reject_writes(&mut self, mut changes: Vec<Change>, took: Duration, why: &str) {
         for of_key in changes.chunk_by_mut(|a, b| a.has_same_owner(b) && a.key() == b.key()) {
             if of_key.iter().any(|change| change.size() > 0) {
@@ -354,12 +367,13 @@ impl<'a> Batcher<'a> {
         self.queue.failed(changes, took, Cause::Full, why);
     }
 
-    /// Sends the empty parts of some doubts. Returns whether the database has answered.
+    /// Sends empty parts to settle the first `settle_count` parts in doubt. Returns whether the database has
+    /// answered.
     async fn settle(&mut self) -> bool {
         let count = self.settle_count.min(self.doubts.len());
         let mut doubts: Vec<_> = self.doubts.drain(..count).collect();
         doubts.sort_by(|a, b| a.owner.order().cmp(&b.owner.order()));
-        let empty_part = |doubt: &Doubt| Part { sequence: doubt.settling, ..doubt.owner.part(&[]) };
+        let empty_part = |doubt: &InDoubtPart| Part { sequence: doubt.settling, ..doubt.owner.part(&[]) };
         let parts: Arc<[Part]> = doubts.iter().map(empty_part).collect();
         let mut unwritten = match self.send(parts.clone(), &[], self.failure_instruments.as_ref()).await {
             Ok(unwritten) => unwritten,
@@ -386,9 +400,11 @@ impl<'a> Batcher<'a> {
                 let has_part_in_doubt =
                     row.as_ref().is_some_and(|row| row.is_of(part) && row.sequence == doubt.sequence);
                 if has_part_in_doubt && !doubt.is_written {
-                    // The standbys may still lack that part. The next empty part is a write, and so waits for them.
+                    // The standbys may still lack that part. The next empty part is a write, and so waits for
+                    // them.
                     doubt.owner.last_sequence.store(doubt.sequence, SeqCst);
-                    self.doubts.insert(0, Doubt { settling: new_sequence(), is_written: true, ..doubt });
+                    self.doubts
+                        .insert(0, InDoubtPart { settling: new_sequence(), is_written: true, ..doubt });
                     continue;
                 }
                 doubt.owner.end_unless_written(part, row);
@@ -411,7 +427,8 @@ impl<'a> Batcher<'a> {
         self.send([part].into(), &[], self.failure_instruments.as_ref()).await.map(drop)
     }
 
-    /// Sends only probes, until one succeeds. So an outage shrinks no batches, and a replica without shards knows that it lasts.
+    /// Sends only probes, until one succeeds. So an outage shrinks no batches, and a replica without shards
+    /// knows that it lasts.
     async fn await_database(&mut self) {
         let began = Instant::now();
         let mut pauses = retry_pauses();
@@ -424,32 +441,35 @@ impl<'a> Batcher<'a> {
                 down = Some(self.queue.check.down());
             }
             self.last_error = fault.why;
-            self.end_hopeless(Some(began));
+            self.end_aborted(Some(began));
             sleep(pauses.next_delay()).await;
         }
         self.queue.check.record(None);
     }
 
-    /// Gives up the queued changes that can no longer be committed. In an outage, a change that was never sent counts as failing
-    /// since `outage_began`.
-    fn end_hopeless(&mut self, outage_began: Option<Instant>) {
-        // One pass does both, so that a rejection reaches the later changes of its lineage, and not the earlier ones.
-        let hopeless = self.queue.extract(|change| {
+    /// Gives up the queued changes that can no longer be committed. In an outage, a change that was never
+    /// sent counts as failing since `outage_began`.
+    fn end_aborted(&mut self, outage_began: Option<Instant>) {
+        // One pass does both, so that a rejection reaches the later changes of its lineage, and not the
+        // earlier ones.
+        let aborted = self.queue.extract(|change| {
             end_lineage_or_owner(change, outage_began, &self.last_error);
-            change.is_hopeless()
+            change.is_aborted()
         });
-        hopeless.into_iter().for_each(Change::give_up);
+        aborted.into_iter().for_each(Change::give_up);
     }
 }
 
 /// Whether the first change of a key has failed alone often enough, and for long enough, to be rejected.
 fn has_failed_for_long(key: &mut IsolatedKey<Change>) -> bool {
-    let patience = if key.is_cause { REJECT_CAUSE_AFTER } else { REJECT_ANYWAY_AFTER };
+    let reject_after = if key.is_cause { REJECT_CAUSE_AFTER } else { REJECT_ANYWAY_AFTER };
     let fails_since = key.first().fails_since;
-    key.failed_alone >= REJECT_AFTER_FAILURES && fails_since.is_some_and(|since| since.elapsed() >= patience)
+    key.failed_alone >= REJECT_AFTER_FAILURES
+        && fails_since.is_some_and(|since| since.elapsed() >= reject_after)
 }
 
-/// Rejects the lineage of a change that is to be rejected. Ends an owner that has lost its term, or holds up a handoff.
+/// Rejects the lineage of a change that is to be rejected. Ends an owner that has lost its term, or holds up
+/// a handoff.
 fn end_lineage_or_owner(change: &Change, outage_began: Option<Instant>, last_error: &str) {
     let fails_since = change.fails_since.or(outage_began);
     let has_waited = fails_since.is_some_and(|since| since.elapsed() >= LEAVE_AFTER);

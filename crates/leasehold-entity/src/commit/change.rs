@@ -14,11 +14,12 @@ use std::sync::{
 use tokio::time::Instant;
 use tracing::Span;
 
-/// A change counts as at least so many bytes, so that a limit of bytes also bounds the number of small changes. This is also the unit
-/// of size in a batch, where a larger change counts as several.
+/// A change counts as at least this many bytes, so that a limit of bytes also bounds the number of small
+/// changes. This is also the unit of size in a batch, where a larger change counts as several.
 pub(super) const CHANGE_BYTES: usize = 4 << 10;
 
-/// The changes of one key that build on each other. They end in their order, and if one is rejected, so are all later ones.
+/// The changes of one key that build on each other. They end in their order, and if one is rejected, so are
+/// all later ones.
 pub(crate) struct Lineage {
     pub(crate) key: Arc<str>,
     /// All requests of the lineage wait in the lane of this sort, so that they keep their order.
@@ -26,7 +27,7 @@ pub(crate) struct Lineage {
     pub(crate) rejection: OnceLock<Rejection>,
     /// Why the latest read of the key's rows has failed.
     pub(crate) read_error: Mutex<Option<String>>,
-    /// How many waits of a handler there are for these changes.
+    /// How many calls of `Turn::committed` are waiting for these changes.
     pub(crate) awaited_by: AtomicU32,
 }
 
@@ -34,12 +35,14 @@ pub(crate) struct Lineage {
 pub(crate) struct Rejection {
     pub(crate) why: String,
     pub(crate) fault: FaultKind,
-    /// Whether the database has refused a turn that is no call. The calls behind it may well succeed without it.
+    /// Whether the database has refused a turn that is not a call. The calls behind it may well succeed
+    /// without it.
     pub(crate) spares_calls: bool,
 }
 
 impl Rejection {
-    /// Whether the database has refused what was written. A lock of a stranger or a full disk is not the handler's failure.
+    /// Whether the database has refused what was written. Another transaction's lock or a full disk is not
+    /// the handler's failure.
     pub(crate) fn is_of_content(&self) -> bool {
         self.fault == FaultKind::Rejected
     }
@@ -82,7 +85,7 @@ pub(crate) struct Writes {
     pub(crate) receipt: Option<Receipt>,
     pub(crate) mail: Option<Arc<Mail>>,
     pub(crate) entry: Option<Arc<NewEntry>>,
-    /// The size of what else waits for the commit.
+    /// The bytes of other data that stays in memory until the commit.
     pub(crate) held_bytes: usize,
 }
 
@@ -100,7 +103,7 @@ pub(super) struct Change {
     pub(super) lineage: Arc<Lineage>,
     pub(super) writes: Writes,
     pub(super) span: Span,
-    /// `None` when the change has ended.
+    /// The callback and the reserved memory. `None` when the change has ended.
     pending: Option<Pending>,
     /// The sequence number of the latest part with which the change has failed. 0 if it has not failed.
     pub(super) sent_as: i64,
@@ -144,11 +147,11 @@ impl Change {
     }
 
     /// Whether the change can never be committed, because its owner has ended or its lineage is rejected.
-    pub(super) fn is_hopeless(&self) -> bool {
+    pub(super) fn is_aborted(&self) -> bool {
         self.owner.error().is_some() || self.lineage.rejection.get().is_some()
     }
 
-    /// Ends a change that is hopeless.
+    /// Fails a change that can never be committed.
     pub(super) fn give_up(self) {
         let error = match self.owner.error() {
             Some(error) => error.clone(),
@@ -160,7 +163,8 @@ impl Change {
         self.finish(Err(error));
     }
 
-    /// Ends a change whose part the database has answered. If that part was not written, the owner has ended by now.
+    /// Ends a change whose part the database has answered. If that part was not written, the owner has ended
+    /// by now.
     pub(super) fn confirm(self) {
         let result = match self.owner.error() {
             Some(error) => Err(error.clone()),
@@ -170,7 +174,7 @@ impl Change {
     }
 
     fn finish(mut self, result: Result<(), StorageError>) {
-        // The room is given back last.
+        // The reserved memory is released last.
         let Some(Pending { done, room: _room }) = self.pending.take() else { return };
         let is_committed = result.is_ok();
         // The exporter takes the last exit from a span as its end.
@@ -182,7 +186,8 @@ impl Change {
 }
 
 impl Drop for Change {
-    /// Later changes must not build on one that a panic has lost. The next batcher tells its sender.
+    /// Ends the owner if a panic has lost this change, because later changes must not build on it. The next
+    /// batcher tells its sender.
     fn drop(&mut self) {
         if std::thread::panicking()
             && let Some(Pending { done, room }) = self.pending.take()

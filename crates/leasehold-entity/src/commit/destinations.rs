@@ -1,7 +1,8 @@
-//! What a sender knows of the kinds that it sends to: that they exist, whether they are full, and whom to wake.
+//! What a sender knows of the kinds that it sends to: that they exist, whether they are full, and whom to
+//! wake.
 //!
-//! A sender asks only this memory. A task counts the waiting messages of each known kind every few seconds, so a burst can exceed
-//! the limits.
+//! A sender reads only this cache. A task counts the waiting messages of each known kind every few seconds,
+//! so a burst can exceed the limits.
 
 use super::Backend;
 use crate::{
@@ -21,17 +22,22 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// A kind is full with so many waiting messages. Calls that send to it are then refused, so that its backlog cannot grow without end.
+/// A kind is full with this many waiting messages. Calls that send to it are then refused, so that its
+/// backlog cannot grow without end.
 const MAX_WAITING: i64 = 1_000_000;
-/// The pause after a count is so many times as long as the count, so that counting takes about a twentieth of the time.
+/// The pause after a count is this many times as long as the count, so that counting takes about a twentieth
+/// of the time.
 const COUNT_PAUSE_FACTOR: u32 = 20;
-/// The shortest such pause. Without it, a process would count small backlogs all the time.
+/// The shortest pause between counts. Without it, a process would count small backlogs all the time.
 const SHORTEST_COUNT_PAUSE: Duration = Duration::from_secs(2);
-/// The longest such pause. Without it, a slow database would keep senders out long after their receivers have caught up.
+/// The longest pause between counts. Without it, a slow database would keep senders out long after their
+/// receivers have caught up.
 const LONGEST_COUNT_PAUSE: Duration = Duration::from_secs(20);
-/// A count is believed for this long, which is several of its longest pauses. One that keeps failing must not keep senders out.
+/// How long a count stays valid, which is several of its longest pauses. A count that keeps failing must not
+/// keep senders out.
 const TRUST_COUNT_FOR: Duration = Duration::from_mins(1);
-/// How often the kinds are looked at that this process does not serve. That only feeds a metric, so it can be rare.
+/// How often this process checks the kinds that it does not serve. That only feeds a metric, so it can be
+/// rare.
 const UNSERVED_EVERY: Duration = Duration::from_secs(30);
 
 /// A kind that this process serves.
@@ -146,7 +152,8 @@ fn wake_here(served: &[Arc<dyn Receiver>], message: &NewMessage) -> bool {
 }
 
 impl Backend {
-    /// Fails if one of these rows is for a kind that the database has never had. While the database fails, this waits.
+    /// Fails if one of these rows is for a kind that the database has never had. While the database fails,
+    /// this waits.
     pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
         let unknown = || {
             let known = lock(&self.destinations.known);
@@ -193,7 +200,8 @@ impl Backend {
         Ok(())
     }
 
-    /// Reports on the kinds that this process does not serve. If nobody serves a kind, no other process would report on it.
+    /// Reports on the kinds that this process does not serve. If nobody serves a kind, no other process would
+    /// report on it.
     async fn report_unserved(&self) -> Result<(), Fault> {
         if self.destinations.served().is_empty() {
             return Ok(());
@@ -221,7 +229,8 @@ async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() 
     }
 }
 
-/// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all count the same rows.
+/// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all
+/// count the same rows.
 pub(super) async fn count_backlogs(backend: Weak<Backend>) {
     let mut pause = SHORTEST_COUNT_PAUSE;
     let mut has_failed = false;

@@ -1,8 +1,9 @@
-//! Notices that the database cannot be used. The replica then hands its shards to one that can use it, if there is any.
+//! Notices that the database cannot be used. The replica then hands its shards to one that can use it, if
+//! there is any.
 //!
-//! A replica is unfit while it has fresh evidence: one sort of request has kept failing or hanging, or a task keeps panicking.
-//! Each sort of request reports to a [`Check`] of its own. A watchdog ticks once a second, finds the requests that hang, and lets old
-//! evidence expire.
+//! A replica is unfit while it has fresh evidence: one sort of request has kept failing or hanging, or a task
+//! keeps panicking. Each sort of request reports to a [`Check`] of its own. A watchdog ticks once a second,
+//! finds the requests that hang, and lets old evidence expire.
 
 use crate::{TARGET, database::Fault, lock};
 use futures_util::FutureExt;
@@ -21,15 +22,20 @@ use tokio::{
 
 /// How long requests must fail until the replica is unfit. A shorter outage moves no shard.
 const UNFIT_AFTER: Duration = Duration::from_secs(5);
-/// How long a failure counts if no other follows. Without an expiry, a request that is not sent again would leave the replica unfit.
+/// How long a failure counts if no other follows. Without an expiry, a request that is not sent again would
+/// leave the replica unfit.
 const FORGET_AFTER: Duration = Duration::from_secs(15);
-/// How often the log repeats that an outage lasts. Each failure would be too often, because requests are retried twice a second.
+/// How often the log repeats that an outage lasts. Each failure would be too often, because requests are
+/// retried twice a second.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
-/// The period of the watchdog. Waits are counted in ticks, because a pause of the process is then only one tick.
+/// The period of the watchdog. Waits are counted in ticks, because a pause of the process is then only one
+/// tick.
 const TICK: Duration = Duration::from_secs(1);
-/// After how many ticks a request without an answer counts as failing. The first tick can come at once, so six are at least 5 s.
+/// After how many ticks a request without an answer counts as failing. The first tick can come at once, so
+/// six are at least 5 s.
 const HANGS_AFTER_TICKS: u32 = 6;
-/// After how many ticks a request without an answer prolongs an outage that has begun. Two are at least a whole second.
+/// After how many ticks a request without an answer prolongs an outage that has begun. Two are at least a
+/// whole second.
 const STILL_HANGS_AFTER_TICKS: u32 = 2;
 
 pub(crate) struct Health {
@@ -85,7 +91,8 @@ impl Health {
         *self.is_down.borrow()
     }
 
-    /// Waits while nothing can be committed. A call that has not begun can be told the cause, and that it has had no effect.
+    /// Waits while nothing can be committed. A call that has not begun can be told the cause, and that it has
+    /// had no effect.
     pub(crate) async fn until_up(&self) {
         if self.is_down() {
             // The wait is boxed, because it is rare, and each active key has this future.
@@ -100,7 +107,8 @@ impl Health {
         Check { health: self.clone(), number }
     }
 
-    /// Runs a task on the runtime of the storage, which may outlive the caller's. After a panic, it is started again.
+    /// Runs a task on the runtime of the storage, which may outlive the caller's. After a panic, it is
+    /// started again.
     pub(crate) fn supervise<F: Future<Output = ()> + Send>(
         self: &Arc<Self>,
         what: &'static str,
@@ -121,7 +129,7 @@ impl Health {
     }
 
     /// Publishes whether the replica is unfit, if that has changed.
-    fn judge(&self, checks: &BTreeMap<u64, Evidence>) {
+    fn publish_fitness(&self, checks: &BTreeMap<u64, Evidence>) {
         let cause = checks.values().find_map(Evidence::why_unfit);
         let was_unfit = self.unfit.borrow().is_some();
         if cause.is_some() != was_unfit {
@@ -180,7 +188,7 @@ impl Evidence {
     }
 }
 
-/// Calls wait while this exists.
+/// A guard that marks the database as down. Calls wait until it is dropped.
 pub(crate) struct Down(Arc<Health>);
 
 impl Drop for Down {
@@ -200,7 +208,8 @@ impl Check {
         Down(self.health.clone())
     }
 
-    /// Awaits an answer, which the caller records. While it takes too long, the watchdog counts that as a failure.
+    /// Awaits an answer, which the caller records. While it takes too long, the watchdog counts that as a
+    /// failure.
     pub(crate) async fn wait<T>(&self, answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         self.replace_waited(Some(0));
         let answer = answer.await;
@@ -225,7 +234,8 @@ impl Check {
         answer
     }
 
-    /// Records a failure that no other replica can escape. It is logged, but does not make this replica unfit.
+    /// Records a failure that no other replica can escape. It is logged, but does not make this replica
+    /// unfit.
     pub(crate) fn record_shared(&self, why: &str) {
         if let Some(own) = lock(&self.health.checks).get_mut(&self.number) {
             own.fail(why.to_owned(), true);
@@ -244,7 +254,7 @@ impl Check {
         } else {
             return;
         }
-        self.health.judge(&checks);
+        self.health.publish_fitness(&checks);
     }
 }
 
@@ -267,7 +277,7 @@ impl Watchdog {
                 evidence.on_tick();
                 evidence.remind();
             }
-            health.judge(&checks);
+            health.publish_fitness(&checks);
         }
     }
 }

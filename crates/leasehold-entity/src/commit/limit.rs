@@ -1,33 +1,39 @@
 //! How much one request to the database may carry.
 //!
-//! The time of a request is its latency, which any request pays, and a part that grows with its size. Only that part is limited, so a
-//! distant database keeps large batches, and a narrow link gets small ones.
+//! The time of a request is its latency, which any request pays, and a part that grows with its size. Only
+//! that part is limited, so a distant database keeps large batches, and a narrow link gets small ones.
 
 use super::health::Check;
 use crate::database::{Answer, Fault};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a batch may take beyond the latency. If the latency is longer than this, a batch may take twice the latency. This is what
-/// a busy kind adds to the wait of the others, and a tenth of the time after which a request fails by default.
+/// How long a batch may take beyond the latency. If the latency is longer than this, a batch may take twice
+/// the latency. This is what a busy kind adds to the wait of the others, and a tenth of the time after which
+/// a request fails by default.
 pub(crate) const BUDGET: Duration = Duration::from_millis(500);
 
-/// One batch shrinks the limit by at least this factor if it fails, and raises it to at most this multiple of its own size.
+/// One batch shrinks the limit by at least this factor if it fails, and raises it to at most this multiple of
+/// its own size.
 const STEP: usize = 4;
 /// The lowest value of the [`ShortLimit`]. Smaller batches would spend most of their time on being sent.
 const SHORTEST: usize = 32;
-/// How long after a call the [`ShortLimit`] applies. A backlog without any calls gets full batches again after that.
+/// How long after a call the [`ShortLimit`] applies. A backlog without any calls gets full batches again
+/// after that.
 const EXPECT_CALLS_FOR: Duration = Duration::from_secs(1);
 
-/// The size of the next batch or page. It shrinks when requests fail or take too long, and grows while they are quick.
+/// The size of the next batch or page. It shrinks when requests fail or take too long, and grows while they
+/// are quick.
 pub(crate) struct Limit {
     size: usize,
     max_size: usize,
-    /// The time of the latest batch of one item, or of a quicker one since. Smaller batches would not save it.
+    /// The time of the latest batch of one item, or of a quicker one since. Smaller batches would not save
+    /// it.
     latency: Duration,
     /// A batch that took too long. A single item goes next, and shows how much of that time was latency.
     slow: Option<SlowBatch>,
-    /// Whether the latest page has failed. A single row is asked for next, and shows whether the size was the cause.
+    /// Whether the latest page has failed. A single row is asked for next, and shows whether the size was the
+    /// cause.
     has_failed: bool,
 }
 
@@ -56,14 +62,15 @@ impl Limit {
         self.has_failed
     }
 
-    /// Lowers the limit to a quarter of a batch that has failed, or further if that would still exceed the budget.
+    /// Lowers the limit to a quarter of a batch that has failed, or further if that would still exceed the
+    /// budget.
     pub(crate) fn shrink(&mut self, failed_size: usize, took: Duration) {
         let budgets_taken = (took.as_millis() / BUDGET.as_millis()) as usize;
         let divisor = budgets_taken.max(STEP);
         self.size = (failed_size / divisor).clamp(1, self.size);
     }
 
-    /// Learns from a batch that has succeeded. `is_single` says that it had only one item.
+    /// Adapts the limit to a batch that has succeeded. `is_single` says that it had only one item.
     pub(crate) fn adapt(&mut self, size: usize, is_single: bool, took: Duration) {
         self.latency = if is_single { took } else { self.latency.min(took) };
         let budget = self.latency.max(BUDGET);
@@ -74,14 +81,16 @@ impl Limit {
             // The limit aims at the budget, so only a batch that is well above it counts as slow.
             self.slow = Some(SlowBatch { size, took });
         } else {
-            // All of the time is taken to grow with the size, because the latency may have been measured with one large item.
+            // All of the time is taken to grow with the size, because the latency may have been measured with
+            // one large item.
             let fitting = scale(size, took, self.latency + budget);
             self.size = fitting.min(size * STEP).clamp(self.size, self.max_size);
         }
     }
 
-    /// Asks for as many rows as the limit allows; `count` finds their number in the answer. After a failure, this asks for a single
-    /// row, and returns the error only if that fails too. The caller records that error.
+    /// Asks for as many rows as the limit allows; `count` finds their number in the answer. After a failure,
+    /// this asks for a single row, and returns the error only if that fails too. The caller records that
+    /// error.
     pub(crate) async fn page<'a, T>(
         &mut self,
         check: &Check,
@@ -113,8 +122,8 @@ fn scale(size: usize, took: Duration, wanted: Duration) -> usize {
     usize::try_from(scaled).unwrap_or(usize::MAX)
 }
 
-/// How large a batch may get by work that nobody waits for. A call waits for the batch under way and for its own, so while there
-/// are calls, a backlog gets batches that take about twice as long as the quickest.
+/// How large a batch may get by work that nobody waits for. A call waits for the batch under way and for its
+/// own, so while there are calls, a backlog gets batches that take about twice as long as the quickest.
 pub(super) struct ShortLimit {
     size: usize,
     called_at: Option<Instant>,

@@ -1,8 +1,8 @@
 //! One term's claim on the rows of a shard, or on a checkpoint.
 //!
-//! The *owner row* in the database has the fencing token of the term, and the sequence number of its last write. A batch has one part
-//! for each owner, which is written only if that row is as the owner has left it. The first part is the *claim*, which takes the row
-//! from an earlier term.
+//! The *owner row* in the database has the fencing token of the term, and the sequence number of its last
+//! write. A batch has one part for each owner, which is written only if that row is as the owner has left it.
+//! The first part is the *claim*, which takes the row from an earlier term.
 //!
 //! The sequence number keeps an attempt that arrives late from overwriting later commits,
 //! which the fencing token alone would allow.
@@ -27,7 +27,8 @@ use std::sync::{
 use tokio::sync::{SetOnce, mpsc::error::SendError, oneshot};
 use tracing::Span;
 
-/// Returns a sequence number. They are unique and ascending in this process, so that a later claim of a term voids its earlier one.
+/// Returns a sequence number. They are unique and ascending in this process, so that a later claim of a term
+/// voids its earlier one.
 pub(crate) fn new_sequence() -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(1);
     NEXT.fetch_add(1, SeqCst)
@@ -37,11 +38,11 @@ pub(crate) struct Owner {
     pub(crate) backend: Arc<Backend>,
     pub(crate) kind: Arc<str>,
     pub(crate) term: Term,
-    /// The name of its owner row: that of the lease, unless it is a named checkpoint.
+    /// The name of the owner row: that of the lease, unless it is a named checkpoint.
     pub(crate) row: Arc<str>,
     /// Tells the owners of this process apart. A later owner has a higher number.
     pub(crate) number: u64,
-    /// `None` for a checkpoint.
+    /// The events and metrics of a shard. `None` for a checkpoint.
     served: Option<Served>,
     /// The sequence number of the owner's last part that wrote. 0 if there is none.
     pub(super) last_sequence: AtomicI64,
@@ -53,7 +54,7 @@ pub(crate) struct Owner {
     lacks_row: AtomicBool,
 }
 
-/// What the owner of a shard has, and that of a checkpoint lacks.
+/// The handles that only the owner of a shard has, and not that of a checkpoint.
 pub(crate) struct Served {
     pub(crate) outlet: Outlet,
     pub(crate) instruments: Instruments,
@@ -86,20 +87,21 @@ impl Owner {
         Lineage::new(self.row.clone(), Sort::Call)
     }
 
-    /// Waits for room for a change of about so many bytes.
+    /// Waits until memory is reserved for a change of about this size.
     pub(crate) async fn room(&self, sort: Sort, bytes: usize) -> Share {
         let party = Party::new(self.number, sort, bytes);
         self.backend.uncommitted.take(party, bytes.max(CHANGE_BYTES)).await
     }
 
-    /// Claims the owner row. This must succeed before the first read. A write of a former owner is then either seen by that
-    /// read, or refused.
+    /// Claims the owner row. This must succeed before the first read. A write of a former owner is then
+    /// either seen by that read, or refused.
     pub(crate) async fn claim(self: &Arc<Self>) -> Result<(), StorageError> {
         // The first part of an owner is its claim.
         self.confirm(&self.lineage()).await
     }
 
-    /// Waits until all earlier changes of the lineage are committed, and the term is found to own its rows still.
+    /// Waits until all earlier changes of the lineage are committed, and the term is found to own its rows
+    /// still.
     pub(crate) async fn confirm(self: &Arc<Self>, lineage: &Arc<Lineage>) -> Result<(), StorageError> {
         self.commit(lineage, Writes::default()).await
     }
@@ -113,7 +115,8 @@ impl Owner {
         self.commit_in(room, lineage, writes).await
     }
 
-    /// Like [`commit`](Self::commit), for a caller that has its room. Its first poll submits the change.
+    /// Like [`commit`](Self::commit), for a caller that has reserved its memory. Its first poll submits the
+    /// change.
     pub(crate) async fn commit_in(
         self: &Arc<Self>,
         room: Share,
@@ -125,10 +128,11 @@ impl Owner {
         result.await.unwrap_or_else(|_| Err(runtime_ended()))
     }
 
-    /// Queues a change, and calls `done` when it has ended. A change without `room` is let in beyond the limit.
+    /// Queues a change, and calls `done` when it has ended. A change without `room` is let in beyond the
+    /// limit.
     ///
-    /// An error is [`StorageError::Invalid`] if the change was rejected. After any other, its outcome is unknown, and the owner has
-    /// [ended](Self::ended).
+    /// An error is [`StorageError::Invalid`] if the change was rejected. After any other, its outcome is
+    /// unknown, and the owner has [ended](Self::ended).
     pub(crate) fn submit(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
@@ -167,8 +171,8 @@ impl Owner {
         let _ = self.error.set(error);
     }
 
-    /// Waits for the error after which the owner can commit no more. All errors but rejections come here, so no caller has to
-    /// pass one on.
+    /// Waits for the error after which the owner can commit no more. All errors but rejections come here, so
+    /// no caller has to pass one on.
     pub(crate) async fn ended(&self) -> StorageError {
         self.error.wait().await.clone()
     }
@@ -192,7 +196,8 @@ impl Owner {
         }
     }
 
-    /// The position of the owner in a batch. All processes lock owner rows in this order, which keeps them from a deadlock.
+    /// The position of the owner in a batch. All processes lock owner rows in this order, which keeps them
+    /// from a deadlock.
     pub(super) fn order(&self) -> (&str, &str, u64) {
         (&self.row, &self.kind, self.number)
     }
@@ -262,7 +267,8 @@ impl Owner {
         self.term.fence().get().cast_signed()
     }
 
-    /// Takes a part that the latest attempt has not written. Ends the owner, unless `row` shows that an earlier attempt has.
+    /// Handles a part that the latest attempt has not written. Ends the owner, unless `row` shows that an
+    /// earlier attempt has.
     pub(super) fn end_unless_written(&self, part: &Part, row: Option<OwnerRow>) {
         if let Err(error) = self.check_unwritten(part, row) {
             self.end(error);
@@ -300,7 +306,7 @@ impl Owner {
             self.term.outranked(stale);
             Err(stale.into())
         } else {
-            // The row is older than this owner has left it.
+            // The row is older than this owner's last commit.
             Err(self.lost_commits())
         }
     }
@@ -311,14 +317,15 @@ impl Owner {
         StorageError::Unclaimed(why.into())
     }
 
-    /// Reads rows of one key, each with its allowance. While the database fails, this waits. An error ends the owner.
+    /// Reads rows of one key, each with its allowance. While the database fails, this waits. An error ends
+    /// the owner.
     pub(crate) async fn read(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
         tables: Vec<(Table, usize)>,
     ) -> Result<Vec<Option<Record>>, StorageError> {
-        // Reads have a connection of their own. After a failover, it may still lead to the former server. So the owner row is read
-        // too, and must be at least as new as the last commit.
+        // Reads have a connection of their own. After a failover, it may still lead to the former server. So
+        // the owner row is read too, and must be at least as new as the last commit.
         let committed = (self.stored_fence(), self.last_sequence.load(SeqCst));
         let read =
             |(of, allowance)| Read { kind: self.kind.clone(), key: lineage.key.clone(), of, allowance };

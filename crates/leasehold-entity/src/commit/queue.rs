@@ -1,7 +1,9 @@
-//! Decides which items go into the next batch. The batcher has one queue for changes, and the reader has one for reads.
+//! Decides which items go into the next batch. The batcher has one queue for changes, and the reader has one
+//! for reads.
 //!
-//! The user of a queue has one batch in flight. It takes the [next](Queue::next) batch, sends it, and reports that it has
-//! [succeeded](Queue::succeeded) or [failed](Queue::failed). The items of one key and [`Sort`] always keep their order.
+//! The user of a queue has one batch in flight. It takes the [next](Queue::next) batch, sends it, and reports
+//! that it has [succeeded](Queue::succeeded) or [failed](Queue::failed). The items of one key and [`Sort`]
+//! always keep their order.
 //!
 //! ```text
 //! channel ──► arrived ──────────────────────────► batch ──► succeeded
@@ -13,18 +15,22 @@
 //!
 //! **Without a backlog**, the items go out in the order of their arrival.
 //!
-//! **With a backlog**, they wait in [`Lanes`]. Kinds take turns, and so do the sorts of work of a kind, and the shards within a sort.
-//! So no backlog makes the others wait until it is gone. [`Limit`] keeps a batch within its time, and [`ShortLimit`] keeps one without
-//! calls short, so that a new call does not wait long.
+//! **With a backlog**, they wait in [`Lanes`]. Kinds take turns, and so do the sorts of work of a kind, and
+//! the shards within a sort. So no backlog makes the others wait until it is gone. [`Limit`] keeps a batch
+//! within its time, and [`ShortLimit`] keeps one without calls short, so that a new call does not wait long.
 //!
-//! **A batch fails as a whole**, and the database does not say which key is the cause. So all keys of that batch are *isolated*:
+//! **A batch fails as a whole**, and the database does not say which key is the cause. So all keys of that
+//! batch are *isolated*:
 //!
-//! 1. Their items, also the later ones, go into batches of their own. These alternate with the ordinary batches, so other keys go on.
-//! 2. Each failure splits the batch further, until an item fails alone. After a refused row, 100 items go in batches of 25, then 7, 2
-//!    and 1. The quarters that have not been tried keep their size.
-//! 3. A key that fails alone pauses for longer each time. If the database has refused its row, or other keys succeed between its
-//!    failures, it is known as a *cause*. The queue retries for ever; its user decides when to give an item up.
-//! 4. A key leaves the isolation when it has no items left. One that has failed alone stays for a while, unless it succeeds.
+//! 1. Their items, also the later ones, go into batches of their own. These alternate with the ordinary
+//!    batches, so other keys go on.
+//! 2. Each failure splits the batch further, until an item fails alone. After a refused row, 100 items go in
+//!    batches of 25, then 7, 2 and 1. The quarters that have not been tried keep their size.
+//! 3. A key that fails alone pauses for longer each time. If the database has refused its row, or other keys
+//!    succeed between its failures, it is known as a *cause*. The queue retries for ever; its user decides
+//!    when to give an item up.
+//! 4. A key leaves the isolation when it has no items left. One that has failed alone stays for a while,
+//!    unless it succeeds.
 
 #[cfg(test)]
 mod tests;
@@ -44,21 +50,27 @@ use tokio::{
 
 /// The pause of a key after a failure. It is short, because most keys of a failed batch are not the cause.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// That pause doubles each time that the key fails alone, up to this. Other requests to the database are retried at the same pace.
+/// The limit of a key's pause, which doubles each time that the key fails alone. Other requests to the
+/// database are retried at the same pace.
 const LONGEST_BACKOFF: Duration = Duration::from_millis(500);
-/// A key whose failures are slow pauses up to so many times as long as they take. It then costs the others a quarter of the time.
+/// A key whose failures are slow pauses up to this many times as long as they take. It then costs the others
+/// a quarter of the time.
 const SLOW_PAUSE_FACTOR: u32 = 3;
-/// The bound of that pause: three times the 5 s after which a request times out by default.
+/// The limit of the pause after slow failures: three times the 5 s after which a request times out by
+/// default.
 const LONGEST_SLOW_PAUSE: Duration = Duration::from_secs(15);
-/// How long a key that has failed alone stays isolated without items, so that its next item does not fail an ordinary batch.
+/// How long a key that has failed alone stays isolated without items, so that its next item does not fail an
+/// ordinary batch.
 const REMEMBER_FOR: Duration = Duration::from_mins(1);
-/// Into how many batches a failed one is split. With quarters, five rounds find one item among the 1,024 of a full batch.
+/// Into how many batches a failed one is split. With quarters, five rounds find one item among the 1,024 of a
+/// full batch.
 const SPLIT_INTO: usize = 4;
-/// The log warns when a key has failed alone so many times. A single failure may be chance.
+/// The log warns when a key has failed alone this many times. A single failure may be chance.
 const WARN_AFTER_FAILURES: u32 = 3;
-/// If so many keys fail alone, and none succeeds, the database is blamed. One or two keys may just have bad rows.
+/// If this many keys fail alone, and none succeeds, the database is blamed. One or two keys may just have bad
+/// rows.
 const WIDESPREAD_KEYS: usize = 3;
-/// A batch is not halved below so many items. A smaller half would not be worth a request of its own.
+/// A batch is not halved below this many items. A smaller half would not be worth a request of its own.
 const SMALLEST_HALF: usize = 16;
 
 /// A change or a read of one key.
@@ -72,12 +84,12 @@ pub(crate) trait Item {
 
     fn sort(&self) -> Sort;
 
-    /// How much of a batch's limit the item uses. An item that concerns only the owner row has the size 0, and its success says
-    /// nothing about the rows of keys.
+    /// How much of a batch's limit the item uses. An item that concerns only the owner row has the size 0,
+    /// and its success says nothing about the rows of keys.
     fn size(&self) -> usize;
 
-    /// Whether the item must not be sent now, as while an earlier commit of its shard is in doubt. It then waits with the isolated keys,
-    /// even if it has never failed.
+    /// Whether the item must not be sent now, as while an earlier commit of its shard is in doubt. It then
+    /// waits with the isolated keys, even if it has never failed.
     fn is_blocked(&self) -> bool {
         false
     }
@@ -92,12 +104,13 @@ pub(crate) enum Cause {
     Row,
     /// The disk is full, for all keys and all replicas.
     Full,
-    /// The database answers an empty request. The batch may be too large, have a bad row, or have had bad luck.
+    /// The database answers an empty request. The batch may be too large, have a bad row, or have had bad
+    /// luck.
     Unknown,
 }
 
 pub(crate) struct Queue<'a, T> {
-    /// The channel is borrowed, so that it outlasts a panic of the queue's task.
+    /// The channel of new items. It is borrowed, so that it outlasts a panic of the queue's task.
     arrivals: &'a mut UnboundedReceiver<T>,
     /// Takes the successes and failures as evidence for the health of the replica.
     pub(crate) check: Check,
@@ -113,7 +126,8 @@ pub(crate) struct Queue<'a, T> {
     last_isolated_kind: Option<Arc<str>>,
     limit: Limit,
     short_limit: ShortLimit,
-    /// How many batches with rows of keys have succeeded. A key compares this to learn whether any has since its own failure.
+    /// How many batches with rows of keys have succeeded. A key compares this to learn whether any has since
+    /// its own failure.
     successes: u64,
     /// How many batches have failed. This is also the number of the latest failure.
     failures: u64,
@@ -131,22 +145,24 @@ struct KeyName {
 pub(crate) struct IsolatedKey<T> {
     items: VecDeque<T>,
     pauses_until: Instant,
-    /// The number of the latest failure that the key was part of. `None` if it has succeeded since, or has never failed.
+    /// The number of the latest failure that the key was part of. `None` if it has succeeded since, or has
+    /// never failed.
     last_failure: Option<u64>,
     /// The queue's count of successes at the key's latest failure.
     successes_at_failure: u64,
-    /// How many items a batch with this key may have, once another batch has failed after the key's own. Only a refused row
-    /// leaves such a limit, because any other trouble may have passed by then.
+    /// How many items a batch with this key may have, once another batch has failed after the key's own. Only
+    /// a refused row leaves such a limit, because any other trouble may have passed by then.
     max_batch_items: usize,
     /// How often the key has failed in a batch of one item, since a request for its rows last succeeded.
     pub(crate) failed_alone: u32,
-    /// Whether the key is known to cause failures: the database has refused its row, or it has failed alone both before and after
-    /// the success of another key.
+    /// Whether the key is known to cause failures: the database has refused its row, or it has failed alone
+    /// both before and after the success of another key.
     pub(crate) is_cause: bool,
 }
 
 impl<'a, T: Item> Queue<'a, T> {
-    /// `max_size` bounds the sum of the [sizes](Item::size) in a batch. A batch ends with the item that reaches the bound.
+    /// Creates an empty queue. `max_size` bounds the sum of the [sizes](Item::size) in a batch. A batch ends
+    /// with the item that reaches the bound.
     pub(crate) fn new(arrivals: &'a mut UnboundedReceiver<T>, check: Check, max_size: usize) -> Self {
         Self {
             arrivals,
@@ -172,10 +188,11 @@ impl<'a, T: Item> Queue<'a, T> {
         self.isolated.values().any(|key| !key.items.is_empty())
     }
 
-    /// Waits until an item arrives, an isolated key may be ready, or `until` has come. Returns false if the channel is closed.
+    /// Waits until an item arrives, an isolated key may be ready, or `until` has come. Returns false if the
+    /// channel is closed.
     pub(crate) async fn wait(&mut self, until: Option<Instant>) -> bool {
-        let looks = self.isolated.values().filter_map(IsolatedKey::next_look);
-        let deadline = looks.chain(until).min();
+        let checks = self.isolated.values().filter_map(IsolatedKey::next_check);
+        let deadline = checks.chain(until).min();
         // Only a closed channel yields 0 items.
         let arrival = self.arrivals.recv_many(&mut self.arrived, usize::MAX);
         match deadline {
@@ -186,11 +203,12 @@ impl<'a, T: Item> Queue<'a, T> {
 
     /// Takes the next batch. It is empty if nothing can be sent now.
     pub(crate) fn next(&mut self) -> Vec<T> {
-        // With so many answered items, no batch is halved.
+        // `usize::MAX` keeps the batch from being halved.
         self.next_beside(usize::MAX)
     }
 
-    /// Like [`next`](Self::next), while `answered` items of the previous batch go back to their senders, who may send again.
+    /// Like [`next`](Self::next), while `answered` items of the previous batch go back to their senders, who
+    /// may send again.
     pub(crate) fn next_beside(&mut self, answered: usize) -> Vec<T> {
         self.receive();
         self.isolated.retain(|_, key| key.stays_isolated());
@@ -229,7 +247,8 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Whether there is nothing to choose: no other item waits, and all that have arrived fit into one batch. `calls` of them are calls.
+    /// Whether there is nothing to choose: no other item waits, and all that have arrived fit into one batch.
+    /// `calls` of them are calls.
     fn can_skip_lanes(&self, calls: usize) -> bool {
         let others = self.arrived.len() - calls;
         self.isolated.is_empty()
@@ -239,8 +258,8 @@ impl<'a, T: Item> Queue<'a, T> {
             && others <= self.short_limit.get().max(calls)
     }
 
-    /// Takes the oldest arrivals, up to half of the items in circulation. If one batch had them all, the senders and the database
-    /// would take turns, and each would idle while the other works.
+    /// Takes the oldest arrivals, up to half of the items in circulation. If one batch had them all, the
+    /// senders and the database would take turns, and each would idle while the other works.
     fn next_arrived(&mut self, answered: usize) -> Vec<T> {
         let count = self.arrived.len();
         let in_circulation = count.saturating_add(answered);
@@ -290,7 +309,8 @@ impl<'a, T: Item> Queue<'a, T> {
         self.waiting.pop(|of_kind| of_kind.pop(|of_sort| of_sort.pop(VecDeque::pop_front)))
     }
 
-    /// Takes a batch from the isolated keys that are ready. They are all of one kind, so that a failing kind fails no other.
+    /// Takes a batch from the isolated keys that are ready. They are all of one kind, so that a failing kind
+    /// fails no other.
     fn next_isolated(&mut self) -> Vec<T> {
         let now = Instant::now();
         let Some(kind) = self.next_isolated_kind(now) else { return Vec::new() };
@@ -325,7 +345,8 @@ impl<'a, T: Item> Queue<'a, T> {
         batch
     }
 
-    /// The kinds with a key that is ready take turns, in the order of their names.
+    /// Chooses the kind of the next isolated batch. The kinds with a key that is ready take turns, in the
+    /// order of their names.
     fn next_isolated_kind(&self, now: Instant) -> Option<Arc<str>> {
         let ready = self.isolated.iter().filter(|(_, key)| key.is_ready(now));
         let kinds = ready.map(|(name, _)| &name.kind);
@@ -348,8 +369,8 @@ impl<'a, T: Item> Queue<'a, T> {
         &mut self.isolated[&name]
     }
 
-    /// Takes back items of the latest batch, and isolates their keys. The items go ahead of the later items of their keys, and the
-    /// keys go behind the other isolated keys.
+    /// Takes back items of the latest batch, and isolates their keys. The items go ahead of the later items
+    /// of their keys, and the keys go behind the other isolated keys.
     pub(crate) fn put_back(&mut self, items: Vec<T>) {
         for item in &items {
             self.isolate(item);
@@ -360,7 +381,8 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Removes the items that are `wanted`, wherever they wait. Those of one key are looked at in their order.
+    /// Removes the items that are `wanted`, wherever they wait. Those of one key are looked at in their
+    /// order.
     pub(crate) fn extract(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Vec<T> {
         self.receive();
         self.enter_lanes();
@@ -403,8 +425,8 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Takes back a batch that has failed, and isolates its keys. If it had only one item, returns the key of that item, so that the
-    /// caller can decide to give it up.
+    /// Takes back a batch that has failed, and isolates its keys. If it had only one item, returns the key of
+    /// that item, so that the caller can decide to give it up.
     pub(crate) fn failed(
         &mut self,
         batch: Vec<T>,
@@ -448,7 +470,7 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Notes the latest failure in each key of its batch, and sets the pause of that key.
+    /// Records the latest failure in each key of its batch, and sets the pause of that key.
     fn pause_keys(&mut self, batch: &[T], took: Duration, cause: Cause, why: &str) {
         let now = Instant::now();
         let successes = self.successes;
@@ -476,7 +498,8 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Tells the health check what a failure shows about the database. Trouble with single keys must not make the replica unfit.
+    /// Tells the health check what a failure shows about the database. Trouble with single keys must not make
+    /// the replica unfit.
     fn report_failure(&self, cause: Cause, why: &str) {
         match cause {
             Cause::Full => self.check.record_shared(why),
@@ -531,9 +554,9 @@ impl<T: Item> IsolatedKey<T> {
         self.failed_alone > 0 && self.pauses_until.elapsed() < REMEMBER_FOR
     }
 
-    /// When the queue's user is to look at this key again, if it has items. That is soon even in a long pause, because nothing
-    /// announces that an item has become hopeless, or is no longer blocked.
-    fn next_look(&self) -> Option<Instant> {
+    /// When the queue's user is to look at this key again, if it has items. That is soon even in a long
+    /// pause, because nothing announces that an item can no longer be committed, or is no longer blocked.
+    fn next_check(&self) -> Option<Instant> {
         let soon = Instant::now() + LONGEST_BACKOFF;
         let first = self.items.front()?;
         if first.is_blocked() { Some(soon) } else { Some(self.pauses_until.min(soon)) }
@@ -550,8 +573,9 @@ fn total_size(items: &[impl Item]) -> usize {
     items.iter().map(Item::size).sum()
 }
 
-/// Named lanes that take turns, by deficit round robin: after an item of size n, a lane passes n − 1 turns. So each lane gets the
-/// same share of the size, whether its items are large or small. The content of a lane is its items, or further lanes.
+/// Named lanes that take turns, by deficit round robin: after an item of size n, a lane passes n − 1 turns.
+/// So each lane gets the same share of the size, whether its items are large or small. The content of a lane
+/// is its items, or further lanes.
 #[derive(Default)]
 struct Lanes<C> {
     /// The first lane has the next turn.
@@ -565,7 +589,7 @@ struct Lane<C> {
 }
 
 impl<C: Default> Lanes<C> {
-    /// An empty lane still counts, until [`pop`](Self::pop) finds it empty.
+    /// Whether there is no lane. An empty lane still counts, until [`pop`](Self::pop) finds it empty.
     fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
@@ -586,7 +610,8 @@ impl<C: Default> Lanes<C> {
         self.by_name.values_mut().map(|lane| &mut lane.content)
     }
 
-    /// Takes an item from the lane whose turn it is, by calling `take` on its content. That lane goes to the end.
+    /// Takes an item from the lane whose turn it is, by calling `take` on its content. That lane goes to the
+    /// end.
     fn pop<T: Item>(&mut self, take: impl Fn(&mut C) -> Option<T>) -> Option<T> {
         loop {
             let (name, mut lane) = self.by_name.pop_front()?;

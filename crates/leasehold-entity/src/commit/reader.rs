@@ -1,7 +1,7 @@
 //! Reads the rows of many keys in one request.
 //!
-//! A [`Queue`] chooses the batches, and isolates a key whose read fails. A read changes nothing, so it is simply repeated until it
-//! succeeds, or nobody waits for it any more.
+//! A [`Queue`] chooses the batches, and isolates a key whose read fails. A read changes nothing, so it is
+//! simply repeated until it succeeds, or nobody waits for it any more.
 
 use super::{
     Backend, Lineage, Sort,
@@ -19,25 +19,25 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// For how many keys one request reads at most. All of them wait for the whole answer.
+/// The maximum number of keys in one request. All of them wait for the whole answer.
 const READ_KEYS: usize = 256;
 
 /// What one key wants to read.
-pub(super) struct Reading {
+pub(super) struct ReadRequest {
     /// The rows of the key, and then the owner row of its lease. This is never empty.
     reads: Vec<Read>,
-    /// Gets one answer for each of these.
+    /// Receives one answer for each element of `reads`.
     reply: oneshot::Sender<Vec<Option<Record>>>,
     lineage: Arc<Lineage>,
 }
 
-impl Reading {
+impl ReadRequest {
     fn is_abandoned(&self) -> bool {
         self.reply.is_closed()
     }
 }
 
-pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<Reading> {
+pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<ReadRequest> {
     let (sender, readings) = mpsc::unbounded_channel();
     let readings = Arc::new(Mutex::new(readings));
     health.supervise("reads", move |check| {
@@ -61,7 +61,7 @@ impl Backend {
         let mut pauses = None;
         loop {
             let (reply, found) = oneshot::channel();
-            let _ = self.readings.send(Reading { reads: reads.clone(), reply, lineage: lineage.clone() });
+            let _ = self.readings.send(ReadRequest { reads: reads.clone(), reply, lineage: lineage.clone() });
             match found.await {
                 Ok(found) => return found,
                 // The task that reads has panicked or ended.
@@ -71,7 +71,7 @@ impl Backend {
     }
 }
 
-impl Item for Reading {
+impl Item for ReadRequest {
     fn kind(&self) -> &Arc<str> {
         &self.reads[0].kind
     }
@@ -93,10 +93,10 @@ impl Item for Reading {
     }
 }
 
-async fn read_all(database: &dyn Database, mut queue: Queue<'_, Reading>) {
+async fn read_all(database: &dyn Database, mut queue: Queue<'_, ReadRequest>) {
     loop {
         if queue.has_isolated_items() {
-            queue.extract(Reading::is_abandoned);
+            queue.extract(ReadRequest::is_abandoned);
         }
         let mut batch = queue.next();
         if batch.is_empty() {
@@ -113,7 +113,7 @@ async fn read_all(database: &dyn Database, mut queue: Queue<'_, Reading>) {
     }
 }
 
-async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, Reading>, batch: Vec<Reading>) {
+async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>, batch: Vec<ReadRequest>) {
     let reads = batch.iter().flat_map(|reading| &reading.reads).cloned().collect();
     let sent = Instant::now();
     let answer = queue.check.wait(database.read(reads)).await;
@@ -122,7 +122,7 @@ async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, Reading>, bat
         Ok(records) => {
             queue.succeeded(&batch, took);
             let mut records = records.into_iter();
-            for Reading { reads, reply, lineage } in batch {
+            for ReadRequest { reads, reply, lineage } in batch {
                 *lock(&lineage.read_error) = None;
                 let of_key = records.by_ref().take(reads.len()).collect();
                 let _ = reply.send(of_key);
@@ -143,14 +143,15 @@ async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, Reading>, bat
     }
 }
 
-/// Sends only empty reads, until one succeeds. So an outage shrinks no batches, and a replica without shards knows that it lasts.
-async fn await_database(database: &dyn Database, queue: &mut Queue<'_, Reading>, mut pauses: Backoff) {
+/// Sends only empty reads, until one succeeds. So an outage shrinks no batches, and a replica without shards
+/// knows that it lasts.
+async fn await_database(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>, mut pauses: Backoff) {
     while !queue.is_closed() {
         let has_answered = queue.check.run(database.read(Vec::new())).await.is_ok();
         if has_answered {
             return;
         }
-        queue.extract(Reading::is_abandoned);
+        queue.extract(ReadRequest::is_abandoned);
         sleep(pauses.next_delay()).await;
     }
 }

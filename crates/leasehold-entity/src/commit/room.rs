@@ -1,10 +1,13 @@
-//! A limit of bytes that is taken before the bytes exist, and shared by the rule of I21.
+//! A memory budget, from which bytes are reserved before they are allocated. It is shared fairly, so that a
+//! slow user costs the others only a bounded share (invariant I21).
 //!
-//! A [`Room`] has the limit, and hands out a [`Share`] for each request. Each request is made for a [`Party`].
+//! A [`Room`] has the limit, and hands out a [`Share`] for each request. Each request is made for a
+//! [`Party`].
 //!
-//! A party may take more while it holds less than is free. So one alone gets half, and any number of them leave some. What is given
-//! back goes to the waiting party that holds the least. The requests of one party are served in their order. The size of a request
-//! does not decide whether it is granted, so the last one can exceed the limit.
+//! A party may take more while it holds less than is free. So a single party gets half, and any number of
+//! them leave some. What is given back goes to the waiting party that holds the least. The requests of one
+//! party are served in their order. The size of a request does not decide whether it is granted, so the last
+//! one can exceed the limit.
 
 use super::Sort;
 use crate::lock;
@@ -36,7 +39,7 @@ pub(crate) struct Party {
     is_large: bool,
 }
 
-/// Bytes that count until this is dropped.
+/// Bytes that count against the budget until this guard is dropped.
 pub(crate) struct Share {
     room: Arc<Room>,
     party: Party,
@@ -45,7 +48,8 @@ pub(crate) struct Share {
 
 #[derive(Default)]
 struct Accounts {
-    /// No user chooses a party, and nothing depends on their order, so a quick hash will do.
+    /// The account of each party. No user chooses a party, and nothing depends on their order, so a quick
+    /// hash will do.
     parties: HashMap<Party, Account, DefaultHashBuilder>,
     /// The parties that wait. The first one is served next.
     waiting: BTreeMap<Rank, Party>,
@@ -73,19 +77,20 @@ struct Request {
 }
 
 impl Party {
-    /// The party of a request for so many bytes.
+    /// The party of a request of this size.
     pub(crate) const fn new(owner: u64, sort: Sort, bytes: usize) -> Self {
         Self { owner, sort, is_large: bytes > LARGE }
     }
 
-    /// What counts against the party if it holds so many bytes. A usage of 0 gets in even if all is taken, so a large party never has it.
+    /// What counts against the party if it holds `held` bytes. A usage of 0 gets in even if all is taken, so
+    /// a large party never has it.
     const fn usage(self, held: usize) -> usize {
         if self.is_large { held + 1 } else { held }
     }
 }
 
 impl Account {
-    /// `None` if no request of the party waits.
+    /// The party's position among the waiting parties. `None` if none of its requests waits.
     fn rank(&self, party: Party) -> Option<Rank> {
         let first = self.line.front()?;
         Some(Rank { usage: party.usage(self.held), first_request: first.number })
@@ -93,7 +98,8 @@ impl Account {
 }
 
 impl Accounts {
-    /// Changes the account of a party, and keeps its rank up to date. An account that holds and wants nothing is removed.
+    /// Changes the account of a party, and keeps its rank up to date. An account that holds and wants nothing
+    /// is removed.
     fn update<T>(&mut self, party: Party, change: impl FnOnce(&mut Account) -> T) -> T {
         let account = self.parties.entry(party).or_default();
         if let Some(before) = account.rank(party) {
@@ -181,7 +187,8 @@ impl Share {
         self.bytes
     }
 
-    /// Whether the room has been overdrawn since this was granted, and its party has other shares to go on with.
+    /// Whether the room has been overdrawn since this was granted, and its party has other shares to go on
+    /// with.
     pub(crate) fn is_overdrawn(&self) -> bool {
         let has_others = || {
             lock(&self.room.accounts)
@@ -197,7 +204,8 @@ impl Share {
         lock(&self.room.accounts).parties.get(&self.party).is_some_and(|account| !account.line.is_empty())
     }
 
-    /// Sets the share to its true size, even beyond the limit. What it gives back goes to the requests that wait.
+    /// Sets the share to its true size, even beyond the limit. What it gives back goes to the requests that
+    /// wait.
     pub(crate) fn resize(&mut self, bytes: usize) {
         let before = self.bytes;
         if before == bytes {
@@ -221,7 +229,7 @@ impl Share {
                 }
             });
         }
-        // A share that nobody takes is dropped, and needs the lock for that.
+        // Unlock first: if a receiver has gone, its share is dropped, which takes the lock.
         drop(accounts);
         for (grant, share) in granted {
             drop(grant.send(share));

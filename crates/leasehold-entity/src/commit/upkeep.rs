@@ -1,4 +1,5 @@
-//! The jobs that no call waits for. Trouble in one of them concerns neither the others nor the fitness of the replica.
+//! The jobs that no call waits for. Trouble in one of them concerns neither the others nor the fitness of the
+//! replica.
 
 use super::{Backend, health::Check, limit::Limit};
 use crate::{
@@ -8,13 +9,16 @@ use crate::{
 use std::{sync::Weak, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// The pause between sweeps. It is short, because an idle replica learns from them whether its database works.
+/// The pause between sweeps. It is short, because an idle replica learns from them whether its database
+/// works.
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a sweep that was refused. Each attempt leaves an error in the server's log, or waits for a lock.
+/// The pause after a sweep that was refused. Each attempt leaves an error in the server's log, or waits for a
+/// lock.
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(15);
 /// How many rows one request deletes at most, so that no commit waits long behind it.
 const SWEEP_ROWS: usize = 5000;
-/// How often the log repeats that a job is refused. That can be meant to last, as for a history that may only grow.
+/// How often the log repeats that a job is refused. That can be meant to last, as for a history that may only
+/// grow.
 const REMIND_EVERY: Duration = Duration::from_hours(1);
 
 /// Reports on one job. Its failure is evidence against the replica only if an empty request fails too.
@@ -61,7 +65,8 @@ impl Upkeep {
     }
 }
 
-/// Deletes the rows that have expired. This also finds out whether the database works while nothing else is sent.
+/// Deletes the rows that have expired. This also finds out whether the database works while nothing else is
+/// sent.
 pub(super) async fn sweep(backend: Weak<Backend>, swept: Swept, check: Check) {
     let mut upkeep = Upkeep::new(check);
     let mut limit = Limit::new(SWEEP_ROWS);

@@ -1,4 +1,5 @@
-//! The statements of operators. Each follows one index, up to a bound. [`Database::query`] explains their dialect.
+//! The statements of operators. Each follows one index, up to a bound. [`Database::query`] explains their
+//! dialect.
 //!
 //! * `entities`: kinds, keys, states and alarms.
 //! * `rows`: whole rows of the table `message`, and their changes.
@@ -47,12 +48,13 @@ impl Tables<'_> {
     }
 }
 
-/// A read changes nothing, even if its answer is lost.
+/// Marks the failure of a read as having changed nothing, which holds even if its answer was lost.
 fn unchanged(fault: Fault) -> Fault {
     Fault { kind: FaultKind::Unavailable, ..fault }
 }
 
-/// Gives a macro, which makes a statement, the column `failing_since`. The tables of release 0.1.6 lack it, and get NULL.
+/// Gives a macro, which makes a statement, the column `failing_since`. The tables of release 0.1.6 lack it,
+/// and get NULL.
 macro_rules! by_revision {
     ($revision:expr, $statement:ident) => {
         // `nullif` makes a NULL that has the type of a time.
@@ -65,7 +67,7 @@ macro_rules! by_revision {
 }
 use by_revision;
 
-/// The first text behind a key, since no key has a NUL.
+/// The lowest text that sorts after `key`, given that no key has a NUL.
 fn next_text(key: &str) -> String {
     format!("{key}\u{1}")
 }

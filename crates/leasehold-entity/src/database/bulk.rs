@@ -4,8 +4,8 @@ use super::{CHECKPOINT, Database, Fault, columns::Columns};
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// Whether at least `count` messages of a checkpoint wait in the mailboxes of these slots. No index has the sender, so this may read all of
-/// these mailboxes.
+/// Whether at least `count` messages of a checkpoint wait in the mailboxes of these slots. No index has the
+/// sender, so this may read all of these mailboxes.
 pub(crate) async fn has_waiting(
     database: &dyn Database,
     kind: &str,

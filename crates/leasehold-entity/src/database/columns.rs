@@ -38,7 +38,8 @@ impl Columns {
         self.parse(&text)
     }
 
-    /// Takes a column that has a value. The default only stands in for an unreadable one, whose row is never returned.
+    /// Takes a column that has a value. The default only stands in for an unreadable one, whose row is never
+    /// returned.
     pub(crate) fn get<T: FromStr + Default>(&mut self) -> T {
         let text = self.take();
         text.and_then(|text| self.parse(&text)).unwrap_or_default()
@@ -48,7 +49,7 @@ impl Columns {
         self.taken += 1;
         let text = self.texts.next();
         if text.is_none() {
-            self.complain("is missing");
+            self.record_problem("is missing");
         }
         text
     }
@@ -57,12 +58,12 @@ impl Columns {
         let value = text.parse().ok();
         if value.is_none() {
             // The text is left out, because it may be a user's value.
-            self.complain(&format!("is no {}", type_name::<T>()));
+            self.record_problem(&format!("is no {}", type_name::<T>()));
         }
         value
     }
 
-    fn complain(&mut self, what: &str) {
+    fn record_problem(&mut self, what: &str) {
         let column = self.taken;
         self.problem.get_or_insert_with(|| {
             format!("the tables of the entities have an unreadable row: column {column} {what}")

@@ -1,19 +1,23 @@
-//! The rows of the table `history`. A turn's commit appends its entry. The owner numbers it, as it counts on from the head that it has read.
+//! The rows of the table `history`. A turn's commit appends its entry. The owner numbers it, as it counts on
+//! from the head that it has read.
 //!
-//! An erasure makes the latest entry a *tombstone*, which has expired at the beginning of 1970, and hides all earlier entries. They are
-//! deleted in steps, and the tombstone with the last of them. So no commit takes longer with a longer history.
+//! An erasure makes the latest entry a *tombstone*, which has expired at the beginning of 1970, and hides all
+//! earlier entries. They are deleted in steps, and the tombstone with the last of them. So no commit takes
+//! longer with a longer history.
 
 use super::{Database, Fault, Part, columns::Columns};
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
-/// A page has up to so many entries. It ends with the first one beyond the bytes, which count its recorded values.
+/// The maximum number of entries in a page. A page also ends with the entry whose recorded values make it
+/// reach `PAGE_BYTES`.
 pub(crate) const PAGE_ENTRIES: usize = 1000;
 const PAGE_BYTES: &str = "1048576";
-/// One statement deletes so many erased entries.
+/// How many erased entries one statement deletes.
 pub(crate) const ERASED_AT_ONCE: u32 = 5000;
 
-/// How many entries beside the latest each of so many erasures deletes in their commit. The sweep deletes the rest.
+/// How many entries, apart from the latest, each erasure deletes in a commit with this many erasures. The
+/// sweep deletes the rest.
 pub(crate) fn share_of(erasures: usize) -> u32 {
     (ERASED_AT_ONCE as usize / erasures.max(1)) as u32
 }
@@ -22,26 +26,28 @@ pub(crate) fn count_erasures(parts: &[Part]) -> usize {
     parts.iter().flat_map(|part| &part.mail).filter(|(_, mail)| mail.erasure.is_some()).count()
 }
 
-/// Where the history of a key goes on.
+/// The latest entry of a key's history, from which the next entry is numbered.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Head {
-    /// The number of its latest entry. If that has expired, it is at least that of any entry that has been swept.
+    /// The number of its latest entry. If that has expired, it is at least that of any entry that has been
+    /// swept.
     pub(crate) sequence: i64,
-    /// The expiry of that entry, since 1970. No later entry may expire before this, or the history would have a hole. Only PostgreSQL's functions of release
-    /// 0.1.6 take it from here. All others look it up, because an operator may have corrected it since.
+    /// The expiry of that entry, since 1970. No later entry may expire before this, or the history would have
+    /// a hole. Only PostgreSQL's functions of release 0.1.6 take it from here. All others look it up, because
+    /// an operator may have corrected it since.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite always looks it up"))]
     pub(crate) expires_at_ms: i64,
 }
 
 pub(crate) struct NewEntry {
-    /// Once the entry is submitted, this has its own number.
+    /// The head of the history. Once the entry is submitted, it has the entry's own number.
     pub(crate) head: Head,
     pub(crate) trigger: &'static str,
     pub(crate) variant: Option<&'static str>,
     /// The kind and the key of the sender.
     pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
     pub(crate) trace_id: Option<String>,
-    /// A JSON array, unless the handler has recorded nothing.
+    /// The recorded values as a JSON array, if the handler has recorded any.
     pub(crate) recorded: Option<Bytes>,
     pub(crate) keep: Duration,
 }
@@ -64,7 +70,7 @@ pub struct HistoryRow {
     pub sender_kind: Option<String>,
     pub sender_key: Option<String>,
     pub trace_id: Option<String>,
-    /// The text of a JSON array. SQLite does not check it.
+    /// The recorded values, as the text of a JSON array. SQLite does not check that it is valid.
     pub values: Option<String>,
 }
 
@@ -85,7 +91,8 @@ pub(crate) async fn read(
     cursor: Cursor,
     limit: usize,
 ) -> Result<Vec<HistoryRow>, Fault> {
-    // The page begins behind the cursor, and behind the tombstone of the key. Of two lower bounds, SQLite would use only one.
+    // The page begins after the cursor, and after the tombstone of the key. Of two lower bounds, SQLite would
+    // use only one.
     macro_rules! page {
         ($order:literal) => {
             concat!(

@@ -1,4 +1,5 @@
-//! The rows of the table `lease_store`. Each binds a kind, or the checkpoints of a lease, to one store of leases.
+//! The rows of the table `lease_store`. Each binds a kind, or the checkpoints of a lease, to one store of
+//! leases.
 
 use super::{Database, Fault, columns::Columns};
 
@@ -13,7 +14,7 @@ pub(crate) struct Row {
     pub(crate) objections: i64,
 }
 
-/// A row that came with a copy of the database does not count.
+/// Reads the binding of a key. A row that came with a copy of the database does not count.
 pub(crate) async fn find(database: &dyn Database, key: Key<'_>) -> Result<Option<Row>, Fault> {
     const FIND: &str = "SELECT id, address, objections FROM @lease_store WHERE kind = $1 AND lease = $2 AND instance = @instance";
     let rows = database.query(FIND, &key).await?;

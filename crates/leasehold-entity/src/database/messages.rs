@@ -1,7 +1,7 @@
 //! The rows of the table `message`. The sender's commit inserts a row, and the receiver's commit deletes it.
 //!
-//! A *timer* is a row with a name, from an entity to itself. A *task* is such a row until it has a result, which makes it a due
-//! timer. The rows of a key that have no name are its *mailbox*.
+//! A *timer* is a row with a name, from an entity to itself. A *task* is such a row until it has a result,
+//! which makes it a due timer. The rows of a key that have no name are its *mailbox*.
 
 use bytes::Bytes;
 use leasehold::store::TraceContext;
@@ -10,20 +10,21 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// A page has up to so many messages, timers and tasks, each. Those of each sort end with the first row beyond the bytes.
+/// The maximum number of messages in a page, and likewise of timers and of tasks. The rows of each sort also
+/// end with the one that reaches `PAGE_BYTES`.
 pub(crate) const PAGE_ROWS: u32 = 256;
 pub(crate) const PAGE_BYTES: u32 = 64 << 10;
 /// What a row counts as beyond its body, in memory and in the database.
 pub(crate) const ROW_BYTES: usize = 256;
-/// A key is full with so many waiting messages, and never counts with more towards the limit of its kind.
+/// A key is full with this many waiting messages, and never counts with more towards the limit of its kind.
 pub(crate) const MAX_WAITING_OF_KEY: u32 = 10_000;
 /// The count of a kind's messages stops here.
 pub(crate) const MAX_COUNTED: u32 = 2_000_000;
 
 /// The ids of the receipts that keep the errors of alarms begin with this.
 pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
-/// The id of the receipt that keeps when an alarm first failed. Its reply counts milliseconds from 1970. Earlier releases could not
-/// write to a table of alarms with a further column.
+/// The id of the receipt that keeps when an alarm first failed. Its reply counts milliseconds from 1970.
+/// Earlier releases could not write to a table of alarms with a further column.
 #[cfg_attr(not(feature = "sqlite"), allow(dead_code, reason = "PostgreSQL has it in `commits.sql`"))]
 pub(crate) const FAILING_SINCE: &str = "\x7ffailing-since";
 
@@ -34,9 +35,9 @@ pub(crate) struct Mail {
     /// The row that its turn has handled. If that is gone or set aside, the change is rejected.
     pub(crate) handled: Option<i64>,
     pub(crate) erasure: Option<Erasure>,
-    /// Whether all timers and tasks of the key go.
+    /// Whether all timers and tasks of the key are deleted.
     pub(crate) cancels_all: bool,
-    /// The names of the timers and tasks that go. They include those of the new rows.
+    /// The names of the timers and tasks that are deleted. They include those of the new rows.
     pub(crate) cancelled: Vec<Arc<str>>,
     pub(crate) sent: Vec<NewMessage>,
     /// The trace context of the new rows, or of the result.
@@ -62,7 +63,7 @@ impl Mail {
 }
 
 pub(crate) enum Update {
-    /// Without a pause, the row becomes a dead letter.
+    /// An attempt has failed. Without a pause, the row becomes a dead letter.
     Failure {
         id: i64,
         failures: i64,
@@ -119,7 +120,7 @@ pub(crate) enum Due {
 }
 
 impl Due {
-    /// Whether it is a time since 1970, and its milliseconds.
+    /// Returns whether the time counts from 1970 rather than from the commit, and its milliseconds.
     pub(super) fn millis(self) -> (bool, Option<i64>) {
         match self {
             Self::After(delay) => (false, Some(super::millis(delay))),
@@ -143,7 +144,7 @@ impl Due {
 #[derive(Default)]
 pub(crate) struct Rows {
     pub(crate) rows: Vec<Message>,
-    /// The largest row at which the allowance has ended a sort, if any: its bytes.
+    /// The bytes of the largest row that was left out because it exceeded the allowance.
     pub(crate) withheld: Option<usize>,
     pub(crate) withholds_task: bool,
 }
@@ -155,9 +156,10 @@ impl Rows {
     }
 }
 
-/// What a due row is. The table tells that by which of its columns are NULL, and only [`Nature::of`] knows how.
+/// The type of a due row. The table tells that by which of its columns are NULL, and only [`RowType::of`]
+/// knows how.
 #[derive(Default)]
-pub(crate) enum Nature {
+pub(crate) enum RowType {
     #[default]
     Message,
     Timer {
@@ -175,11 +177,12 @@ pub(crate) enum Nature {
     },
     /// The row of the key in the table of alarms.
     SetAlarm,
-    /// An alarm that had become a dead letter, and so has a row in this table. That has the empty name, which no user can give.
+    /// An alarm that had become a dead letter, and so has a row in this table. That has the empty name, which
+    /// no user can give.
     RevivedAlarm,
 }
 
-impl Nature {
+impl RowType {
     pub(crate) fn of(name: Option<Arc<str>>, task: Option<String>, task_id: Option<String>) -> Self {
         let Some(name) = name else { return Self::Message };
         if name.is_empty() {
@@ -196,9 +199,9 @@ impl Nature {
 /// A row that is due.
 #[derive(Default)]
 pub(crate) struct Message {
-    /// A set alarm has no id, and leaves this 0.
+    /// The id of the row, or 0 for a set alarm, which has none.
     pub(crate) id: i64,
-    pub(crate) nature: Nature,
+    pub(crate) row_type: RowType,
     /// The kind and the key of the sender.
     pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
     /// The version of the protocol. Messages from SQL have none.
@@ -208,54 +211,54 @@ pub(crate) struct Message {
     pub(crate) hops: i64,
     pub(crate) failures: i64,
     pub(crate) late: Duration,
-    /// A set alarm has no such time.
+    /// When the row was sent. `None` for a set alarm.
     pub(crate) sent_at: Option<SystemTime>,
 }
 
 impl Message {
     pub(crate) fn alarm(late: Duration, failures: i64) -> Self {
-        Self { nature: Nature::SetAlarm, late, failures, ..Self::default() }
+        Self { row_type: RowType::SetAlarm, late, failures, ..Self::default() }
     }
 
-    /// Whether it waits in the mailbox of its key.
+    /// Whether the row waits in the mailbox of its key.
     pub(crate) const fn is_message(&self) -> bool {
-        matches!(self.nature, Nature::Message)
+        matches!(self.row_type, RowType::Message)
     }
 
-    /// Whether it is in the table of alarms.
+    /// Whether the row is in the table of alarms.
     pub(crate) const fn is_set_alarm(&self) -> bool {
-        matches!(self.nature, Nature::SetAlarm)
+        matches!(self.row_type, RowType::SetAlarm)
     }
 
     pub(crate) const fn is_alarm(&self) -> bool {
-        matches!(self.nature, Nature::SetAlarm | Nature::RevivedAlarm)
+        matches!(self.row_type, RowType::SetAlarm | RowType::RevivedAlarm)
     }
 
     /// The kind of a task that has no result yet.
     pub(crate) fn task_kind(&self) -> Option<&str> {
-        match &self.nature {
-            Nature::Task { kind, .. } => Some(kind),
+        match &self.row_type {
+            RowType::Task { kind, .. } => Some(kind),
             _ => None,
         }
     }
 
-    /// The name by which a turn cancels it.
+    /// The name by which a turn cancels the row.
     pub(crate) fn name(&self) -> Option<&str> {
-        match &self.nature {
-            Nature::Message => None,
-            Nature::Timer { name } | Nature::Task { name, .. } | Nature::Result { name } => Some(name),
-            Nature::SetAlarm | Nature::RevivedAlarm => Some(""),
+        match &self.row_type {
+            RowType::Message => None,
+            RowType::Timer { name } | RowType::Task { name, .. } | RowType::Result { name } => Some(name),
+            RowType::SetAlarm | RowType::RevivedAlarm => Some(""),
         }
     }
 
-    /// What it is called in logs and metrics.
+    /// The name of the row's type in logs and metrics.
     pub(crate) const fn trigger(&self) -> &'static str {
-        match self.nature {
-            Nature::Message => "message",
-            Nature::Timer { .. } => "timer",
-            Nature::Task { .. } => "task",
-            Nature::Result { .. } => "result",
-            Nature::SetAlarm | Nature::RevivedAlarm => "alarm",
+        match self.row_type {
+            RowType::Message => "message",
+            RowType::Timer { .. } => "timer",
+            RowType::Task { .. } => "task",
+            RowType::Result { .. } => "result",
+            RowType::SetAlarm | RowType::RevivedAlarm => "alarm",
         }
     }
 
@@ -271,8 +274,8 @@ pub(crate) fn trace_text(trace: &TraceContext) -> Option<String> {
     Some(trace.tracestate().map_or_else(|| parent.to_owned(), |state| format!("{parent} {state}")))
 }
 
-/// Asks for the due rows of a key. Its mailbox is read from the lowest id, because ids can commit out of order, and ends before a
-/// message that has failed and is not due again.
+/// Asks for the due rows of a key. Its mailbox is read from the lowest id, because ids can commit out of
+/// order, and ends before a message that has failed and is not due again.
 #[derive(Clone)]
 pub(crate) struct PageRead {
     pub(crate) slot: u32,
@@ -288,11 +291,11 @@ pub(crate) struct MessageSearch {
     pub(crate) kind: Arc<str>,
     pub(crate) count: u32,
     pub(crate) shards: Vec<i64>,
-    /// The mailboxes behind this are visited, each once.
+    /// The search visits each mailbox after this position once.
     pub(crate) after: Position,
     /// The keys whose timers are of no interest.
     pub(crate) except: Vec<String>,
-    /// The search finds up to so many mailboxes, and as many timers.
+    /// The search finds up to this many mailboxes, and as many timers.
     pub(crate) limit: u32,
 }
 

@@ -3,7 +3,7 @@
 use super::{Database, Fault, columns::Columns};
 use serde_json::json;
 
-/// Concerns the `shards` that a replica leads, in a group of `count`.
+/// A search of the `shards` that a replica leads, in a group of `count`.
 pub(crate) struct NewestSearch<'a> {
     pub(crate) kind: &'a str,
     pub(crate) count: u32,
@@ -27,9 +27,10 @@ pub(crate) async fn keys(
     database: &dyn Database,
     search: NewestSearch<'_>,
 ) -> Result<Vec<(String, i64)>, Fault> {
-    // A message is left out if the one that is `$5` places newer has the same transaction. That passes over the rows of a large
-    // transaction, and finds those that others have sent between them. The window yields its rows in order, so the limit ends the scan.
-    // A limit bounds the rows that are read, because SQLite ignores a range of ids in a table that was small at its last analysis.
+    // A message is left out if the one that is `$5` places newer has the same transaction. That passes over
+    // the rows of a large transaction, and finds those that others have sent between them. The window yields
+    // its rows in order, so the limit ends the scan. A limit bounds the rows that are read, because SQLite
+    // ignores a range of ids in a table that was small at its last analysis.
     const NEWEST: &str = "SELECT key, id FROM (
             SELECT key, id, own, lag(own, CAST($5 AS integer)) OVER () AS of_newer FROM (
                 SELECT id, kind, key, slot, name, due_at, failures, @transaction AS own FROM @message ORDER BY id DESC

@@ -1,12 +1,13 @@
-//! Entities in PostgreSQL. Each request is one statement, so a paused process holds no lock, and a pooler can lend any session.
-//! Each that searches a table calls a function of `postgres/sql`.
+//! Entities in PostgreSQL. Each request is one statement, so a paused process holds no lock, and a pooler can
+//! lend any session. Each that searches a table calls a function of `postgres/sql`.
 //!
-//! A row that a function does not see counts as missing. So it is called only if the tables are whole: a restore
-//! makes their keys after it has loaded their rows, and no policy may hide a row from this role. That check is no part of the
-//! functions, because those of an earlier release stay until their owner installs again. Tables as they were installed pass a
-//! cheaper check, which is tried first.
+//! A row that a function does not see counts as missing. So it is called only if the tables are whole: a
+//! restore makes their keys after it has loaded their rows, and no policy may hide a row from this role. That
+//! check is not a part of the functions, because those of an earlier release stay until their owner installs
+//! again. Tables as they were installed pass a cheaper check, which is tried first.
 //!
-//! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to fit it.
+//! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to
+//! fit it.
 
 mod clock;
 mod commits;
@@ -58,11 +59,12 @@ use tokio_postgres::{
 /// What `commit_batch` raises if the row of a key is locked.
 const ROW_LOCKED: &str = "LH001";
 
-/// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation level.
+/// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation
+/// level.
 const TRIES: usize = 10;
 
-/// How long an installation may take. It builds indexes and waits for other installations, so it gets the longest limit that a
-/// connection allows.
+/// How long an installation may take. It builds indexes and waits for other installations, so it gets the
+/// longest limit that a connection allows.
 const INSTALL_WITHIN: Duration = Duration::from_mins(1);
 
 /// How long the cheaper check is left out after it has failed.
@@ -75,9 +77,9 @@ pub(crate) struct Postgres {
     may_identify_server: bool,
     commits: Session,
     reads: Session,
-    /// This session takes all requests that no call waits for.
+    /// The session for all requests that no call waits for.
     background: Session,
-    /// Until then, calls skip the cheaper check of the tables.
+    /// Until this time, calls skip the cheaper check of the tables.
     thorough_until: Mutex<Instant>,
     clock: Arc<DatabaseClock>,
     functions: Functions,
@@ -109,12 +111,14 @@ impl From<Fault> for CallFailure {
     }
 }
 
-/// Whether a statement names something that is not there, as after the restore of an earlier release's backup.
+/// Whether a statement names something that is not there, as after the restore of an earlier release's
+/// backup.
 fn is_missing_object(code: &SqlState) -> bool {
     [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_COLUMN, SqlState::UNDEFINED_TABLE].contains(code)
 }
 
-/// Whether a text ends with the name of the table of histories. The server names the table of a denied right only in its message.
+/// Whether a text ends with the name of the table of histories. The server names the table of a denied right
+/// only in its message.
 fn is_of_history(text: &str) -> bool {
     text.ends_with(".history") || text.ends_with(" history")
 }
@@ -347,7 +351,7 @@ impl Postgres {
         // The detail is left out, because it quotes rows.
         let why = format!("{} says: {} ({code})", self.address, refusal.message());
         if is_missing_object(refusal.code()) {
-            self.doubt_revision();
+            self.reset_revision();
             return Fault { kind, why: explain_missing_object(&why) };
         }
         Fault { kind, why }
@@ -424,7 +428,7 @@ impl Database for Postgres {
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
         Box::pin(async move {
             let MessageSearch { kind, count, shards, after: (after_slot, after_key), except, limit } = search;
-            // Only the replicas of release 0.1.5 pass these two.
+            // Only the replicas of release 0.1.5 pass `running` and `full_keys`.
             let running = None::<Vec<i64>>;
             let full_keys = None::<Vec<&str>>;
             #[rustfmt::skip]
@@ -459,7 +463,8 @@ impl Database for Postgres {
             let columns =
                 marks.iter().map(|mark| (&*mark.kind, &*mark.work, mark.crashes, mark.interruptions));
             let (kinds, works, crashes, interruptions): (Vec<_>, Vec<_>, Vec<_>, Vec<_>) = columns.collect();
-            // A slow search must not prolong the time for which work is marked.
+            // Use the session for reads, so that a slow search does not prolong the time for which work is
+            // marked.
             self.call(&self.reads, &self.functions.mark, &[&kinds, &works, &crashes, &interruptions])
                 .await
                 .map(drop)

@@ -1,11 +1,12 @@
 //! The statements that rename a kind. Each may be repeated, and changes a bounded number of rows.
 //!
-//! While a kind is renamed, both names have a row in `assignment` whose group begins with a *mark*. No replica of any release has such
-//! a group, so none can serve either name.
+//! While a kind is renamed, both names have a row in `assignment` whose group begins with a *mark*. No
+//! replica of any release has such a group, so none can serve either name.
 
 use super::{Database, Fault, columns::Columns};
 
-/// A mark is the command that finishes the renaming, because earlier releases and `entity kinds` show it as the name of the group.
+/// A mark is the command that finishes the renaming, because earlier releases and `entity kinds` show it as
+/// the name of the group.
 const MARK_START: &str = "(leasehold entity rename ";
 
 /// The command that finishes a renaming, if this group has a mark.
@@ -24,7 +25,8 @@ pub(crate) async fn kinds_of(database: &dyn Database, group: &str) -> Result<Vec
 
 /// The statements for a table whose primary key has two columns beside the kind: a *major* and a *minor* one.
 ///
-/// PostgreSQL ends a scan only by the first column of a row comparison. So no statement compares rows for its upper bound.
+/// PostgreSQL ends a scan only by the first column of a row comparison. So no statement compares rows for its
+/// upper bound.
 struct Ranges {
     /// Changes a range of minor values within one major value.
     within: &'static str,
@@ -90,7 +92,8 @@ impl Renaming<'_> {
         self.run(FENCE, &[self.old]).await
     }
 
-    /// Replicas write these tables without an owner row. So a repetition can find a row under both names, which an update would refuse.
+    /// Moves `lease_store` and `suspect` by copying, and clears `task_run`. Replicas write these tables
+    /// without an owner row. So a repetition can find a row under both names, which an update would refuse.
     pub(crate) async fn move_small_tables(&self) -> Result<(), Fault> {
         const COPY_STORE: &str = "INSERT INTO @lease_store (kind, lease, id, address, instance)
             SELECT $2, lease, id, address, instance FROM @lease_store WHERE kind = $1 ON CONFLICT (kind, lease) DO NOTHING";
@@ -109,7 +112,7 @@ impl Renaming<'_> {
         Ok(())
     }
 
-    /// Returns their number.
+    /// Moves the states to the new name, and returns their number.
     pub(crate) async fn move_states(&self) -> Result<usize, Fault> {
         const STATES: &str = "SELECT key FROM @state @indexed_by(state_pkey)
             WHERE kind = $1 AND key > $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
@@ -136,8 +139,8 @@ impl Renaming<'_> {
         }
     }
 
-    /// Renames receivers and senders. No index has the senders, so this visits the rows of all kinds. Each row keeps its id, and so its
-    /// place in its mailbox. Returns how many rows were for the old name.
+    /// Renames receivers and senders. No index has the senders, so this visits the rows of all kinds. Each
+    /// row keeps its id, and so its place in its mailbox. Returns how many rows were for the old name.
     pub(crate) async fn move_messages(&self) -> Result<usize, Fault> {
         const MESSAGES: &str = "SELECT id, kind, sender_kind FROM @message
             WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
@@ -159,7 +162,8 @@ impl Renaming<'_> {
         }
     }
 
-    /// No index of the receipts begins with the kind, so this visits those of all kinds.
+    /// Moves the receipts to the new name. No index of the receipts begins with the kind, so this visits
+    /// those of all kinds.
     pub(crate) async fn move_receipts(&self) -> Result<(), Fault> {
         const RECEIPTS: &str = "SELECT call_id, kind, key FROM @receipt @indexed_by(receipt_pkey)
             WHERE (call_id, kind, key) > ($1, $2, $3) ORDER BY call_id, kind, key LIMIT (SELECT CAST($4 AS bigint))";
@@ -203,8 +207,9 @@ impl Renaming<'_> {
         }
     }
 
-    /// Changes the rows of one page, which are given by their major and minor values. The first and the last major value can have any
-    /// number of rows beyond the page. `scope` comes before the bounds in each statement.
+    /// Changes the rows of one page, which are given by their major and minor values. The first and the last
+    /// major value can have any number of rows beyond the page. `scope` comes before the bounds in each
+    /// statement.
     async fn change_ranges(&self, ranges: &Ranges, scope: &[&str], rows: &[[&str; 2]]) -> Result<(), Fault> {
         let mut runs = rows.chunk_by(|a, b| a[0] == b[0]);
         let first = runs.next();

@@ -1,8 +1,8 @@
 //! Corrects the expiries of a kind's histories in steps, beside the commits that append to them.
 //!
-//! No entry may expire before an earlier one of its key, also between two steps. So expiries are extended from the newest entry to the
-//! oldest, and shortened from the oldest to the newest. A new entry takes its earliest expiry from the stored entry before it, so no
-//! owner has to learn of a correction.
+//! No entry may expire before an earlier one of its key, also between two steps. So expiries are extended
+//! from the newest entry to the oldest, and shortened from the oldest to the newest. A new entry takes its
+//! earliest expiry from the stored entry before it, so no owner has to learn of a correction.
 
 use super::{Database, Fault, columns::Columns};
 use std::{sync::Arc, time::Duration};
@@ -34,7 +34,7 @@ pub(crate) struct ExpiryStep {
     /// How long after its commit an entry is to expire.
     pub(crate) keep: Duration,
     pub(crate) direction: Direction,
-    /// The step begins behind this entry.
+    /// The step begins after this entry.
     pub(crate) from: EntryPosition,
     pub(crate) limit: u32,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Corrected {
     pub(crate) changed: u64,
     /// How many of its entries still expire later than they should.
     pub(crate) too_late: u64,
-    /// The last entry that it has visited. `None` if the pass is over.
+    /// The last entry that the step has visited. `None` if the pass is over.
     pub(crate) last: Option<EntryPosition>,
 }
 
@@ -53,11 +53,11 @@ pub(crate) struct Corrected {
 pub(crate) struct Lifetime {
     pub(crate) position: EntryPosition,
     pub(crate) age_ms: i64,
-    /// `None` if it has expired, or is a tombstone.
+    /// How long the entry is kept. `None` if it has expired, or is a tombstone.
     pub(crate) kept_ms: Option<i64>,
 }
 
-/// Reads up to `limit` entries behind a position, and changes nothing.
+/// Reads up to `limit` entries after a position, and changes nothing.
 pub(crate) async fn lifetimes(
     database: &dyn Database,
     kind: &str,

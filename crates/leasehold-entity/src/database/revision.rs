@@ -1,7 +1,9 @@
-//! Which release has last migrated the tables. One number says what they have, so no code looks for a single table or function.
+//! Which release has last migrated the tables. One number says what they have, so no code looks for a single
+//! table or function.
 //!
-//! A program works with the tables of its own release and of the release before it. A feature that needs the newer ones calls
-//! [`require_current_tables`]. A migration only adds, so the replicas of earlier releases keep working.
+//! A program works with the tables of its own release and of the release before it. A feature that needs the
+//! newer ones calls [`require_current_tables`]. A migration only adds, so the replicas of earlier releases
+//! keep working.
 
 use super::{Database, Install};
 use crate::StorageError;
@@ -12,7 +14,7 @@ pub(super) const LAYOUT: i64 = 1;
 /// What an operator must do about the tables of an earlier release.
 pub(super) const MIGRATE: &str = "run `leasehold doctor --migrate --database URL` as the owner of the tables";
 
-/// A migration raises the revision of the tables, and the restore of a backup can lower it at any time.
+/// The revision of the tables. A migration raises it, and the restore of a backup can lower it at any time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision(pub(super) u32);
 
@@ -23,8 +25,8 @@ impl Revision {
     pub(super) const OF_0_1_6: Self = Self(1);
     /// The oldest tables with which this program works.
     pub(crate) const OLDEST_SUPPORTED: Self = Self::OF_0_1_6;
-    /// The tables that this program installs. Raise it once in each release that changes the `.sql` files of either driver, or that
-    /// change does not reach existing tables.
+    /// The tables that this program installs. Raise it once in each release that changes the `.sql` files of
+    /// either driver, or that change does not reach existing tables.
     pub(crate) const CURRENT: Self = Self(2);
 
     /// Whether the tables have all that this program installs. Those of a later release do.
@@ -43,7 +45,8 @@ impl Revision {
     }
 }
 
-/// Fails with [`StorageError::Config`] unless the tables have been migrated by this release or a later one. Each call asks the database.
+/// Fails with [`StorageError::Config`] unless the tables have been migrated by this release or a later one.
+/// Each call asks the database.
 pub(crate) async fn require_current_tables(database: &dyn Database) -> Result<(), StorageError> {
     if database.revision().await?.is_current() {
         return Ok(());
@@ -73,8 +76,9 @@ pub(super) fn check_layout(address: &str, found: i64) -> Result<(), StorageError
     )))
 }
 
-/// Adds the likely cause to the database's complaint about a missing table, column or function. The cause comes first, because
-/// the complaint can list all arguments of a function, and callers get only the beginning of a long error.
+/// Adds the likely cause to the database's complaint about a missing table, column or function. The cause
+/// comes first, because the complaint can list all arguments of a function, and callers get only the
+/// beginning of a long error.
 pub(super) fn explain_missing_object(why: &str) -> String {
     format!(
         "a part of the schema is missing; if a backup of an earlier release was restored, {MIGRATE}. {why}"

@@ -38,8 +38,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to 100 ms, and a
-/// process that commits without a break would then shut out the others.
+/// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to
+/// 100 ms, and a process that commits without a break would then shut out the others.
 const TRIES: i32 = 4000;
 
 /// What the names of the tables and indexes begin with.
@@ -57,7 +57,8 @@ pub(crate) struct Sqlite {
 }
 
 impl Sqlite {
-    /// Its time begins at `start`, and follows tokio's clock, so that tests need not wait for alarms.
+    /// Opens a database in memory. Its time begins at `start`, and follows tokio's clock, so that tests need
+    /// not wait for alarms.
     pub(crate) async fn in_memory(start: SystemTime) -> Result<Self, StorageError> {
         let connection = Connection::open_in_memory().map_err(|error| fault("memory:", &error))?;
         let writer = Arc::new(Mutex::new(connection));
@@ -83,7 +84,8 @@ impl Sqlite {
                 Self::open_as_it_is(address, path).await
             };
         }
-        // A store of leases refuses a file that has only other tables. So it makes the file, which can then have both.
+        // A store of leases refuses a file that has only other tables. So it makes the file, which can then
+        // have both.
         if is_empty {
             SqliteStore::open(url).await.map_err(|error| StorageError::Database(error.to_string()))?;
         }
@@ -92,7 +94,7 @@ impl Sqlite {
         Self { address, writer, reader, clock: Arc::new(SystemWallClock) }.install().await
     }
 
-    /// Leaves the journal mode too, because the file may be a backup.
+    /// Opens a file without changing its tables or its journal mode, because it may be a backup.
     async fn open_as_it_is(address: String, path: PathBuf) -> Result<Self, StorageError> {
         let open = move || connect(&path, "");
         let (writer, reader) = blocking(&address, move || Ok((open()?, open()?))).await?;
@@ -116,7 +118,8 @@ impl Sqlite {
         Ok(self)
     }
 
-    /// Runs statements at once, as another program would. Returns the number that the last one selects, if it selects one.
+    /// Runs statements at once, as another program would. Returns the number that the last one selects, if it
+    /// selects one.
     pub(crate) fn execute(&self, statements: &[&str]) -> Result<Option<i64>, StorageError> {
         let db = lock(&self.writer);
         let mut number = None;
@@ -151,7 +154,8 @@ impl Sqlite {
         if !Arc::ptr_eq(&self.reader, &self.writer) {
             return Box::pin(blocking(&self.address, run));
         }
-        // Nothing blocks in memory, and another thread would make the order of a test's tasks depend on the machine.
+        // Nothing blocks in memory, and another thread would make the order of a test's tasks depend on the
+        // machine.
         Box::pin(async move {
             tokio::task::yield_now().await;
             run().map_err(|error| fault(&self.address, &error))
@@ -159,7 +163,8 @@ impl Sqlite {
     }
 }
 
-/// Whether the file has no tables, and its encoding. This changes nothing. Another process may be creating the file.
+/// Whether the file has no tables, and its encoding. This changes nothing. Another process may be creating
+/// the file.
 fn inspect(path: &Path) -> rusqlite::Result<(bool, String)> {
     if !path.metadata().is_ok_and(|file| file.len() > 0) {
         return Ok((true, UTF_8.into()));
@@ -184,11 +189,13 @@ fn wait_for_lock(tries: i32) -> bool {
 
 fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<Shared> {
     let connection = open_file(path)?;
-    // On macOS, an ordinary fsync does not reach the disk. Without `secure_delete`, erased states could be read in the file.
+    // On macOS, an ordinary fsync does not reach the disk. Without `secure_delete`, erased states could be
+    // read in the file.
     let pragmas =
         format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA secure_delete = ON;");
     let since = BootClock.now();
-    // A switch of the journal mode reads before it writes, so SQLite does not call the busy handler for another writer.
+    // A switch of the journal mode reads before it writes, so SQLite does not call the busy handler for
+    // another writer.
     while let Err(error) = connection.execute_batch(&pragmas) {
         let waited = i32::try_from(BootClock.now().since(since).as_millis()).unwrap_or(TRIES);
         if error.sqlite_error_code() != Some(ErrorCode::DatabaseBusy) || !wait_for_lock(waited) {
@@ -198,7 +205,8 @@ fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<Shared> {
     Ok(Arc::new(Mutex::new(connection)))
 }
 
-/// Tells the file from a copy. Its path would not, because that can differ between containers.
+/// The inode of the file, which distinguishes it from a copy. Its path would not, because that can differ
+/// between containers.
 fn inode(db: &Connection) -> u64 {
     db.path().and_then(|path| std::fs::metadata(path).ok()).map_or(0, |file| file.ino())
 }
@@ -207,7 +215,7 @@ async fn blocking<T: Send + 'static>(
     address: &str,
     work: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
-    // Without its types, so that tokio's task is compiled once, and not for each transaction.
+    // The types are erased, so that tokio's task is compiled once, and not for each transaction.
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result
@@ -220,7 +228,8 @@ async fn blocking<T: Send + 'static>(
 
 fn fault(address: &str, error: &rusqlite::Error) -> Fault {
     let why = format!("{address} says: {error}");
-    // SQLite has no code of its own for these. They come before a statement runs, and end its transaction.
+    // SQLite has no code of its own for these errors. They come before a statement runs, and end its
+    // transaction.
     if ["no such table", "no such column", "no such index", "has no column"]
         .iter()
         .any(|words| why.contains(words))
@@ -390,7 +399,7 @@ impl Database for Sqlite {
 
 const ADD_OWNER: &str = "INSERT OR IGNORE INTO leasehold_entity_owner (kind, lease) VALUES (?, ?)";
 
-/// Returns whether the owner row has allowed the part.
+/// Gives the owner row the part's sequence number, if the row allows the part. Returns whether it does.
 fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     let Part { kind, lease, fence, previous, sequence, .. } = part;
     if previous.is_none() && &**kind == CHECKPOINT {
@@ -402,7 +411,7 @@ fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     Ok(execute(db, advance, params![&**kind, &**lease, fence, *PROCESS, previous, sequence])? > 0)
 }
 
-/// `share` is the number of entries that an erasure deletes.
+/// Writes the rows of a part. `share` is the number of entries that an erasure deletes.
 fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result<()> {
     let kind = &*part.kind;
     for (key, state) in &part.states {
@@ -442,7 +451,8 @@ fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result
     part.entries.iter().try_for_each(|(key, entry)| history::append(db, kind, key, entry, now))
 }
 
-/// Keeps when an alarm first failed, until an hour after its latest failure. The row of the alarm must still be the old one.
+/// Keeps when an alarm first failed, until an hour after its latest failure. The row of the alarm must still
+/// be the old one.
 fn keep_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rusqlite::Result<()> {
     let put = "INSERT INTO leasehold_entity_receipt VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), ?4 + 3600000)
         ON CONFLICT (call_id, kind, key) DO UPDATE SET expires_at = excluded.expires_at, reply = CASE
@@ -455,7 +465,7 @@ fn read(
     Read { kind, key, of, allowance }: &Read,
     now: i64,
 ) -> rusqlite::Result<Option<Record>> {
-    // As bytes, so that a damaged text fails only its own key.
+    // The JSON is read as bytes, so that a damaged text fails only its own key.
     let within_allowance = |row: &Row<'_>, record: &dyn Fn(Bytes) -> Record| {
         let json = row.get_ref(0)?.as_bytes()?;
         Ok(if json.len() > *allowance {
@@ -512,8 +522,8 @@ fn execute(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<
     prepare(db, sql)?.execute(values)
 }
 
-/// Deletes the rows whose ids `find` selects, and returns their number. For `rowid IN (…)`, SQLite would scan a table that was analysed
-/// while it was small.
+/// Deletes the rows whose ids `find` selects, and returns their number. For `rowid IN (…)`, SQLite would scan
+/// a table that was analysed while it was small.
 fn delete_each(db: &Connection, find: &str, values: impl Params, delete: &str) -> rusqlite::Result<usize> {
     let ids: Vec<i64> = prepare(db, find)?.query_map(values, |row| row.get(0))?.collect::<Result<_, _>>()?;
     let mut delete = prepare(db, delete)?;

@@ -9,7 +9,8 @@ pub(crate) struct StoredVersion {
     pub(crate) version: i64,
 }
 
-/// Up to `limit` states behind the key `after`, in the order of their keys. No key is empty, so that text is before all.
+/// Up to `limit` states after the key `after`, in the order of their keys. No key is empty, so the empty text
+/// starts at the first key.
 pub(crate) async fn versions(
     database: &dyn Database,
     kind: &str,

@@ -18,7 +18,8 @@ pub(crate) async fn list(database: &dyn Database, kind: &Arc<str>) -> Result<Vec
     })
 }
 
-/// Nobody clears the mark of work that was cancelled or erased. Other marks are written with each step, so one of a day ago can go.
+/// Deletes the marks that are over a day old. Nobody clears the mark of work that was cancelled or erased,
+/// while other marks are rewritten with each step.
 pub(crate) async fn forget_old(database: &dyn Database, kind: &str) -> Result<(), Fault> {
     const FORGET: &str =
         "DELETE FROM @suspect WHERE kind = $1 AND @millis(marked_at) < @millis(@now) - 86400000";

@@ -1,4 +1,5 @@
-//! What a replica asks and stores about its running tasks. The table `task_run` has one list of them for each replica and kind.
+//! What a replica asks and stores about its running tasks. The table `task_run` has one list of them for each
+//! replica and kind.
 
 use super::{Database, Fault, columns::Columns, duration_of};
 use serde_json::json;
@@ -7,7 +8,7 @@ use std::{collections::HashSet, time::Duration};
 /// The due tasks that do not run.
 #[derive(Default)]
 pub(crate) struct Waiting {
-    /// The count stops at 10,000.
+    /// The number of these tasks, counted up to 10,000.
     pub(crate) tasks: u64,
     pub(crate) longest: Duration,
 }
@@ -15,7 +16,7 @@ pub(crate) struct Waiting {
 /// The id of a task's row, its failures, and for how many milliseconds it has run.
 pub(crate) type Run = (i64, i64, u64);
 
-/// Those of the rows that are gone or set aside.
+/// Returns the ids among `rows` whose tasks are gone or set aside.
 pub(crate) async fn removed(database: &dyn Database, rows: &[i64]) -> Result<HashSet<i64>, Fault> {
     const REMOVED: &str = "SELECT value FROM (@numbers($1)) runs
         WHERE (SELECT due_at FROM @message WHERE id = runs.value) IS NULL";
@@ -23,7 +24,7 @@ pub(crate) async fn removed(database: &dyn Database, rows: &[i64]) -> Result<Has
     Ok(Columns::read_all(removed, Columns::get::<i64>)?.into_iter().collect())
 }
 
-/// Counts in `shards` of a group that has `shard_count`, and leaves the rows `running` out.
+/// Counts the due tasks in `shards` of a group that has `shard_count`, and leaves the rows `running` out.
 pub(crate) async fn count_waiting(
     database: &dyn Database,
     kind: &str,
@@ -53,7 +54,7 @@ pub(crate) async fn put_list(
     database.query(PUT, &[kind, replica, &json!(runs).to_string()]).await.map(drop)
 }
 
-/// This also removes the lists of replicas that have been gone for an hour.
+/// Removes the list of `replica`, and the lists of replicas that have been gone for an hour.
 pub(crate) async fn remove_list(database: &dyn Database, kind: &str, replica: &str) -> Result<(), Fault> {
     const REMOVE: &str = "DELETE FROM @task_run WHERE kind = $1 AND (replica = $2 OR @millis(seen_at) < @millis(@now) - 3600000)";
     database.query(REMOVE, &[kind, replica]).await.map(drop)

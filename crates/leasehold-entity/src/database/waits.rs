@@ -6,13 +6,14 @@ use std::time::Duration;
 pub(crate) struct Wait {
     pub(crate) kind: String,
     pub(crate) group: String,
-    /// Of a message, timer or alarm. Only one mailbox is looked at, so other messages may be older.
+    /// The longest wait of a message, timer or alarm. Only one mailbox is looked at, so other messages may be
+    /// older.
     pub(crate) of_turn: Duration,
-    /// Of a task, which may be running.
+    /// The longest wait of a due task, which may be running.
     pub(crate) of_task: Duration,
 }
 
-/// It costs four probes of an index for each kind.
+/// Reads the waits of all kinds, with four index lookups for each.
 pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, Fault> {
     const WAITS: &str = "SELECT kind, group_name, CAST(@millis(@now) AS bigint),
         (SELECT CAST(@millis(sent_at) AS bigint) FROM @message WHERE kind = a.kind AND name IS NULL AND due_at IS NOT NULL

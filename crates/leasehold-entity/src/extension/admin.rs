@@ -1,4 +1,5 @@
-//! What `leasehold entity` and `leasehold doctor` do in a database. Each request is tried once, and nothing runs in the background.
+//! What `leasehold entity` and `leasehold doctor` do in a database. Each request is tried once, and nothing
+//! runs in the background.
 
 mod cause;
 mod diagnosis;
@@ -93,7 +94,7 @@ pub struct Entity {
     pub fence: Option<i64>,
     pub state: Option<Stored>,
     pub alarm: Option<Alarm>,
-    /// Its timers, tasks, waiting messages and dead letters, each in their order.
+    /// The key's timers, tasks, waiting messages and dead letters, each in their order.
     pub rows: [Vec<Message>; 4],
 }
 
@@ -104,7 +105,8 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Creates and upgrades nothing unless it `installs`, whatever the address says.
+    /// Opens a database. The tables are created or upgraded only if `installs` is set, whatever the address
+    /// says.
     pub async fn open(url: &str, installs: bool) -> Result<Self> {
         let install = if installs { Install::Always } else { Install::Never };
         let database = Box::pin(database::open(url, install)).await?;
@@ -114,7 +116,7 @@ impl Admin {
         Self::new(database).await
     }
 
-    /// For the test cluster, whose faults then strike an operator too.
+    /// Uses the database of `storage`, so that the faults of the test cluster affect an operator too.
     pub async fn beside(storage: &Storage) -> Result<Self> {
         Self::new(storage.database().clone()).await
     }
@@ -139,7 +141,7 @@ impl Admin {
         Ok(self.tables().kinds().await?)
     }
 
-    /// Fails for a kind that the database has never had.
+    /// The group that serves a kind. Fails for a kind that the database has never had.
     pub async fn layout(&self, kind: &str) -> Result<Layout> {
         let found = self.kinds().await?.into_iter().find(|known| known.kind == kind).ok_or_else(|| {
             Error::Usage(format!(
@@ -150,12 +152,12 @@ impl Admin {
         Layout::new(found.group, found.shards).map_err(|error| Error::Unavailable(error.to_string()))
     }
 
-    /// The first keys behind `after` that have a state and begin with `prefix`, in the order of their bytes.
+    /// The first keys after `after` that have a state and begin with `prefix`, in the order of their bytes.
     pub async fn keys(&self, kind: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>> {
         Ok(self.tables().keys(kind, prefix, after, limit).await?)
     }
 
-    /// Reads at most `limit` rows of each sort.
+    /// Reads what is stored for a key, with at most `limit` rows of each sort.
     pub async fn entity(&self, kind: &str, key: &str, limit: usize) -> Result<Entity> {
         check_key(key)?;
         let layout = self.layout(kind).await?;
@@ -174,7 +176,7 @@ impl Admin {
         Ok(Entity { kind: kind.into(), key: key.into(), shard, lease, fence, state, alarm, rows })
     }
 
-    /// A page can be shorter than `limit` although more entries follow.
+    /// Reads a page of a key's history. It can be shorter than `limit` although more entries follow.
     pub async fn history(
         &self,
         kind: &str,
@@ -186,7 +188,7 @@ impl Admin {
         history::read(&*self.database, kind, key, cursor, limit).await.map_err(unchanged)
     }
 
-    /// Returns the id of the message.
+    /// Sends a message to a key, and returns its id.
     pub async fn send(&self, kind: &str, key: &str, json: &str) -> Result<i64> {
         check_key(key)?;
         check_json("message", json)?;
@@ -205,8 +207,8 @@ impl Admin {
         Ok(shards)
     }
 
-    /// Does for keys of one shard what [`Turn::erase`](crate::Turn::erase) does, in one commit that outranks the shard's term.
-    /// Returns for each whether it had a state just before.
+    /// Does for keys of one shard what [`Turn::erase`](crate::Turn::erase) does, in one commit that outranks
+    /// the shard's term. Returns for each whether it had a state just before.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         let tables = self.tables();
         let mut had_state = Vec::new();
@@ -262,7 +264,7 @@ pub fn grants_sql(schema: &leasehold_postgres::Schema, role: &str) -> String {
         .concat()
 }
 
-/// A read changes nothing, even if its answer is lost.
+/// Converts the failure of a read, which has changed nothing even if its answer was lost.
 fn unchanged(fault: Fault) -> Error {
     Error::Unavailable(fault.why)
 }

@@ -1,4 +1,5 @@
-//! The driver of PostgreSQL for a process without sockets. The test cluster relays each request to a runtime that has them.
+//! The driver of PostgreSQL for a process without sockets. The test cluster relays each request to a runtime
+//! that has them.
 
 use super::Verb;
 use crate::{
@@ -15,7 +16,8 @@ use leasehold::{shards::Layout, store::WallClock};
 use std::{fmt, sync::Arc};
 use tokio::sync::oneshot;
 
-/// The real address has a port and the name of a database, which differ between two runs of one seed.
+/// The address that errors show. The real address has a port and the name of a database, which differ between
+/// two runs of one seed.
 const ADDRESS: &str = "postgres://simulated";
 
 /// The connections of one process. They are on the runtime that has opened them.
@@ -43,7 +45,7 @@ pub struct Job {
 #[allow(missing_debug_implementations, reason = "it is a function")]
 pub struct Duplicate {
     pub has_claim: bool,
-    /// It succeeds unless the database writes one of its parts.
+    /// Sends the commit again. This succeeds unless the database writes one of its parts.
     pub run: Run,
 }
 
@@ -69,8 +71,8 @@ impl Job {
     }
 }
 
-/// A storage that gives its requests to `relay`. If the future of that ends before the job, the outcome is unknown. `model` only
-/// names the tables.
+/// A storage that gives its requests to `relay`. If the future of that ends before the job, the outcome is
+/// unknown. `model` only names the tables.
 pub fn relayed(
     model: Driver,
     clock: Arc<dyn WallClock>,
@@ -200,7 +202,8 @@ impl Database for Relayed {
     }
 }
 
-/// The claim of a checkpoint has none, because it makes its owner row again after a deletion.
+/// Makes the duplicate of a commit. The claim of a checkpoint has none, because it makes its owner row again
+/// after a deletion.
 fn duplicate(parts: Arc<[Part]>) -> Option<Duplicate> {
     let is_claim = |part: &Part| part.previous.is_none();
     if parts.iter().any(|part| is_claim(part) && &*part.kind == CHECKPOINT) {

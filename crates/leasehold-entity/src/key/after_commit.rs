@@ -1,9 +1,10 @@
-//! What follows when the committer is done with a turn: its reply, its events, its tasks and timers, or the count of its failure.
+//! What follows when the committer is done with a turn: its reply, its events, its tasks and timers, or the
+//! count of its failure.
 
 use super::{
     Keys,
     call::Call,
-    machine::{Ending, Fate, Sequel},
+    machine::{CommitResult, Ending, FollowUp},
     row,
 };
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     commit::{Lineage, Rejection, Sort},
     database::messages::{Mail, Message},
     error::turn_error,
-    shard::{CrashCounts, LONGEST_PAUSE, Shard, Suspect, Ticket, Wanted},
+    shard::{CrashCounts, LONGEST_PAUSE, PageTicket, Shard, Suspect, Wanted},
 };
 use bytes::Bytes;
 use leasehold::{log_or_count, store::AttemptId};
@@ -21,9 +22,11 @@ use tokio::{sync::watch, time::sleep};
 
 /// How long a row waits after its commit was rejected. Each attempt costs the other keys a batch.
 pub(super) const REJECTED_PAUSE: Duration = Duration::from_secs(1);
-/// The database rounds both the time of a timer and the present to milliseconds. A key that is woken too early finds nothing.
+/// The extra delay before a key is woken for its timer. The database rounds both the time of a timer and the
+/// present to milliseconds. A key that is woken too early finds nothing.
 const TIMER_MARGIN: Duration = Duration::from_millis(2);
-/// Work is named in the log from so many interruptions on. After one crash, all work that was due has had one.
+/// Work is named in the log from this many interruptions on. After one crash, all work that was due has had
+/// one.
 const LOGGED_INTERRUPTIONS: i64 = 2;
 
 pub(super) struct AfterCommit {
@@ -31,23 +34,24 @@ pub(super) struct AfterCommit {
     pub(super) lineage: Arc<Lineage>,
     pub(super) mail: Option<Arc<Mail>>,
     pub(super) events: Vec<Bytes>,
-    pub(super) concern: Concern,
+    pub(super) source: TurnSource,
 }
 
 /// What the turn was for.
-pub(super) enum Concern {
+pub(super) enum TurnSource {
     /// A call, and its answer.
     Call(Box<Call>, Result<Bytes, Reason>),
     Row {
         row: Box<Message>,
         /// While the ticket lives, the key reads no page, which would bring the row again.
-        ticket: Option<Arc<Ticket>>,
+        ticket: Option<Arc<PageTicket>>,
         /// The suspect, if the turn sets it aside.
-        convict: Option<Suspect>,
+        set_aside: Option<Suspect>,
     },
 }
 
-/// The recovery of a key's machine. It ends when this is dropped, so that the driver never waits for a task that is gone.
+/// The recovery of a key's machine. It ends when this is dropped, so that the driver never waits for a task
+/// that is gone.
 struct Recovery {
     keys: Arc<Keys>,
     rejected: Arc<Lineage>,
@@ -55,45 +59,46 @@ struct Recovery {
     _signal: watch::Sender<()>,
 }
 
-pub(super) const fn fate_of(result: &Result<(), StorageError>) -> Fate {
+pub(super) const fn commit_result_of(result: &Result<(), StorageError>) -> CommitResult {
     match result {
-        Ok(()) => Fate::Committed,
-        Err(StorageError::Invalid(_)) => Fate::Rejected,
-        Err(_) => Fate::Unknown,
+        Ok(()) => CommitResult::Committed,
+        Err(StorageError::Invalid(_)) => CommitResult::Rejected,
+        Err(_) => CommitResult::Unknown,
     }
 }
 
 impl AfterCommit {
     pub(super) fn run(self, result: Result<(), StorageError>) {
-        let Self { keys, lineage, mail, events, concern } = self;
+        let Self { keys, lineage, mail, events, source } = self;
         let shard = &keys.shard;
         let key = &lineage.key;
-        let fate = fate_of(&result);
-        let committed_mail = if fate == Fate::Committed { mail } else { None };
+        let commit_result = commit_result_of(&result);
+        let committed_mail = if commit_result == CommitResult::Committed { mail } else { None };
         // The tasks are cancelled before the events leave, so that they publish nothing after them.
         if let Some(mail) = &committed_mail {
             shard.kind.places.cancel(key, mail);
         }
         if !events.is_empty() {
-            match fate {
-                Fate::Committed => shard.outlet.settle(key, &events),
-                Fate::Rejected => shard.outlet.settle(key, &[]),
-                Fate::Unknown => {}
+            match commit_result {
+                CommitResult::Committed => shard.outlet.settle(key, &events),
+                CommitResult::Rejected => shard.outlet.settle(key, &[]),
+                CommitResult::Unknown => {}
             }
         }
-        let (sequel, recovery) = end_submission(&keys, &lineage, fate);
-        // The new rows are announced only now, because a page leaves out the names that an uncommitted turn has set.
+        let (follow_up, recovery) = end_submission(&keys, &lineage, commit_result);
+        // The new rows are announced only now, because a page leaves out the names that an uncommitted turn
+        // has set.
         if let Some(mail) = committed_mail {
             shard.kind.places.add_started(key, &mail);
             wake_for_timers(shard, key, &mail);
         }
-        match concern {
-            Concern::Call(call, answer) => answer_call(shard, &lineage, call, answer, result),
-            Concern::Row { row, ticket, convict } => {
-                if sequel == Sequel::ClearMark
-                    && let Some(convict) = convict
+        match source {
+            TurnSource::Call(call, answer) => answer_call(shard, &lineage, call, answer, result),
+            TurnSource::Row { row, ticket, set_aside } => {
+                if follow_up == FollowUp::ClearMark
+                    && let Some(set_aside) = set_aside
                 {
-                    convict.clear();
+                    set_aside.clear();
                 }
                 if let Some(recovery) = recovery {
                     shard.owner.term.spawn(recovery.run(row, ticket));
@@ -104,15 +109,19 @@ impl AfterCommit {
 }
 
 /// Tells the machine that its oldest submission has ended, and begins the recovery that it may ask for.
-fn end_submission(keys: &Arc<Keys>, lineage: &Arc<Lineage>, fate: Fate) -> (Sequel, Option<Recovery>) {
+fn end_submission(
+    keys: &Arc<Keys>,
+    lineage: &Arc<Lineage>,
+    commit_result: CommitResult,
+) -> (FollowUp, Option<Recovery>) {
     keys.update(&lineage.key, |active| {
-        let sequel = active.key.end(fate);
-        if sequel != Sequel::Recover {
-            return (sequel, None);
+        let follow_up = active.key.end(commit_result);
+        if follow_up != FollowUp::Recover {
+            return (follow_up, None);
         }
         let (signal, receiver) = watch::channel(());
         active.recovery = Some(receiver);
-        (sequel, Some(Recovery { keys: keys.clone(), rejected: lineage.clone(), _signal: signal }))
+        (follow_up, Some(Recovery { keys: keys.clone(), rejected: lineage.clone(), _signal: signal }))
     })
 }
 
@@ -138,7 +147,7 @@ fn answer_call(
 
 impl Recovery {
     /// Commits what the machine decides for the row that has caused a rejection.
-    async fn run(self, row: Box<Message>, ticket: Option<Arc<Ticket>>) {
+    async fn run(self, row: Box<Message>, ticket: Option<Arc<PageTicket>>) {
         let shard = &self.keys.shard;
         let key = &self.rejected.key;
         if let Some(rejection) = self.rejected.rejection.get()
@@ -236,7 +245,7 @@ pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
     }
 }
 
-/// The alarm has no id that an operator could use.
+/// The id of a row for the log. A set alarm has none that an operator could use.
 const fn logged_id(row: &Message) -> Option<i64> {
     if row.is_set_alarm() { None } else { Some(row.id) }
 }

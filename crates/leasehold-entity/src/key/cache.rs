@@ -1,7 +1,8 @@
-//! The states of idle entities, for all shards of one kind in this process. They give way to the keys that have work.
+//! The states of idle entities, for all shards of one kind in this process. They give way to the keys that
+//! have work.
 //!
-//! Each entry belongs to one term, so a shard that comes back reads its entities again. The entries of ended terms are never
-//! used, and so are the first to go.
+//! Each entry belongs to one term, so a shard that comes back reads its entities again. The entries of ended
+//! terms are never used, and so are the first to go.
 
 use super::{handler::Value, machine::Idle};
 use crate::{commit::room::Room, shard::Settings};
@@ -12,9 +13,11 @@ use tokio::time::Instant;
 /// The number of a term in this process, and a key.
 pub(super) type CacheKey = (u64, Arc<str>);
 
-/// For a smaller state, a value would cost more memory than it saves time.
+/// The smallest state whose parsed value is cached. For a smaller one, the value would cost more memory than
+/// it saves time.
 const MIN_BYTES_FOR_VALUE: usize = 1 << 10;
-/// A value counts as so many times its JSON. Its true size is unknown, and pointers and spare capacity make it the larger one.
+/// A value counts as this many times its JSON. Its true size is unknown, and pointers and spare capacity make
+/// it the larger one.
 const VALUE_FACTOR: usize = 2;
 
 pub(super) struct Cache {
@@ -24,10 +27,10 @@ pub(super) struct Cache {
     memory: usize,
     room: Arc<Room>,
     max_idle_time: Duration,
-    /// The least recently used entry comes first.
+    /// The cached states, the least recently used first.
     entries: LinkedHashMap<CacheKey, Entry>,
     bytes: usize,
-    /// The values of some of these states. They use only memory that the states leave free.
+    /// The parsed values of some of these states. They use only memory that the states leave free.
     values: LinkedHashMap<CacheKey, CachedValue>,
     value_bytes: usize,
 }
@@ -39,7 +42,7 @@ struct Entry {
 
 struct CachedValue {
     value: Value,
-    /// What the value counts as.
+    /// The estimated size of the value.
     bytes: usize,
 }
 

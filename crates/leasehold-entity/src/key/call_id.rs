@@ -1,8 +1,9 @@
 //! The id of a call, which names its receipt.
 //!
-//! The proxies of release 0.1.6 put a *mark* before their ids. On PostgreSQL, its owners keep the receipts of marked ids in *packs*,
-//! which are found by the id alone, whatever the entity. That is right for the repetition of a proxy's call, and wrong for any other
-//! call. So no proxy of this release writes the mark, no handler sees it, and no id of a user keeps it.
+//! The proxies of release 0.1.6 put a *mark* before their ids. On PostgreSQL, its owners keep the receipts of
+//! marked ids in *packs*, which are found by the id alone, whatever the entity. That is right for the
+//! repetition of a proxy's call, and wrong for any other call. So no proxy of this release writes the mark,
+//! no handler sees it, and no id of a user keeps it.
 
 use leasehold::store::AttemptId;
 use leasehold_service::extension::{Attempt, Header};
@@ -13,9 +14,11 @@ use std::sync::{
 
 /// Release 0.1.6 has stored ids that begin with this character.
 const MARK: char = '\x7f';
-/// The id of a proxy begins with so many hexadecimal digits for its process. They are random, and 64 bits do not repeat by chance.
+/// The id of a proxy begins with this many hexadecimal digits for its process. They are random, and 64 bits
+/// do not repeat by chance.
 const PROCESS_DIGITS: usize = 16;
-/// A hyphen follows, and so many digits that count the calls. They last for eight years at a million calls a second.
+/// A hyphen follows, and this many digits that count the calls. They last for eight years at a million calls
+/// a second.
 const CALL_DIGITS: usize = 12;
 
 #[derive(Clone)]
@@ -27,7 +30,8 @@ pub(crate) enum CallId {
 }
 
 impl CallId {
-    /// The ids of a process ascend, so their receipts fill the index from one place.
+    /// Makes the id of a proxy's call. The ids of a process ascend, so their receipts fill the index from one
+    /// place.
     pub(crate) fn generate() -> Self {
         static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
         static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -35,7 +39,8 @@ impl CallId {
         Self::Proxy(format!("{:.PROCESS_DIGITS$}-{call:0CALL_DIGITS$x}", *PROCESS).into())
     }
 
-    /// A handler of release 0.1.6 may have passed on the marked id of its own call.
+    /// Wraps a user's id, and strips the mark from it: a handler of release 0.1.6 may have passed on the
+    /// marked id of its own call.
     pub(crate) fn of_user(id: &str) -> Self {
         Self::User(without_mark(id).into())
     }
@@ -55,7 +60,7 @@ impl CallId {
         }
     }
 
-    /// The id of its receipt.
+    /// The id under which the call's receipt is stored.
     pub(crate) const fn stored(&self) -> &Arc<str> {
         let (Self::Proxy(id) | Self::User(id)) = self;
         id

@@ -22,10 +22,11 @@ pub(crate) struct Common {
     pub(super) kind: Arc<Kind>,
     pub(super) runner: Box<dyn Runner>,
     pub(super) cache: Mutex<Cache>,
-    /// The first step of a turn parses its state, so it takes another time than the later ones.
+    /// Paces the first steps of turns. They parse the state, and so their times differ from those of later
+    /// steps.
     pub(super) first_steps: Pacer,
     pub(super) later_steps: Pacer,
-    /// Each key that is held up has a clone, so that they can be counted.
+    /// Counts the keys that are held up: each of them holds a clone.
     pub(super) held_up: Arc<()>,
     /// How many states were read from the database since the last report.
     pub(super) loads: AtomicU64,

@@ -8,7 +8,7 @@ mod shedding;
 
 use super::{
     Active, Keys,
-    after_commit::{self, AfterCommit, Concern},
+    after_commit::{self, AfterCommit, TurnSource},
     call::{Call, Timing},
     handler::{Failure, Input, Outcome, Trigger, Unreadable},
     machine::{self, Ending, Next, Queued, Submission},
@@ -46,7 +46,8 @@ pub(super) struct Driver {
     page: Option<OpenPage>,
     /// The timing of the call that has left the queue, until its turn begins.
     preparing: Option<Timing>,
-    /// How long the calls of each variant take. The driver ends when the key is idle, and an overload ends with it.
+    /// How long the calls of each variant take. The driver ends when the key is idle, and an overload ends
+    /// with it.
     estimates: Mutex<Vec<(Option<&'static str>, Estimate)>>,
     /// The latest call, until it is in `estimates`. Most drivers end after one call, and so need no estimate.
     sample: Option<Sample>,
@@ -62,9 +63,9 @@ struct Sample {
 /// A turn that has ended, and is still to be submitted.
 struct FinishedTurn {
     ending: Ending,
-    /// The time of its handler.
+    /// The time that the handler has taken.
     took: Duration,
-    /// The room for its commit.
+    /// The memory that is reserved for the commit.
     room: Option<Share>,
 }
 
@@ -80,7 +81,8 @@ impl Driver {
             if !matches!(next, Next::Stop) {
                 self.add_sample();
             }
-            // The waits are boxed, because each active key has this future, and an allocator is much slower above 1 KiB.
+            // The waits are boxed, because each active key has this future, and an allocator is much slower
+            // above 1 KiB.
             match next {
                 Next::Turn(work) => Box::pin(self.turn(work)).await,
                 Next::ReadPage => Box::pin(self.read_page()).await,
@@ -120,7 +122,7 @@ impl Driver {
         });
     }
 
-    /// Each turn is submitted, refused or put back, and nothing is awaited between its end and that.
+    /// Runs one turn, and then submits it, refuses it or puts it back. Nothing is awaited in between.
     async fn turn(&mut self, mut work: Work) {
         let span = self.shard().kind.instruments.own(self.span(&work));
         // A suspect is rare, so its box keeps this future small.
@@ -138,8 +140,8 @@ impl Driver {
         }
     }
 
-    /// Takes a turn up to its submission. Returns `None` if its work is to wait in line again, so that others can pass. After an
-    /// error, it is as if the turn had not begun.
+    /// Takes a turn up to its submission. Returns `None` if its work is to wait in line again, so that others
+    /// can pass. After an error, it is as if the turn had not begun.
     async fn try_turn(
         &mut self,
         work: &mut Work,
@@ -183,8 +185,8 @@ impl Driver {
         turn.map(Some)
     }
 
-    /// Runs the handler. Each step needs a pass, so that what it writes has room before it exists. `is_held_back` is set while the
-    /// turn waits for the engine, and not for its own code.
+    /// Runs the handler. Each step needs a pass, so that what it writes has room before it exists.
+    /// `is_held_back` is set while the turn waits for the engine, and not for its own code.
     async fn run_handler(
         &self,
         work: &Work,
@@ -268,7 +270,8 @@ impl Driver {
             && let Some(unreadable) = unreadable
         {
             let now = self.shard().kind.backend.database.clock().time();
-            // A program that is not strict would handle this message, so strictness must never make it a dead letter.
+            // A program that is not strict would handle this message, so strictness must never make it a dead
+            // letter.
             let is_refused_message = unreadable == Unreadable::Field && row.is_message();
             if is_refused_message || row::awaits_other_program(row, unreadable, now) {
                 return Ending::PutOff { error, pause: row::unreadable_pause(row, now) };
@@ -293,7 +296,8 @@ impl Driver {
         Ok(())
     }
 
-    /// The only caller of [`Key::submit`](machine::Key::submit).
+    /// Applies a finished turn, and queues its commit. This is the only caller of
+    /// [`Key::submit`](machine::Key::submit).
     fn submit(&self, work: Work, turn: FinishedTurn, suspect: Option<Suspect>, span: OwnedSpan) {
         let FinishedTurn { ending, took, room } = turn;
         let shard = self.shard();
@@ -306,26 +310,26 @@ impl Driver {
             active.grow_share();
             submission
         });
-        let convict = match suspect {
+        let set_aside = match suspect {
             Some(suspect) if !keeps_mark => {
                 suspect.clear();
                 None
             }
             kept => kept,
         };
-        let concern = match work {
+        let source = match work {
             Work::Call(mut call) => {
                 if has_run && !call.header().watch {
                     call.inner.begin();
                 }
                 call.inner.hold_reply(answer.as_ref().map_or(0, |reply| reply.len()));
-                Concern::Call(call, answer)
+                TurnSource::Call(call, answer)
             }
             Work::Row(mut row) => {
                 // The room of the commit does not count the body, which is needed no more.
                 row.body = bytes::Bytes::new();
                 let ticket = self.page.as_ref().map(|page| page.ticket.clone());
-                Concern::Row { row, ticket, convict }
+                TurnSource::Row { row, ticket, set_aside }
             }
         };
         if !events.is_empty() {
@@ -336,7 +340,7 @@ impl Driver {
             lineage: self.lineage.clone(),
             mail: writes.mail.clone(),
             events,
-            concern,
+            source,
         };
         shard.owner.submit(&self.lineage, writes, room, Span::clone(&span), move |result| {
             after.run(result);

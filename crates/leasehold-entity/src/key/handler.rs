@@ -1,4 +1,5 @@
-//! The user's code as a key sees it: from JSON to JSON. It gets a copy of the state, and changes nothing itself.
+//! The user's code as a key sees it: from JSON to JSON. It gets a copy of the state, and changes nothing
+//! itself.
 
 use super::CallId;
 use crate::{
@@ -36,13 +37,14 @@ pub(crate) trait Runner: Send + Sync {
 }
 
 pub(crate) struct Input<'a> {
-    /// A test of the handler alone has no owner.
+    /// The claim on the shard's rows. `None` in a test of the handler alone.
     pub(crate) owner: Option<&'a Arc<Owner>>,
     pub(crate) lineage: &'a Arc<Lineage>,
     pub(crate) stored: Option<State>,
     /// The value of `stored`, if that was read before.
     pub(crate) value: Option<Value>,
-    /// Whether an earlier turn has compared `stored` with the program, or has written it, and has found no blank field to keep.
+    /// Whether an earlier turn has compared `stored` with the program, or has written it, and has found no
+    /// blank field to keep.
     pub(crate) is_compared: bool,
     pub(crate) trigger: Trigger<'a>,
 }
@@ -60,7 +62,8 @@ pub(crate) struct Outcome {
     pub(crate) state: Option<Option<State>>,
     /// The value of the new state.
     pub(crate) value: Option<Value>,
-    /// Whether the row may have blank fields that the program lacks. The next turn must find them again, to keep them.
+    /// Whether the row may have blank fields that the program lacks. The next turn must find them again, to
+    /// keep them.
     pub(crate) has_blanks: bool,
     /// The delay of the new alarm. `Some(None)` cancels the alarm.
     pub(crate) alarm: Option<Option<Duration>>,
@@ -82,7 +85,8 @@ impl Outcome {
     }
 }
 
-/// Only [`Reason::Turn`] is a failure of the user's code. After any other, the turn is as if it had not begun.
+/// Why a turn has not succeeded. Only [`Reason::Turn`] is a failure of the user's code. After any other, the
+/// turn is as if it had not begun.
 pub(crate) struct Failure {
     pub(crate) reason: Reason,
     /// What this program cannot read, if the handler has not run for that reason.
@@ -142,8 +146,8 @@ impl RunEvents {
         Self(Arc::new(Mutex::new(Some(publisher))))
     }
 
-    /// Without an event, subscribers get a gap. The lock is held throughout, so that nothing comes after the events of the turn that
-    /// cancels the task.
+    /// Publishes an event, or a gap for `None`. The lock is held throughout, so that nothing comes after the
+    /// events of the turn that cancels the task.
     pub(crate) fn publish(&self, event: Option<&Bytes>) {
         let Some(Publisher { outlet, key, name }) = &mut *lock(&self.0) else { return };
         if let Some(name) = name.take() {

@@ -1,21 +1,23 @@
-//! One key, as a pure state machine. It owns the state, its value, the receipts and the page. It has no clock, no lock, no randomness
-//! and no I/O: what it needs of the world is an argument.
+//! One key, as a pure state machine. It owns the state, its value, the receipts and the page. It has no
+//! clock, no lock, no randomness and no I/O: what it needs of the world is an argument.
 //!
-//! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be dropped at any point. Two
-//! further transitions write, and both only move the row of a turn: [`Key::submit_precaution`] before that turn, and
-//! [`Key::submit_recovery`] after its rejection. The other methods choose the next work, take in what the database has, or forget what
-//! can be read again. The [parent module](super) explains room, pages and allowances.
+//! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be
+//! dropped at any point. Two further transitions write, and both only move the row of a turn:
+//! [`Key::submit_precaution`] before that turn, and [`Key::submit_recovery`] after its rejection. The other
+//! methods choose the next work, take in what the database has, or forget what can be read again. The [parent
+//! module](super) explains room, pages and allowances.
 //!
 //! ```text
-//! a turn       next ─► questions, learn ─┬─────────────────────────────────────────┬─► begin ─► submit ─► end
-//!                                        └─► judge ─► submit_precaution ─► end ────┘
+//! a turn       next ─► needed_reads, learn ─┬──────────────────────────────────────┬─► begin ─► submit ─► end
+//!                                           └─► judge ─► submit_precaution ─► end ─┘
 //!
 //! a rejection  end of the first rejected turn ─┬───────────────────────────────────┬─► restart
 //!                                              └─► submit_recovery ─► end_recovery ┘
 //! ```
 //!
-//! The lower path of a turn is that of a suspect, and the lower path of a rejection is that of a row. A method that is called out of
-//! this order panics, because the key could otherwise lose a turn, or run it twice.
+//! The lower path of a turn is that of a suspect, and the lower path of a rejection is that of a row. A
+//! method that is called out of this order panics, because the key could otherwise lose a turn, or run it
+//! twice.
 
 mod submission;
 #[cfg(test)]
@@ -50,17 +52,19 @@ use std::{
 };
 use submission::may_have_receipt;
 
-/// A receipt of up to this size needs no room of its own, so those of all queued calls are read together. Most replies are far
-/// smaller, and a thousand such receipts take only a megabyte.
+/// A receipt of up to this size needs no room of its own, so those of all queued calls are read together.
+/// Most replies are far smaller, and a thousand such receipts take only a megabyte.
 const SMALL_RECEIPT: usize = 1 << 10;
 
 pub(super) struct Key<C> {
     name: Arc<str>,
-    /// The state with the changes of all submitted turns. `None` while it is unknown; `Some(None)` if the table has none.
+    /// The state with the changes of all submitted turns. `None` while it is unknown; `Some(None)` if the
+    /// table has none.
     state: Option<Option<State>>,
     /// The value of `state`. A turn takes it away, so no handler's change can stay in it.
     value: Option<Value>,
-    /// Whether a turn has compared `state` with the program, and has found no blank field to keep. Later turns need not do so again.
+    /// Whether a turn has compared `state` with the program, and has found no blank field to keep. Later
+    /// turns need not do so again.
     is_compared: bool,
     keeps_history: bool,
     /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
@@ -78,7 +82,7 @@ pub(super) struct Key<C> {
     stage: Stage,
     /// The submissions that have not ended, the oldest first.
     uncommitted: VecDeque<Uncommitted>,
-    standing: Standing,
+    rejection_state: RejectionState,
 }
 
 /// How far the turn has come that [`Key::next`] has chosen.
@@ -88,7 +92,7 @@ enum Stage {
     /// The handler may begin as soon as the key knows enough.
     Chosen,
     /// The row keeps ending its process, and must be set aside.
-    Convicted,
+    MustSetAside,
     /// The handler must wait until a precaution is submitted and committed.
     NeedsPrecaution,
     AwaitsPrecaution,
@@ -96,17 +100,19 @@ enum Stage {
     Begun,
 }
 
-/// Whether the database has rejected a submission since the last restart. All that the key knows may then be built on that one.
+/// Whether the database has rejected a submission since the last restart. All that the key knows may then be
+/// built on that one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    Sound,
+enum RejectionState {
+    NotRejected,
     /// The next submission that ends as rejected is the cause.
     Rejected,
     /// The cause was the turn of a row, whose failure is still to be counted.
     NeedsRecovery,
     AwaitsRecovery,
-    /// The cause has ended, and so has its recovery. Further submissions are rejected only because they follow it.
-    Blamed,
+    /// The cause has ended, and so has its recovery. Further submissions are rejected only because they
+    /// follow it.
+    NeedsRestart,
 }
 
 /// What is kept of a key without work.
@@ -126,13 +132,13 @@ pub(super) struct Uncommitted {
     mail: Option<Arc<Mail>>,
 }
 
-/// What a submission was made for. That decides its [`Sequel`].
+/// What a submission was made for. That decides its [`FollowUp`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Call,
     Row,
     /// A row that is set aside, because it keeps ending its process.
-    Convict,
+    SetAside,
     Precaution,
 }
 
@@ -160,7 +166,7 @@ pub(super) enum Next<C> {
 
 /// What has become of a submission.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum CommitResult {
     Committed,
     Rejected,
     /// The owner has ended, and the term ends with it.
@@ -169,7 +175,7 @@ pub(super) enum Fate {
 
 /// What must follow the end of a submission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sequel {
+pub(super) enum FollowUp {
     Nothing,
     /// The row is a dead letter now, so its mark of probation can go.
     ClearMark,
@@ -189,7 +195,7 @@ impl Uncommitted {
     }
 }
 
-/// Turns.
+/// The steps of a turn.
 impl<C: Queued> Key<C> {
     /// The answer to a call that has had its turn before.
     pub(super) fn repetition(&self, call: &C) -> Option<Result<Bytes, Reason>> {
@@ -212,8 +218,9 @@ impl<C: Queued> Key<C> {
         self.is_compared
     }
 
-    /// Lets a turn take effect. What this returns must go to the committer at once, and [`end`](Self::end) must be called when that
-    /// is done with it. `took` is the time of the handler. `new_id` names the receipt that keeps the error of an alarm.
+    /// Lets a turn take effect. What this returns must go to the committer at once, and [`end`](Self::end)
+    /// must be called when that is done with it. `took` is the time of the handler. `new_id` names the
+    /// receipt that keeps the error of an alarm.
     pub(super) fn submit(
         &mut self,
         work: &Work<C>,
@@ -225,12 +232,12 @@ impl<C: Queued> Key<C> {
         let stage = match ending {
             Ending::Done(_) | Ending::Failed { .. } | Ending::PutOff { .. } => Stage::Begun,
             Ending::Repeated(_) => Stage::Chosen,
-            Ending::SetAside(_) => Stage::Convicted,
+            Ending::SetAside(_) => Stage::MustSetAside,
         };
         self.advance(stage, Stage::NoTurn);
         let origin = match (work, &ending) {
             (Work::Call(_), _) => Origin::Call,
-            (Work::Row(_), Ending::SetAside(_)) => Origin::Convict,
+            (Work::Row(_), Ending::SetAside(_)) => Origin::SetAside,
             (Work::Row(_), _) => Origin::Row,
         };
         if let Ending::Done(outcome) = &ending {
@@ -249,7 +256,7 @@ impl<C: Queued> Key<C> {
             }
         };
         // A crash before the commit of the dead letter must find the verdict still there.
-        submission.keeps_mark = origin == Origin::Convict;
+        submission.keeps_mark = origin == Origin::SetAside;
         self.number_entry(&mut submission.writes);
         if submission.writes.state.is_some() {
             self.state = submission.writes.state.clone();
@@ -262,17 +269,17 @@ impl<C: Queued> Key<C> {
         submission
     }
 
-    /// The oldest submission has ended.
-    pub(super) fn end(&mut self, fate: Fate) -> Sequel {
+    /// Records the outcome of the oldest submission, and returns what must follow.
+    pub(super) fn end(&mut self, commit_result: CommitResult) -> FollowUp {
         let ended = self.uncommitted.pop_front().expect("nothing was submitted");
-        match (fate, ended.origin) {
-            (Fate::Committed, Origin::Convict) => Sequel::ClearMark,
-            (Fate::Committed, Origin::Precaution) if self.stage == Stage::AwaitsPrecaution => {
+        match (commit_result, ended.origin) {
+            (CommitResult::Committed, Origin::SetAside) => FollowUp::ClearMark,
+            (CommitResult::Committed, Origin::Precaution) if self.stage == Stage::AwaitsPrecaution => {
                 self.stage = Stage::Chosen;
-                Sequel::Nothing
+                FollowUp::Nothing
             }
-            (Fate::Committed | Fate::Unknown, _) => Sequel::Nothing,
-            (Fate::Rejected, origin) => self.blame(origin),
+            (CommitResult::Committed | CommitResult::Unknown, _) => FollowUp::Nothing,
+            (CommitResult::Rejected, origin) => self.on_rejected(origin),
         }
     }
 
@@ -282,13 +289,15 @@ impl<C: Queued> Key<C> {
         self.calls.push_front(call);
     }
 
-    /// Takes back a row that lacks room. It comes again at once, in the next page, and so do all others of its page.
+    /// Takes back a row that lacks room. It comes again at once, in the next page, and so do all others of
+    /// its page.
     pub(super) fn put_back_row(&mut self, row: &Message) {
         self.drop_turn();
         self.page.as_mut().expect("a row comes from a page").put_back(row);
     }
 
-    /// The turn of a row was dropped, so no later row of its page may have one. The search finds them again.
+    /// Discards the page after the turn of a row was dropped, because no later row may overtake it. The
+    /// search finds them again.
     pub(super) fn skip_page(&mut self) {
         self.drop_turn();
         self.page = Some(Page::empty());
@@ -365,13 +374,14 @@ impl<C: Queued> Key<C> {
         let stage = match verdict {
             Verdict::Run => Stage::Chosen,
             Verdict::RunAfter(_) => Stage::NeedsPrecaution,
-            Verdict::SetAside(_) => Stage::Convicted,
+            Verdict::SetAside(_) => Stage::MustSetAside,
         };
         self.advance(Stage::Chosen, stage);
         verdict
     }
 
-    /// Puts the chosen row off before its turn. What this returns must be committed and [ended](Self::end) like a turn.
+    /// Puts the chosen row off before its turn. What this returns must be committed and [ended](Self::end)
+    /// like a turn.
     pub(super) fn submit_precaution(
         &mut self,
         row: &Message,
@@ -385,37 +395,38 @@ impl<C: Queued> Key<C> {
     }
 }
 
-/// Rejections.
+/// The recovery from a rejected commit.
 impl<C: Queued> Key<C> {
-    /// The database has rejected a change of the key, and will reject all that follow it. No further turn is chosen before a
-    /// [restart](Self::restart). The queued calls stay, because nothing of them is built on that change.
+    /// Records that the database has rejected a change of the key, and will reject all that follow it. No
+    /// further turn is chosen before a [restart](Self::restart). The queued calls stay, because nothing of
+    /// them is built on that change.
     pub(super) fn reject(&mut self) {
-        if self.standing == Standing::Sound {
-            self.standing = Standing::Rejected;
+        if self.rejection_state == RejectionState::NotRejected {
+            self.rejection_state = RejectionState::Rejected;
         }
     }
 
-    /// Only the first submission that ends as rejected is the cause.
-    fn blame(&mut self, origin: Origin) -> Sequel {
+    /// Handles a submission that has ended as rejected. Only the first such submission is the cause.
+    fn on_rejected(&mut self, origin: Origin) -> FollowUp {
         self.reject();
-        if self.standing != Standing::Rejected {
-            return Sequel::Nothing;
+        if self.rejection_state != RejectionState::Rejected {
+            return FollowUp::Nothing;
         }
         match origin {
-            Origin::Row | Origin::Convict => {
-                self.standing = Standing::NeedsRecovery;
-                Sequel::Recover
+            Origin::Row | Origin::SetAside => {
+                self.rejection_state = RejectionState::NeedsRecovery;
+                FollowUp::Recover
             }
             // A caller learns of the rejection. The handler of a row has not run before its precaution.
             Origin::Call | Origin::Precaution => {
-                self.standing = Standing::Blamed;
-                Sequel::Nothing
+                self.rejection_state = RejectionState::NeedsRestart;
+                FollowUp::Nothing
             }
         }
     }
 
-    /// Counts the failure of the row that has caused the rejection, if the database has refused what its turn wrote. What this
-    /// returns must be committed apart from the rejected turns.
+    /// Counts the failure of the row that has caused the rejection, if the database has refused what its turn
+    /// wrote. What this returns must be committed apart from the rejected turns.
     pub(super) fn submit_recovery(
         &mut self,
         row: &Message,
@@ -423,30 +434,30 @@ impl<C: Queued> Key<C> {
         settings: &Settings,
         new_id: impl FnOnce() -> AttemptId,
     ) -> Option<Writes> {
-        assert_eq!(self.standing, Standing::NeedsRecovery, "no row is to be recovered");
-        self.standing = Standing::AwaitsRecovery;
+        assert_eq!(self.rejection_state, RejectionState::NeedsRecovery, "no row is to be recovered");
+        self.rejection_state = RejectionState::AwaitsRecovery;
         if !rejection.is_of_content() {
             return None;
         }
         Some(row::failure(&self.name, row, &rejection.why, settings.max_failures, new_id))
     }
 
-    /// The recovery is committed, or given up. In the second case, the row comes again as it was.
+    /// Ends the recovery. If it was given up rather than committed, the row comes again as it was.
     pub(super) fn end_recovery(&mut self) {
         assert!(self.is_recovering(), "no row is being recovered");
-        self.standing = Standing::Blamed;
+        self.rejection_state = RejectionState::NeedsRestart;
     }
 
     /// Forgets all but the queued calls, so that the next turn begins with what the database has.
     pub(super) fn restart(&mut self) {
-        assert_ne!(self.standing, Standing::Sound, "nothing was rejected");
+        assert_ne!(self.rejection_state, RejectionState::NotRejected, "nothing was rejected");
         assert!(self.is_at_rest(), "a write that has not ended would be forgotten");
         let calls = std::mem::take(&mut self.calls);
         *self = Self { calls, ..Self::new(self.name.clone(), self.keeps_history) };
     }
 
     const fn is_recovering(&self) -> bool {
-        matches!(self.standing, Standing::NeedsRecovery | Standing::AwaitsRecovery)
+        matches!(self.rejection_state, RejectionState::NeedsRecovery | RejectionState::AwaitsRecovery)
     }
 }
 
@@ -468,7 +479,7 @@ impl<C: Queued> Key<C> {
             is_page_next: false,
             stage: Stage::NoTurn,
             uncommitted: VecDeque::new(),
-            standing: Standing::Sound,
+            rejection_state: RejectionState::NotRejected,
         }
     }
 
@@ -513,7 +524,7 @@ impl<C: Queued> Key<C> {
         if !has_page && self.calls.is_empty() {
             return Next::Stop;
         }
-        if self.standing != Standing::Sound {
+        if self.rejection_state != RejectionState::NotRejected {
             return self.next_after_rejection();
         }
         // No later turn may find an erased reply or message, or have its own erased.
@@ -545,7 +556,7 @@ impl<C: Queued> Key<C> {
         }
     }
 
-    /// A large receipt has had room only during the turn of its own call.
+    /// Drops the large receipts, for which memory is reserved only during the turn of their own call.
     fn forget_large_receipts(&mut self) {
         self.large_receipt = 0;
         self.receipts.retain(|_, receipt| receipt.as_ref().is_none_or(|text| text.len() <= SMALL_RECEIPT));
@@ -554,7 +565,7 @@ impl<C: Queued> Key<C> {
     /// Closes the page if none of its rows is to have a turn any more.
     fn close_page(&mut self) -> Option<Leftover> {
         let page = self.page.as_ref()?;
-        if self.standing != Standing::Sound {
+        if self.rejection_state != RejectionState::NotRejected {
             // No row may pass the rejected one, not even in the next page. The search finds them again.
             self.page = None;
             return Some(Leftover::default());
@@ -592,12 +603,12 @@ impl<C: Queued> Key<C> {
         }
     }
 
-    /// The state was found to be so large, so the next read may bring as much.
+    /// Records the size of the state, so that the next read may bring as much.
     pub(super) fn expect_state(&mut self, bytes: usize) {
         self.state_allowance = self.state_allowance.max(bytes);
     }
 
-    /// The room for all that the key holds, and for what [`questions`](Self::questions) may bring.
+    /// The room for all that the key holds, and for what [`needed_reads`](Self::needed_reads) may bring.
     pub(super) fn room(&self) -> usize {
         let page_bytes = self.page.as_ref().map_or(0, |page| page.bytes);
         weight(self.state_bytes()) + self.large_receipt + page_bytes
@@ -621,29 +632,30 @@ impl<C: Queued> Key<C> {
         let head = self.head.take();
         let value = self.value.take();
         let state = self.state.take().flatten()?;
-        if self.standing != Standing::Sound {
+        if self.rejection_state != RejectionState::NotRejected {
             return None;
         }
         Some((Idle { state, is_compared: self.is_compared, head }, value))
     }
 
     /// What has to be read before a turn, each with its allowance.
-    pub(super) fn questions(&mut self, call: Option<&C>) -> Vec<(Table, usize)> {
-        let mut questions = match call {
-            Some(call) => self.questions_for_receipts(call),
+    pub(super) fn needed_reads(&mut self, call: Option<&C>) -> Vec<(Table, usize)> {
+        let mut needed_reads = match call {
+            Some(call) => self.receipt_reads(call),
             None => Vec::new(),
         };
         if self.state.is_none() {
-            questions.push((Table::State, self.state_allowance));
+            needed_reads.push((Table::State, self.state_allowance));
         }
         if self.keeps_history && self.head.is_none() {
-            questions.push((Table::History, 0));
+            needed_reads.push((Table::History, 0));
         }
-        questions
+        needed_reads
     }
 
-    /// If the receipt of `call` has to be read, those of all queued calls are read with it.
-    fn questions_for_receipts(&mut self, call: &C) -> Vec<(Table, usize)> {
+    /// The reads of receipts that a call needs. If the receipt of `call` has to be read, those of all queued
+    /// calls are read with it.
+    fn receipt_reads(&mut self, call: &C) -> Vec<(Table, usize)> {
         let own_id = call.id().stored();
         if !may_have_receipt(call) || self.receipts.contains_key(own_id) {
             return Vec::new();
@@ -663,19 +675,19 @@ impl<C: Queued> Key<C> {
         }
         // Any other receipt is in the table by now, or does not exist.
         let own_allowance = self.large_receipt.max(SMALL_RECEIPT);
-        let mut questions = Vec::new();
+        let mut needed_reads = Vec::new();
         for (stored, id) in unknown {
             let allowance = if stored == own_id { own_allowance } else { SMALL_RECEIPT };
-            questions.push((Table::Receipt(stored.clone()), allowance));
+            needed_reads.push((Table::Receipt(stored.clone()), allowance));
             // The marked id comes second, so that its answer can correct the first.
             if let Some(marked) = id.marked() {
-                questions.push((Table::MarkedReceipt(marked), allowance));
+                needed_reads.push((Table::MarkedReceipt(marked), allowance));
             }
         }
-        questions
+        needed_reads
     }
 
-    /// Takes the answers to the latest [`questions`](Self::questions). No turn may have begun since those.
+    /// Takes the answers to the latest [`needed_reads`](Self::needed_reads). No turn may have begun since those.
     pub(super) fn learn(&mut self, call: Option<&C>, answers: impl Iterator<Item = (Table, Option<Record>)>) {
         assert_ne!(self.stage, Stage::Begun, "a handler has begun before the answers");
         for answer in answers {
@@ -710,7 +722,8 @@ impl<C: Queued> Key<C> {
         self.is_compared = false;
     }
 
-    /// A receipt was beyond its allowance. It is read again when its call has its turn, and has room for it.
+    /// Records that a receipt exceeded its allowance. It is read again when its call has its turn, and has
+    /// room for it.
     fn expect_receipt(&mut self, call: Option<&C>, id: &str, bytes: usize) {
         self.receipts.remove(id);
         if call.is_some_and(|call| &**call.id().stored() == id) {
@@ -718,7 +731,8 @@ impl<C: Queued> Key<C> {
         }
     }
 
-    /// The driver takes these before it reads a page, because the snapshot of that read may be older than their commits.
+    /// The submissions that have not ended. The driver takes them before it reads a page, because the
+    /// snapshot of that read may be older than their commits.
     pub(super) fn uncommitted(&self) -> Vec<Uncommitted> {
         self.uncommitted.iter().cloned().collect()
     }

@@ -1,7 +1,8 @@
 //! Keeps a burst of turns from filling the runtime's queue, where renewals would wait behind all of them.
 //!
-//! A piece of work takes a permit for each microsecond that it is expected to keep its thread. The permits come back once the
-//! runtime has polled its sockets, its timers and its other tasks. There is no timer, so no thread idles while work waits.
+//! A piece of work takes a permit for each microsecond that it is expected to keep its thread. The permits
+//! come back once the runtime has polled its sockets, its timers and its other tasks. There is no timer, so
+//! no thread idles while work waits.
 
 use std::{
     sync::{
@@ -12,16 +13,18 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::Semaphore, task::yield_now};
 
-/// A lane has so many permits for each thread. It then holds other tasks up for about 2 ms, which no renewal notices.
+/// A lane has this many permits for each thread. It then holds other tasks up for about 2 ms, which no
+/// renewal notices.
 const PERMITS_PER_THREAD: u32 = 2000;
 /// Work of fewer microseconds takes no permits: they would be a large part of its cost.
 const MIN_PACED_MICROS: u32 = 25;
-/// The average follows about so many of the latest times. So it ignores one slow turn, and still adapts within a burst.
+/// The average follows about this many of the latest times. So it ignores one slow turn, and still adapts
+/// within a burst.
 const SAMPLES: u32 = 16;
 /// A state below the first of these sizes uses the first lane, and so on. Larger states use a further one.
 const LANE_LIMITS: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
-/// States of each size have a lane, so that small ones do not wait behind large ones.
+/// One lane for each range of state sizes, so that small states do not wait behind large ones.
 pub(super) struct Pacer([Lane; LANE_LIMITS.len() + 1]);
 
 pub(super) struct Lane {
@@ -60,7 +63,7 @@ impl Lane {
         });
     }
 
-    /// Notes how long a piece of work has kept its thread.
+    /// Records how long a piece of work has kept its thread.
     pub(super) fn record(&self, took: Duration) {
         // One long stall of the process must not slow the lane down for long.
         let micros = took.as_micros().min((PERMITS_PER_THREAD * SAMPLES).into()) as u32;

@@ -1,10 +1,11 @@
-//! The due rows of a key that were read, and have not had their turn. A part of the [machine](super::machine).
+//! The due rows of a key that were read, and have not had their turn. A part of the
+//! [machine](super::machine).
 
 use crate::database::messages::{Mail, Message, PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Rows};
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 
-/// A queue whose handlers have taken this long leaves its other rows to the next page. So the key soon gives way to others, and sees
-/// what has become due since.
+/// A queue whose handlers have taken this long leaves its other rows to the next page. So the key soon gives
+/// way to others, and sees what has become due since.
 const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The allowance for a queue that has as many rows and bytes as a page can.
 const FULL_ALLOWANCE: usize = PAGE_BYTES as usize + PAGE_ROWS as usize * ROW_BYTES;
@@ -16,7 +17,8 @@ const TIMERS: usize = 1;
 const MESSAGES: usize = 2;
 const QUEUES: usize = 3;
 
-/// The alarm, the timers and the messages have a queue each. The queues alternate, so that none waits for the backlog of another.
+/// The alarm, the timers and the messages have a queue each. The queues alternate, so that none waits for the
+/// backlog of another.
 pub(super) struct Page {
     queues: [VecDeque<Message>; QUEUES],
     /// The queue of the row that was popped last.
@@ -38,7 +40,7 @@ pub(super) struct Leftover {
 }
 
 impl Page {
-    /// Returns the tasks apart, since they have no turn.
+    /// Builds a page. Its tasks are returned separately, since they have no turn.
     pub(super) fn new(Rows { mut rows, withheld, .. }: Rows, alarm: Option<Message>) -> (Self, Vec<Message>) {
         let body_bytes: usize = rows.iter().map(|row| row.body.len()).sum();
         let bytes = body_bytes + rows.len() * ROW_BYTES;
@@ -51,7 +53,8 @@ impl Page {
             leftover.allowance = (largest_body + ROW_BYTES).next_power_of_two().max(FULL_ALLOWANCE);
         }
 
-        // The rows with a name come first, the most overdue at the front. The messages follow in the order of their ids.
+        // The rows with a name come first, the most overdue at the front. The messages follow in the order of
+        // their ids.
         rows.sort_by_key(|row| {
             let overdue = if row.is_message() { None } else { Some(row.late) };
             (Reverse(overdue), row.id)
@@ -93,7 +96,7 @@ impl Page {
         self.spent[self.last_queue] += time;
     }
 
-    /// The row that was popped last is to come in the next page, and so are all others.
+    /// Leaves the row that was popped last, and all others, to the next page.
     pub(super) fn put_back(&mut self, row: &Message) {
         if row.is_set_alarm() {
             self.leftover.has_alarm = true;
@@ -111,7 +114,8 @@ impl Page {
         self.bytes = 0;
     }
 
-    /// The later messages wait for one that has failed. If that is a dead letter now, they come in the next page.
+    /// Drops the remaining messages, which must wait for one that has failed. If that is a dead letter now,
+    /// they come in the next page.
     pub(super) fn hold_messages(&mut self, is_dead: bool) {
         self.queues[MESSAGES].clear();
         self.leftover.has_rows |= is_dead;

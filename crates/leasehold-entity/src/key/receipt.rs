@@ -1,8 +1,10 @@
-//! How long a receipt is kept, and its text: the JSON of the reply, and a *suffix* that tells which request it answers.
+//! How long a receipt is kept, and its text: the JSON of the reply, and a *suffix* that tells which request
+//! it answers.
 //!
-//! The suffix is a hash of the request's variant if the id is a user's, and one space if it is a proxy's. Receipts of earlier releases
-//! may have none. Release 0.1.4 shares the table, and passes the whole text on to callers. So the suffix is white space, which JSON
-//! ignores, and which a reply does not end with otherwise.
+//! The suffix is a hash of the request's variant if the id is a user's, and one space if it is a proxy's.
+//! Receipts of earlier releases may have none. Release 0.1.4 shares the table, and passes the whole text on
+//! to callers. So the suffix is white space, which JSON ignores, and which a reply does not end with
+//! otherwise.
 
 use super::CallId;
 use crate::error::turn_error;
@@ -14,7 +16,8 @@ use std::time::Duration;
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept. It must outlast
 /// each repetition by a proxy.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
-/// The suffix for a proxy's id. Owners of earlier releases take it for the hash of another variant, so they refuse a user's call with that id too.
+/// The suffix for a proxy's id. Owners of earlier releases take it for the hash of another variant, so they
+/// refuse a user's call with that id too.
 const PROXY_SUFFIX: &[u8] = b" ";
 /// The digits of a hash: the four characters that JSON counts as white space.
 const DIGITS: &[u8; 4] = b" \t\n\r";
@@ -54,7 +57,7 @@ pub(super) fn reply_for(receipt: &Bytes, id: &CallId, variant: Option<&str>) -> 
     Ok(receipt.slice_ref(reply))
 }
 
-/// The reply and the suffix.
+/// Splits a receipt into the reply and the suffix.
 fn split(receipt: &[u8]) -> (&[u8], &[u8]) {
     receipt.split_at(receipt.trim_ascii_end().len())
 }

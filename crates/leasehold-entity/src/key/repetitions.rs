@@ -1,7 +1,8 @@
-//! The calls that proxies have repeated in this term. An input of the [machine](super::machine), which the keys of a shard share.
+//! The calls that proxies have repeated in this term. An input of the [machine](super::machine), which the
+//! keys of a shard share.
 //!
-//! A first attempt whose turn comes after that of its repetition must find the receipt too, also if the key was idle in between. Such
-//! an attempt can only come to this term: an earlier one could not commit it.
+//! A first attempt whose turn comes after that of its repetition must find the receipt too, also if the key
+//! was idle in between. Such an attempt can only come to this term: an earlier one could not commit it.
 
 use super::receipt::KEEP_RECEIPT;
 use hashlink::LinkedHashMap;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 pub(super) struct Repetitions(LinkedHashMap<Arc<str>, Instant>);
 
 impl Repetitions {
-    /// Notes a call if it is a repetition, and forgets those whose receipts may have expired.
+    /// Records a call if it is a repetition, and forgets those whose receipts may have expired.
     pub(super) fn on_arrival(&mut self, header: &Header, now: Instant) {
         if header.attempt == Attempt::Repeated {
             self.0.insert(header.id.clone(), now);

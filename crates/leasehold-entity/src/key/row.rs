@@ -1,14 +1,15 @@
-//! What becomes of a message, timer, task or alarm that has had no turn with an effect. A part of the [machine](super::machine), which
-//! the runs of tasks use too.
+//! What becomes of a message, timer, task or alarm that has had no turn with an effect. A part of the
+//! [machine](super::machine), which the runs of tasks use too.
 //!
-//! An alarm keeps its error in a receipt. The argument `new_id` names that receipt, and is not called for any other row.
+//! An alarm keeps its error in a receipt. The argument `new_id` names that receipt, and is not called for any
+//! other row.
 
 use super::handler::Unreadable;
 use crate::{
     commit::Writes,
     database::{
         Alarm, Receipt,
-        messages::{ALARM_ERROR, Due, Mail, Message, Nature, NewMessage, Update},
+        messages::{ALARM_ERROR, Due, Mail, Message, NewMessage, RowType, Update},
         slot_of,
     },
     shard::{CrashCounts, MAX_CRASHES},
@@ -21,25 +22,29 @@ use std::{
 
 /// Failing work is tried at least this often, so that it goes on soon after its cause is mended.
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
-/// The error of an alarm is kept for much longer than its longest pause, so that a failing alarm always shows one.
+/// The error of an alarm is kept for much longer than its longest pause, so that a failing alarm always shows
+/// one.
 const KEEP_ALARM_ERROR: Duration = Duration::from_hours(1);
-/// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent. Fewer kills
-/// are common, and must delay nothing.
+/// Work whose process has ended during this many of its runs pauses as after failures, although it may not be
+/// the cause. Fewer kills are common, and must delay nothing.
 const MAX_INTERRUPTIONS: i64 = 4;
-/// For so long after it was sent, a message waits for a program that can read it. No deploy takes longer, and it holds up its key.
+/// How long after it was sent a message waits for a program that can read it. No deploy takes longer, and it
+/// holds up its key.
 const AWAIT_PROGRAM_FOR: Duration = Duration::from_hours(1);
-/// Work that cannot be read pauses at least as long as after a first failure, because each attempt costs a commit.
+/// Work that cannot be read pauses at least as long as after a first failure, because each attempt costs a
+/// commit.
 const SHORTEST_UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause of such work also delays the program that can read it, so it stays below that of failing work.
 const LONGEST_UNREADABLE_PAUSE: Duration = Duration::from_mins(1);
-/// A longer chain of messages continues in a linked trace. Otherwise a chain without an end would make a trace without one.
-const HOPS_OF_A_TRACE: i64 = 32;
+/// A longer chain of messages continues in a linked trace. Otherwise a chain without an end would make a
+/// trace without one.
+const HOPS_PER_TRACE: i64 = 32;
 
 /// Whether a suspect may run.
 pub(super) enum Verdict {
     Run,
     RunAfter(Precaution),
-    /// It keeps ending its process. The text is the error of its dead letter.
+    /// The work keeps ending its process. The text is the error of its dead letter.
     SetAside(String),
 }
 
@@ -67,12 +72,13 @@ pub(super) fn verdict(counts: CrashCounts) -> Verdict {
 
 /// Whether the turn of a row is a child of the turn that has sent it.
 pub(super) fn continues_trace(row: &Message) -> bool {
-    let has_waited = row.failures != 0 || row.is_alarm() || matches!(row.nature, Nature::Timer { .. });
-    let is_trace_full = row.hops != 0 && row.hops % HOPS_OF_A_TRACE == 0;
+    let has_waited = row.failures != 0 || row.is_alarm() || matches!(row.row_type, RowType::Timer { .. });
+    let is_trace_full = row.hops != 0 && row.hops % HOPS_PER_TRACE == 0;
     !has_waited && !is_trace_full
 }
 
-/// Only a message holds up others, so failures make nothing else a dead letter.
+/// Whether one more failure makes the row a dead letter. That applies only to messages, because no other row
+/// holds up later ones.
 pub(super) fn is_last_try(row: &Message, max_failures: u32) -> bool {
     row.is_message() && row.failures.saturating_add(1) >= max_failures.into()
 }
@@ -102,8 +108,9 @@ pub(super) fn failure_with_pause(
     pause_row(key, row, row.failures.saturating_add(1), error, pause, new_id)
 }
 
-/// Whether a row whose turn this program could not begin may be meant for another program, as during a deploy, and must not use up
-/// its attempts. Timers, results and alarms have no limit of attempts. A message from SQL may be a mistake, which no program can read.
+/// Whether a row whose turn this program could not begin may be meant for another program, as during a
+/// deploy, and must not use up its attempts. Timers, results and alarms have no limit of attempts. A message
+/// from SQL may be a mistake, which no program can read.
 pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: SystemTime) -> bool {
     let is_from_program = unreadable == Unreadable::State || row.version.is_some();
     // Without its age, a message could hold up its key for ever.
@@ -111,7 +118,8 @@ pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: S
     row.is_message() && is_from_program && is_young
 }
 
-/// Work that cannot be read pauses for a quarter of its age. So the pause grows, although no failure is counted.
+/// Work that cannot be read pauses for a quarter of its age. So the pause grows, although no failure is
+/// counted.
 pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
     match age(row, now) {
         Some(age) => (age / 4).clamp(SHORTEST_UNREADABLE_PAUSE, LONGEST_UNREADABLE_PAUSE),
@@ -142,7 +150,8 @@ pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &
     if !row.is_set_alarm() {
         return update_row(row, row.failures.saturating_add(1), error, None);
     }
-    // The table of alarms has no dead letters, so one among the messages stands for it. A new row has no error, but a body.
+    // The table of alarms has no dead letters, so one among the messages stands for it. A new row has no
+    // error, but a body.
     let name = Arc::<str>::from("");
     let letter = NewMessage {
         kind,
@@ -169,7 +178,8 @@ fn pause_row(
     if !row.is_set_alarm() {
         return update_row(row, failures, error, Some(pause));
     }
-    // Release 0.1.5 could not write to a table of alarms with a further column. A receipt also expires, and is erased with its key.
+    // Release 0.1.5 could not write to a table of alarms with a further column. A receipt also expires, and
+    // is erased with its key.
     let receipt = Receipt {
         id: format!("{ALARM_ERROR}{}", new_id().to_hex()).into(),
         reply: serde_json::Value::from(error).to_string().into(),
@@ -187,7 +197,7 @@ fn update_row(row: &Message, failures: i64, error: &str, pause: Option<Duration>
 
 /// The pause doubles with each failure: 1 s, 2 s, 4 s, and so on.
 fn retry_pause(failures: i64) -> Duration {
-    // So many doublings are far beyond the longest pause, and cannot overflow.
+    // Sixteen doublings are far beyond the longest pause, and cannot overflow.
     let doublings = failures.clamp(0, 16);
     Duration::from_secs(1 << doublings).min(LONGEST_RETRY_PAUSE)
 }

@@ -1,6 +1,7 @@
 //! Runs the user's code in *steps*, each from one wait to the next, so that the engine can come between them.
 //!
-//! Only the code's own time counts towards its limit: not that in which the engine holds it back, nor a pause of the process.
+//! Only the code's own time counts towards its limit: not that in which the engine holds it back, nor a pause
+//! of the process.
 
 use futures_util::{future::BoxFuture, task::AtomicWaker};
 use std::{
@@ -17,9 +18,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A wait is counted in slices of this length, and a pause of the process counts as only one. Shorter ones would cost more timers.
+/// A wait is counted in slices of this length, and a pause of the process counts as only one. Shorter ones
+/// would cost more timers.
 const SLICE: Duration = Duration::from_secs(1);
-/// What a slice counts as at most while the code waits for the database. With nothing, a loop of such waits would never end.
+/// What a slice counts as at most while the code waits for the database. With nothing, a loop of such waits
+/// would never end.
 const EXCUSED_SLICE: Duration = Duration::from_millis(2);
 
 pub(super) struct Steps<'a, T> {
@@ -60,7 +63,8 @@ impl<'a, T> Steps<'a, T> {
         (polled, took)
     }
 
-    /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it `waits_for_commit`.
+    /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it
+    /// `waits_for_commit`.
     pub(super) async fn until_ready(&mut self, waits_for_commit: impl Fn() -> bool) -> Result<(), String> {
         let signal = &*self.signal;
         // Code that wakes itself must not keep the thread.

@@ -1,5 +1,5 @@
-//! Runs a task in its place, and commits its result. That makes the row a due timer, so a handler that fails does not repeat the
-//! work, and the result of a cancelled task finds no row.
+//! Runs a task in its place, and commits its result. That makes the row a due timer, so a handler that fails
+//! does not repeat the work, and the result of a cancelled task finds no row.
 
 use super::{
     Keys,
@@ -11,7 +11,7 @@ use super::{
 use crate::{
     StorageError, TARGET,
     commit::{Lineage, Rejection, Sort, Writes},
-    database::messages::{Mail, Message, Nature, Update, trace_text},
+    database::messages::{Mail, Message, RowType, Update, trace_text},
     lock,
     shard::{Running, Shard, Suspect, TaskPlace, Wanted},
 };
@@ -23,17 +23,19 @@ use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, field::Empty};
 
-/// How long a result that is not committed delays a handoff. A shard that leaves waits as long for any change that fails.
+/// How long a result that is not committed delays a handoff. A shard that leaves waits as long for any change
+/// that fails.
 const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 
-/// One run of a task. It commits beside the machine of its key, which may be idle meanwhile: it writes only the task's own row.
+/// One run of a task. It commits beside the machine of its key, which may be idle meanwhile: it writes only
+/// the task's own row.
 struct TaskRun {
     keys: Arc<Keys>,
     key: Arc<str>,
     row: Message,
     /// The type of the task.
     kind: String,
-    /// Its idempotency key.
+    /// The idempotency key of the task.
     id: String,
     timeout: Duration,
 }
@@ -60,7 +62,7 @@ pub(super) fn start(
     if shard.kind.places.running(key).contains(&row.id) {
         return;
     }
-    let Nature::Task { name, kind, id } = &row.nature else { return };
+    let RowType::Task { name, kind, id } = &row.row_type else { return };
     let name = name.clone();
     let kind = kind.clone();
     let id = id.clone();
@@ -210,14 +212,16 @@ impl TaskRun {
         false
     }
 
-    /// If the pause cannot be stored, the run keeps its place for a while, so that the task does not come again at once.
+    /// Commits the pause before the next run. If it cannot be stored, the run keeps its place for a while, so
+    /// that the task does not come again at once.
     async fn commit_pause(&self, writes: impl Fn() -> Writes) {
         if self.commit(writes).await.is_err() {
             sleep(REJECTED_PAUSE).await;
         }
     }
 
-    /// Tries again while the cause of a rejection is not in what is written, because the run must not be repeated for that.
+    /// Commits `writes`, and retries a rejection that their content has not caused, because the task must not
+    /// run again for that.
     async fn commit(&self, writes: impl Fn() -> Writes) -> Result<(), StorageError> {
         loop {
             let lineage = self.new_lineage();
@@ -229,7 +233,7 @@ impl TaskRun {
         }
     }
 
-    /// Each commit has its own, because none builds on another.
+    /// Makes a lineage for one commit, because no commit of a run builds on another.
     fn new_lineage(&self) -> Arc<Lineage> {
         Lineage::new(self.key.clone(), Sort::Announced)
     }

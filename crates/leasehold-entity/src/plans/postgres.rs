@@ -1,4 +1,5 @@
-//! PostgreSQL logs each statement, also within a function, with the rows and the pages that each node of its plan has read.
+//! PostgreSQL logs each statement, also within a function, with the rows and the pages that each node of its
+//! plan has read.
 
 use super::{
     Execution, Observer, Report, one_line,
@@ -21,7 +22,7 @@ const DIALECT: Dialect = Dialect {
     epoch: "timestamptz 'epoch'",
 };
 
-/// Follows the statements of a request in the log.
+/// The log line that marks the end of a request's statements.
 const END: &str = "the request has ended";
 
 struct Log {
@@ -89,7 +90,7 @@ fn is_scan_of_large_table(node: &str) -> bool {
     scans.iter().any(|scan| node.contains(scan)) && !is_exempt
 }
 
-/// Zero if the text lacks the label.
+/// The number after `label`, or zero if the text lacks the label.
 fn number_after(label: &str, text: &str) -> f64 {
     let Some((_, rest)) = text.split_once(label) else { return 0.0 };
     rest.split(|c: char| !c.is_ascii_digit() && c != '.').next().unwrap().parse().unwrap()
@@ -225,7 +226,7 @@ async fn extended_no_statement_reads_more_than_it_needs_on_version_18() {
 
 const ROLE: &str = "plans::postgres::role_of_a_check_of_another_server";
 
-/// In a process of its own, whose variable chooses the server.
+/// Runs the check in a child process, because an environment variable chooses the server.
 #[tokio::test]
 #[ignore = "takes long"]
 async fn extended_no_statement_reads_more_than_it_needs_on_version_13() {

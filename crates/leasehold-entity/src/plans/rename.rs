@@ -1,4 +1,5 @@
-//! The statements that rename a kind. Both names are equal here, so that the rows stay as the other requests need them.
+//! The statements that rename a kind. Both names are equal here, so that the rows stay as the other requests
+//! need them.
 
 use super::{
     Observer,
@@ -11,7 +12,8 @@ const FILE: &str = "database/rename.rs";
 
 impl<O: Observer> Requests<'_, O> {
     pub(super) async fn renaming(&mut self) {
-        // An update has no order that sets the primary key apart. So misleading statistics can let PostgreSQL take another index.
+        // An update has no order that sets the primary key apart. So misleading statistics can let PostgreSQL
+        // take another index.
         let by_any_index = if O::IS_POSTGRES { 4 * ROWS } else { LOOKUP };
         // SQLite ignores a range of ids in a table that had one row at its last analysis.
         let from_the_start = if O::IS_POSTGRES { LOOKUP } else { ROWS };

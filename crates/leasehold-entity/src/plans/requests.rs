@@ -39,16 +39,18 @@ use std::{
 const LIMIT: u32 = 4;
 /// What a statement may read for a few keys, or up to [`LIMIT`]. That is a few descents of an index.
 pub(super) const LOOKUP: u64 = 30;
-/// The page of a key has a fixed size. Each of its rows can be on another page of the table, and SQLite reads two sorts with one statement.
+/// The page of a key has a fixed size. Each of its rows can be on another page of the table, and SQLite reads
+/// two sorts with one statement.
 const PAGE: u64 = 2 * PAGE_ROWS as u64;
-/// For a statement that must read all rows of one sort by its nature. Each use says why.
+/// The bound for a statement that must read all rows of one sort by its nature. Each use says why.
 const ONE_SORT: u64 = ROWS + ROWS / 4;
-/// For the counts of a kind, whose limits are beyond these tables. The same statements must read nothing of the kind `idle`.
+/// The bound for the counts of a kind, whose limits are beyond these tables. The same statements must read
+/// nothing of the kind `idle`.
 const WHOLE_KIND: u64 = 10 * ROWS;
 
 const HOUR: Duration = Duration::from_hours(1);
 
-/// Rises, and is above the numbers of the rows that fill the tables.
+/// Returns ascending numbers, above those of the rows that fill the tables.
 pub(super) fn new_number() -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(1_000_000);
     NEXT.fetch_add(1, Relaxed)
@@ -79,7 +81,7 @@ pub(super) struct Requests<'a, O> {
     circumstances: String,
     /// The one shard of the kind `k`.
     layout: Layout,
-    /// Of the last commit of that shard.
+    /// The sequence number of that shard's last commit.
     sequence: i64,
     /// A new key in the middle of the others, which gets a row of each sort.
     cold: Arc<str>,
@@ -116,7 +118,8 @@ impl<'a, O: Observer> Requests<'a, O> {
                 // The index of dead letters on PostgreSQL has no ids, so a page of them reads all of its key.
                 ONE_SORT
             } else if O::IS_POSTGRES && has("failures > 0 AND key >=") {
-                // No order sets the index of failing alarms apart, and an update has none. So this may read all alarms of the kind.
+                // No order sets the index of failing alarms apart, and an update has none. So this may read
+                // all alarms of the kind.
                 2 * ONE_SORT
             } else if has("CASE WHEN failures = 0 AND key >=") {
                 // The tasks that are put off have no index apart from the others that pause.
@@ -143,7 +146,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.work_on_all_keys().await;
     }
 
-    /// On PostgreSQL, these call the functions.
+    /// Runs the requests that replicas send. On PostgreSQL, they call the installed functions.
     pub(super) async fn run_those_of_replicas(&mut self) {
         self.claims().await;
         self.commits().await;
@@ -215,7 +218,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.write_cold_key().await;
     }
 
-    /// No entry may pass over those that the same batch has added.
+    /// Commits many history entries of one key. No entry may scan those that the same batch has added.
     async fn write_busy_key(&mut self) {
         const ENTRIES: u32 = 500;
         /// One descent of the index, and one page of the table.
@@ -357,7 +360,8 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("erase a key", LOOKUP).await;
     }
 
-    /// The statements that a replica sends now and then. They are taken from the source, so that no replica has to run.
+    /// The statements that a replica sends now and then. They are taken from the source, so that no replica
+    /// has to run.
     async fn constants(&mut self) {
         const STORES: &str = "database/lease_stores.rs";
         const RUNS: &str = "database/task_runs.rs";
@@ -378,7 +382,7 @@ impl<'a, O: Observer> Requests<'a, O> {
             (RUNS, "REMOVE", LOOKUP, &["k", "replica"]),
             (SUSPECTS, "LIST", LOOKUP, &["idle"]),
             (SUSPECTS, "FORGET", LOOKUP, &["idle"]),
-            // It reads all checkpoints, and not the owner rows of shards.
+            // `LIST` reads all checkpoints, and not the owner rows of shards.
             (CHECKPOINTS, "LIST", ONE_SORT, &["5"]),
             (CHECKPOINTS, "OWNER", LOOKUP, &["5", "1", ""]),
             (CHECKPOINTS, "STORE", LOOKUP, &["5", "5\n"]),
@@ -416,7 +420,8 @@ impl<'a, O: Observer> Requests<'a, O> {
             ok(samples::read_rows(&*self.database, kind, &rows[..limit]).await);
             self.check("sample the rows of a kind", LOOKUP).await;
         }
-        // SQLite ignores a range of ids in a table that had one row at its last analysis. No start sends this.
+        // SQLite ignores a range of ids in a table that had one row at its last analysis. No start sends
+        // this.
         let most_reads = if O::IS_POSTGRES { LOOKUP } else { ROWS };
         ok(samples::list_rows(&*self.database, "k", 700, limit).await);
         self.check("list all rows for a check", most_reads).await;
@@ -498,7 +503,8 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.searches_for_work().await;
     }
 
-    /// A repair comes to some sources only when it has gone through the others.
+    /// Searches some sources directly, because a repair reaches them only after it has gone through the
+    /// others.
     async fn searches_for_work(&mut self) {
         let database = self.database.clone();
         let tables = Tables { database: &*database };

@@ -13,22 +13,22 @@ const SIGNS_OF_SQL: [&str; 8] =
 
 /// A text with one of these has no plan that matters, unless it also names a large table.
 const EXEMPT: &[&str] = &[
-    // It reads the catalog.
+    // Statements that read the catalog.
     "to_reg",
     "pg_",
     "current_setting",
     "sqlite_schema",
-    // It reads the one row of `layout` or `revision`.
+    // Statements that read the one row of `layout` or `revision`.
     "_revision",
     "_layout",
     "@layout",
     ".layout",
-    // It is put around another statement.
+    // The wrapper of other statements.
     "run_statement",
-    // It is shown to people.
+    // SQL that is only shown to people.
     "DELETE ON ALL TABLES",
     "and run: DELETE",
-    // It asks whether the database answers.
+    // The statement that asks whether the database answers.
     "SELECT ''",
 ];
 
@@ -80,7 +80,8 @@ pub(super) fn constant(file: &str, name: &str) -> &'static str {
     literals(rest).swap_remove(0).leak()
 }
 
-/// All SQL outside the modules `skipped`, each as the pieces that a driver does not replace. `prefix` is what it puts before tables.
+/// All SQL outside the modules `skipped`, each as the pieces that a driver does not replace. `prefix` is what
+/// it puts before tables.
 pub(super) fn statements(skipped: &[&str], prefix: &str) -> Vec<Vec<String>> {
     let mut statements = Vec::new();
     for file in files_in(&source()) {

@@ -16,7 +16,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// A statement that returns all columns of a row takes about so many steps for it. One that passes over a row takes at least three.
+/// A statement that returns all columns of a row takes about this many steps for it. One that passes over a
+/// row takes at least three.
 const STEPS_OF_ROW: u64 = 30;
 
 const START: Duration = Duration::from_secs(1_000_000);

@@ -1,23 +1,26 @@
 //! The rows of the large tables, and what is in the tables while they are analysed.
 //!
-//! The requests concern the kind `k`. It has many keys with one row of each sort, and the key [`HOT`] with many. The kind `idle` has only
-//! timers and alarms that are not due. Keys are long, so that few rows make an index of many pages.
+//! The requests concern the kind `k`. It has many keys with one row of each sort, and the key [`HOT`] with
+//! many. The kind `idle` has only timers and alarms that are not due. Keys are long, so that few rows make an
+//! index of many pages.
 
 use super::Observer;
 use crate::database::slot_of;
 use std::{fmt, ops::RangeInclusive};
 
-/// The rows of each sort. The page of a key has far fewer, and an index of them has more pages than a lookup may read.
+/// The rows of each sort. The page of a key has far fewer, and an index of them has more pages than a lookup
+/// may read.
 pub(super) const ROWS: u64 = 1500;
-/// So many rows leave a table and its indexes with one page each.
+/// This many rows leave a table and its indexes with one page each.
 const FEW: u64 = 3;
-/// It is in the middle of the other keys, so a scan from either end is long.
+/// The key with many rows. It is in the middle of the other keys, so a scan from either end is long.
 pub(super) const HOT: &str = "5 hot";
 
-/// A table, and the values of each sort of its rows. `n` is the number of a row, and `<key>` a text made of that.
+/// A table, and the values of each sort of its rows. `n` is the number of a row, and `<key>` a text made of
+/// that.
 struct LargeTable {
     name: &'static str,
-    /// It is empty if the values are those of all columns.
+    /// The list of columns, or the empty text if the values are for all columns.
     columns: &'static str,
     sorts: &'static [&'static str],
 }
@@ -92,7 +95,7 @@ pub(super) fn is_known(table: &str) -> bool {
     SMALL_TABLES.contains(&table) || large().any(|known| known == table)
 }
 
-/// How a database writes what differs.
+/// The pieces of SQL that differ between the databases.
 pub(super) struct Dialect {
     /// What the names of the tables begin with.
     pub(super) prefix: &'static str,
@@ -105,16 +108,16 @@ pub(super) struct Dialect {
 #[derive(Clone, Copy)]
 pub(super) enum Analysis {
     Never,
-    /// So many rows of each sort.
+    /// Each sort has `rows` rows.
     Even {
         rows: u64,
     },
-    /// So many rows of only one sort in each table.
+    /// Each table has `rows` rows of only one sort.
     Skewed {
         sort: usize,
         rows: u64,
     },
-    /// The same with a few rows, in tables that have been full. Their indexes have kept their sizes.
+    /// Each table was full once, and now has a few rows of one sort. Its indexes have kept their sizes.
     Drained {
         sort: usize,
     },

@@ -1,12 +1,12 @@
 //! Which group serves a kind.
 //!
-//! A group that has lost its kind is *retired*. It keeps its leases, so that it can tell its callers where the kind is. If the group
-//! that has the kind is less fit to serve, a retired group takes the kind back. None of this is needed for safety: the owner rows let
-//! only one group commit.
+//! A group that has lost its kind is *retired*. It keeps its leases, so that it can tell its callers where
+//! the kind is. If the group that has the kind is less fit to serve, a retired group takes the kind back.
+//! None of this is needed for safety: the owner rows let only one group commit.
 
 mod comeback;
 mod formers;
-mod neighbours;
+mod rename_detector;
 mod start;
 
 pub(crate) use start::{Applicant, Takeover};
@@ -23,24 +23,26 @@ use crate::{
     lock,
 };
 use comeback::Comeback;
-use formers::Formers;
+use formers::FormerGroups;
 use futures_util::future::join_all;
 use leasehold::{StoreHandle, shards::Layout};
 use leasehold_service::{
     Reason,
     extension::successor::{self, Fitness},
 };
-use neighbours::Neighbours;
+use rename_detector::RenameDetector;
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
-/// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only after this time.
+/// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only
+/// after this time.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// A group with members loses its kind only if so many checks in a row find it less fit. A new member is in quarantine for a moment,
-/// and the groups do not recover from a common outage at the same time.
+/// A group with members loses its kind only if this many checks in a row find it less fit. A new member is in
+/// quarantine for a moment, and the groups do not recover from a common outage at the same time.
 const CHECKS_TO_TAKE_BACK: u32 = 3;
-/// The same for a canary that was unfit when it last had work. Both groups may have one fault that only work shows, and the kind would
-/// swing between them. But the canary may have recovered, so it must try in time (I19).
+/// Replaces [`CHECKS_TO_TAKE_BACK`] for a canary that was unfit when it last had work. Both groups may have
+/// one fault that only work shows, and the kind would swing between them. But the canary may have recovered,
+/// so it must try within the time in which all work is promised to be served again (invariant I19).
 const CHECKS_AFTER_OWN_FAULT: u32 = 20;
 
 /// What the table `assignment` says to one group about its kind.
@@ -88,7 +90,8 @@ impl Assignment {
 }
 
 impl Kind {
-    /// Asks the database whether the kind belongs to another group or store, and returns what callers are then told.
+    /// Asks the database whether the kind belongs to another group or store, and returns what callers are
+    /// then told.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
         let assignment = Assignment::read(&*self.backend.database, &self.name, &self.layout).await?;
         self.note_assignment(&assignment).await
@@ -134,7 +137,8 @@ impl Kind {
         successor::refusal(present, self.layout.name(), &remark)
     }
 
-    /// A replica that has lost its database learns from the store that another group has the kind. Returns whether that is so.
+    /// A replica that has lost its database learns from the store that another group has the kind. Returns
+    /// whether that is so.
     async fn retire_if_announced(&self) -> bool {
         if self.backend.health.unfit.borrow().is_none() {
             return false;
@@ -148,8 +152,8 @@ impl Kind {
         true
     }
 
-    /// The fitness of the other group, if it is known to be below that of this one. Between equals the kind stays where it is, also
-    /// if the store has just lost the members of both.
+    /// The fitness of the other group, if it is known to be below that of this one. Between equals the kind
+    /// stays where it is, also if the store has just lost the members of both.
     async fn lower_fitness_of(&self, other: &Layout) -> Option<Fitness> {
         let store = self.node.store_handle();
         let theirs = successor::fitness(store, other).await.ok()?;
@@ -160,8 +164,9 @@ impl Kind {
         (theirs < ours).then_some(theirs)
     }
 
-    /// Lets the groups of a kind check whether they reach each other. The only replica of a group has no other witnesses.
-    async fn witness_rivals(&self, present: Option<&Layout>, formers: &Formers) {
+    /// Lets the groups of a kind check whether they reach each other. The only replica of a group has no
+    /// other witnesses.
+    async fn witness_rivals(&self, present: Option<&Layout>, formers: &FormerGroups) {
         let rivals: Vec<_> = match present {
             Some(present) if *present != self.layout => vec![present.clone()],
             _ => self.settings.former_groups().into_iter().chain(formers.rivals().cloned()).collect(),
@@ -178,7 +183,7 @@ impl Kind {
         self.settings.replacing.iter().any(|name| name == other.name().as_str())
     }
 
-    /// Only a group that replaces the present one comes back.
+    /// Takes the kind from the group `present` if this group replaces it, and is ready for the kind.
     async fn come_back_if_due(&self, comeback: &mut Comeback, present: &Layout) {
         if self.settings.replacing.is_empty() {
             return;
@@ -197,7 +202,8 @@ impl Kind {
         }
     }
 
-    /// The next check finds out whether this has worked.
+    /// Assigns the kind to this group again. Returns whether the database has answered; the next check finds
+    /// out whether it has worked.
     async fn take_back_from(&self, other: &Layout) -> bool {
         tracing::warn!(
             target: TARGET, kind = &*self.name, group = %self.layout.name(), from = %other.name(),
@@ -206,7 +212,8 @@ impl Kind {
         self.backend.database.assign(&self.name, &self.layout, Some(other.name().as_str())).await.is_ok()
     }
 
-    /// A term that is retired stays so. It ends if its callers are to be told something else, and the next one begins anew.
+    /// Applies the kind's retirement to the shards that this replica leads. A term that is retired stays so.
+    /// It ends if its callers are to be told something else, and the next one begins anew.
     fn update_shards(&self, retirement: Option<&Reason>) {
         for shard in self.led_shards() {
             match (shard.outlet.retirement(), retirement) {
@@ -224,12 +231,12 @@ async fn is_fit(store: &StoreHandle, group: &Layout) -> bool {
     matches!(successor::fitness(store, group).await, Ok(Fitness::Fit))
 }
 
-/// Checks the assignment regularly. That is needed even without calls, because subscribers must learn that their events go elsewhere,
-/// or were undone by a restore.
+/// Checks the assignment regularly. That is needed even without calls, because subscribers must learn that
+/// their events go elsewhere, or were undone by a restore.
 pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
     let mut upkeep = Upkeep::new(check);
-    let mut formers = Formers::default();
-    let Some(mut neighbours) = kind.upgrade().map(|kind| Neighbours::of(&kind)) else { return };
+    let mut formers = FormerGroups::default();
+    let Some(mut rename_detector) = kind.upgrade().map(|kind| RenameDetector::of(&kind)) else { return };
     let mut pause = CHECK_EVERY;
     let mut checks_less_fit = 0;
     let mut comeback = Comeback::new(takeover);
@@ -267,7 +274,7 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
             let has_failed = comeback.has_lost_by_fault() && kind.replaces(other);
             let checks = if has_failed { CHECKS_AFTER_OWN_FAULT } else { CHECKS_TO_TAKE_BACK };
             if (fitness == Fitness::Absent || checks_less_fit >= checks) && kind.take_back_from(other).await {
-                // Calls are waiting.
+                // Check again at once, because calls are waiting.
                 pause = Duration::ZERO;
                 continue;
             }
@@ -280,6 +287,6 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
         }
         formers.point_to(present, &kind).await;
         kind.witness_rivals(present, &formers).await;
-        neighbours.look_if_due(&kind).await;
+        rename_detector.check_if_due(&kind).await;
     }
 }

@@ -1,7 +1,8 @@
 //! Decides which keys of a kind read their due work next: their messages, timers, tasks and alarms.
 //!
-//! That work waits in the database, and there can be more than fits into memory. So a key reads it one *page* at a time, and only when
-//! it has got [`Room`] for that page and for its state. This file keeps the keys that wait for their turn to do so.
+//! That work waits in the database, and there can be more than fits into memory. So a key reads it one *page*
+//! at a time, and only when it has got [`Room`] for that page and for its state. This file keeps the keys
+//! that wait for their turn to do so.
 //!
 //! ```text
 //!         wake            room is granted          the ticket is dropped
@@ -10,16 +11,19 @@
 //!                   └─────────────────────────┘ the same, if it was woken while open
 //! ```
 //!
-//! 1. A key is *woken* by a commit of this process, by a hint of another, by a free place for a task, or by a search. It joins the end
-//!    of the [`Line`] for that [`Sort`] of work. A key that is woken for several sorts waits in several lines, with one [`Wanted`].
-//! 2. [`dispatch`] serves all lines side by side. It takes room for the first key of a line, removes that key from its lines, and
-//!    hands a [`Ticket`] to the shard of the key.
-//! 3. The key is *open* while the ticket lives: it reads its page, runs the turns, and waits for their commits. An open key is in no
-//!    line, because a second page would have the same rows again. If it is woken, that is only noted.
-//! 4. When the ticket is dropped, a key that was woken meanwhile goes to the end of its lines. A key that has more than one page wakes
-//!    itself, so keys with backlogs take turns.
+//! 1. A key is *woken* by a commit of this process, by a hint of another, by a free place for a task, or by a
+//!    search. It joins the end of the [`Line`] for that [`Sort`] of work. A key that is woken for several
+//!    sorts waits in several lines, with one [`Wanted`].
+//! 2. [`dispatch`] serves all lines side by side. It takes room for the first key of a line, removes that key
+//!    from its lines, and hands a [`PageTicket`] to the shard of the key.
+//! 3. The key is *open* while the ticket lives: it reads its page, runs the turns, and waits for their
+//!    commits. An open key is in no line, because a second page would have the same rows again. If it is
+//!    woken, that is only noted.
+//! 4. When the ticket is dropped, a key that was woken meanwhile goes to the end of its lines. A key that has
+//!    more than one page wakes itself, so keys with backlogs take turns.
 //!
-//! Waking proves nothing, and may be lost, as when a line is full. The page is what counts, and the searches find the rest.
+//! Waking proves nothing, and may be lost, as when a line is full. The page is what counts, and the searches
+//! find the rest.
 
 use super::{Keys, Kind, TaskPlace};
 use crate::{
@@ -38,15 +42,16 @@ use std::{
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce, futures::Notified};
 
-/// The bytes that a read may bring while their size is unknown. It is small, so that many keys fit into the room. For more, the key
-/// takes more room, and reads again.
+/// The bytes that a read may bring while their size is unknown. It is small, so that many keys fit into the
+/// room. For more, the key takes more room, and reads again.
 pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
 /// How many open keys of a line wait for the database at once. More would only lengthen its queues.
 const MAX_AT_DATABASE: usize = 512;
-/// How many keys may wait in the small line of a sort. A waiting key takes no room, so only this bounds the memory of a backlog.
+/// How many keys may wait in the small line of a sort. A waiting key takes no room, so only this bounds the
+/// memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
-/// The sorts of stored work. They say how it was found: `Announced` is new work and tasks with a place, and the others are backlogs
-/// that a search has found. Calls do not wait here.
+/// The sorts of stored work. They say how it was found: `Announced` is new work and tasks with a place, and
+/// the others are backlogs that a search has found. Calls do not wait here.
 const SORTS: [Sort; 4] = [Sort::Announced, Sort::Mailbox, Sort::Timer, Sort::Alarm];
 /// Each sort has a small and a large [`Line`].
 const LINES: usize = 2 * SORTS.len();
@@ -111,7 +116,8 @@ impl Wanted {
         tasks
     }
 
-    /// The bytes that each part of the page may have. The parts are the messages, the timers, and the tasks of each type.
+    /// The bytes that each part of the page may have. The parts are the messages, the timers, and the tasks
+    /// of each type.
     pub(crate) fn allowance(&self) -> usize {
         self.page_bytes.max(FIRST_ALLOWANCE)
     }
@@ -144,7 +150,8 @@ impl Wanted {
 /// The keys of a kind that wait or are open.
 #[derive(Default)]
 pub(crate) struct DueKeys {
-    /// No [`TaskPlace`] may be dropped under this lock. A free place goes to the next key and wakes it, which takes this lock again.
+    /// No [`TaskPlace`] may be dropped under this lock. A free place goes to the next key and wakes it, which
+    /// takes this lock again.
     state: Mutex<State>,
     /// Tells the dispatcher that a key has joined a line, by [`Line::index`].
     has_joined: [Notify; LINES],
@@ -169,7 +176,8 @@ struct State {
 struct Woken {
     /// What the key's next page is to read.
     wanted: Wanted,
-    /// In the lines of which sorts the key waits, or will wait when it is no longer open. The index is that of [`SORTS`].
+    /// In the lines of which sorts the key waits, or will wait when it is no longer open. The index is that
+    /// of [`SORTS`].
     sorts: [bool; SORTS.len()],
     open: Option<Open>,
 }
@@ -181,8 +189,8 @@ struct Open {
     alarm: bool,
 }
 
-/// The name of a line. Each line is a [`Party`] of its own in the room, so neither another sort nor a key that needs much room holds
-/// up the keys of a line.
+/// The name of a line. Each line is a [`Party`] of its own in the room, so neither another sort nor a key
+/// that needs much room holds up the keys of a line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Line {
     sort: Sort,
@@ -224,7 +232,7 @@ impl Woken {
 }
 
 /// The right of a key to read one page. The key is open while this lives.
-pub(crate) struct Ticket {
+pub(crate) struct PageTicket {
     pub(crate) key: Arc<str>,
     /// The sort of the line in which the key has come first.
     pub(crate) sort: Sort,
@@ -234,9 +242,9 @@ pub(crate) struct Ticket {
     due: Arc<DueKeys>,
 }
 
-impl Ticket {
-    /// Lets the next key of the line begin, because this one waits for something other than the database. It stays open, and keeps
-    /// its room.
+impl PageTicket {
+    /// Lets the next key of the line begin, because this one waits for something other than the database. It
+    /// stays open, and keeps its room.
     pub(crate) fn step_aside(&self) {
         *lock(&self.at_database) = None;
     }
@@ -247,7 +255,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for PageTicket {
     fn drop(&mut self) {
         self.due.end_page(&self.key);
     }
@@ -267,7 +275,8 @@ impl DueKeys {
     }
 
     fn enter(&self, State { keys, lines }: &mut State, sort: Sort, key: Arc<str>, wanted: Wanted) {
-        // A full line turns a new key away, and a search finds it later. A key with places gets in, because they would be lost.
+        // A full line turns a new key away, and a search finds it later. A key with places gets in, because
+        // they would be lost.
         let is_full = lines[Line::small(sort).index()].len() >= MAX_WAITING;
         if is_full && wanted.places.is_empty() && !keys.contains_key(&key) {
             return;
@@ -296,8 +305,9 @@ impl DueKeys {
         Some(state.keys.get(first)?.wanted.room())
     }
 
-    /// Opens the first key of a line. Its page serves all sorts for which it was woken, so it leaves its other lines too.
-    fn open_first(self: &Arc<Self>, line: Line, permit: Option<OwnedSemaphorePermit>) -> Option<Ticket> {
+    /// Opens the first key of a line. Its page serves all sorts for which it was woken, so it leaves its
+    /// other lines too.
+    fn open_first(self: &Arc<Self>, line: Line, permit: Option<OwnedSemaphorePermit>) -> Option<PageTicket> {
         let State { keys, lines } = &mut *lock(&self.state);
         let key = lines[line.index()].pop_front()?;
         let woken = keys.get_mut(&key)?;
@@ -310,7 +320,7 @@ impl DueKeys {
             }
         }
         self.has_advanced.notify_waiters();
-        Some(Ticket { key, sort: line.sort, wanted, at_database: Mutex::new(permit), due: self.clone() })
+        Some(PageTicket { key, sort: line.sort, wanted, at_database: Mutex::new(permit), due: self.clone() })
     }
 
     /// Forgets an open key, or puts it at the end of the lines for which it was woken meanwhile.
@@ -348,7 +358,8 @@ impl DueKeys {
         self.search_requests[source as usize].notified()
     }
 
-    /// How many keys wait in the small line of a sort. A key that a search brings joins that line, because its size is unknown.
+    /// How many keys wait in the small line of a sort. A key that a search brings joins that line, because
+    /// its size is unknown.
     pub(super) fn waiting(&self, sort: Sort) -> usize {
         lock(&self.state).lines[Line::small(sort).index()].len()
     }
@@ -361,7 +372,8 @@ impl DueKeys {
         known.map(|(key, _)| key.to_string()).collect()
     }
 
-    /// Removes from a search's result the keys that are open for this sort. It has probably seen the rows that they are handling.
+    /// Removes from a search's result the keys that are open for this sort. It has probably seen the rows
+    /// that they are handling.
     pub(super) fn remove_open(&self, sort: Sort, found: &mut Vec<String>) {
         let state = lock(&self.state);
         let is_open = |key: &str| state.keys.get(key).is_some_and(|woken| woken.is_open_for(sort));
@@ -369,8 +381,8 @@ impl DueKeys {
     }
 }
 
-/// Opens the keys that wait, until the kind is gone. This is a task of its own, and not a step of a ticket's end, because tickets
-/// are dropped under locks that opening a key needs.
+/// Opens the keys that wait, until the kind is gone. This is a task of its own, and not a step of a ticket's
+/// end, because tickets are dropped under locks that opening a key needs.
 pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<DueKeys>, room: Arc<Room>) {
     tokio::select! {
         biased;
@@ -380,7 +392,8 @@ pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<DueKeys>, room: Arc<Room
 }
 
 async fn serve_line(line: Line, kind: &Weak<Kind>, due: &Arc<DueKeys>, room: &Arc<Room>) {
-    /// A line has the keys of all shards, so its party belongs to none of their owners, whose numbers begin at 1.
+    /// A line has the keys of all shards, so its party belongs to none of their owners, whose numbers begin
+    /// at 1.
     const NO_OWNER: u64 = 0;
     let at_database = Arc::new(Semaphore::new(MAX_AT_DATABASE));
     loop {
@@ -392,7 +405,8 @@ async fn serve_line(line: Line, kind: &Weak<Kind>, due: &Arc<DueKeys>, room: &Ar
         let share = room.take(Party::new(NO_OWNER, line.sort, bytes), bytes).await;
         // During these waits, another line may have opened that key. The next one then gets the share.
         let Some(ticket) = due.open_first(line, permit) else { continue };
-        // If the shard is no longer served here, the ticket is dropped, and the search of the next owner finds the work.
+        // If the shard is no longer served here, the ticket is dropped, and the search of the next owner
+        // finds the work.
         if let Some(keys) = keys_of_shard(kind, &ticket.key) {
             keys.open(ticket, share);
         }

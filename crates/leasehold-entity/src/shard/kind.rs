@@ -101,7 +101,7 @@ pub(crate) struct Kind {
     pub(super) is_new: bool,
     /// Terms wait for this, because a group is joined before it gets its kind.
     pub(super) is_assigned: SetOnce<()>,
-    /// Set while the kind belongs to another group or store: what callers are told.
+    /// The refusal for callers, while the kind belongs to another group or store.
     pub(super) retirement: Mutex<Option<Reason>>,
     pub(super) readiness: Readiness,
     /// Set while calls to the kind fail until an operator acts.
@@ -110,7 +110,7 @@ pub(crate) struct Kind {
 }
 
 impl Kind {
-    /// The `announced` entries end with the kind.
+    /// Creates the kind. It keeps the `announced` roster entries until it is dropped.
     pub(crate) fn new(
         services: Services<'_>,
         settings: Settings,
@@ -196,7 +196,7 @@ impl Kind {
         if shard.refusal().is_none() { Some(shard) } else { None }
     }
 
-    /// A key may be a secret, so spans have it only by choice.
+    /// Returns the key if spans are configured to show keys, which may be secrets.
     pub(crate) fn key_for_span<'a>(&self, key: &'a str) -> Option<&'a str> {
         if self.settings.has_keys_in_spans { Some(key) } else { None }
     }

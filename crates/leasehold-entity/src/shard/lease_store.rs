@@ -1,8 +1,10 @@
-//! Which store of leases may decide on which rows. The terms of two stores would outrank each other without end.
+//! Which store of leases may decide on which rows. The terms of two stores would outrank each other without
+//! end.
 //!
-//! The table `lease_store` names a store for each kind and each checkpoint, by a random id that the store keeps in a roster. A
-//! store that lacks the id is another one, or has lost its data. To find out, a process marks the row as contested. Running
-//! replicas of the row's store object, and announce the id again. If there are none, the address decides.
+//! The table `lease_store` names a store for each kind and each checkpoint, by a random id that the store
+//! keeps in a roster. A store that lacks the id is another one, or has lost its data. To find out, a process
+//! marks the row as contested. Running replicas of the row's store object, and announce the id again. If
+//! there are none, the address decides.
 
 use crate::{
     StorageError, TARGET,
@@ -22,24 +24,30 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 const ROSTER: &str = "leasehold/store-id";
-/// How long the store keeps an id. It is long, so that a restart of all replicas finds the id without a contest.
+/// How long the store keeps an id. It is long, so that a restart of all replicas finds the id without a
+/// contest.
 const ID_TTL: Duration = Duration::from_hours(24);
 /// How many times an id is announced within its ttl. A failed announcement is not retried, so many may fail.
 const ANNOUNCEMENTS_PER_TTL: u32 = 24;
-/// How often a process looks for contests. A contest lasts at least three times as long, so a running replica objects in time.
+/// How often a process looks for contests. A contest lasts at least three times as long, so a running replica
+/// objects in time.
 const OBJECT_EVERY: Duration = Duration::from_secs(1);
-/// How often a contested row is read. The reads are counted, and not the time, so a slow database or store gives the others more time.
+/// How often a contested row is read. The reads are counted, and not the time, so a slow database or store
+/// gives the others more time.
 const CONTEST_READS: u32 = 12;
 /// The pause before each of these reads. Together they take 3 s.
 const CONTEST_PAUSE: Duration = Duration::from_millis(250);
-/// How often the row is read before a check gives up. Each change of the row, also by the check itself, needs another round.
+/// How often the row is read before a check gives up. Each change of the row, also by the check itself, needs
+/// another round.
 const ROUNDS: usize = 4;
 
-/// A store of leases, as one database knows it. While this lives, it objects to other stores that want its rows.
+/// A store of leases, as one database knows it. While this lives, it objects to other stores that want its
+/// rows.
 pub(crate) struct LeaseStore {
     database: Arc<dyn Database>,
     store: StoreHandle,
-    /// The ids of the store that this process has met. A store has several if processes have chosen one at the same time.
+    /// The ids of the store that this process has met. A store has several if processes have chosen one at
+    /// the same time.
     ids: Mutex<BTreeSet<AttemptId>>,
 }
 
@@ -193,7 +201,8 @@ impl LeaseStore {
         Ok(())
     }
 
-    /// Whether a binding names this store. If the store has an id that is new to this process, the process adopts it.
+    /// Whether a binding names this store. If the store has an id that is new to this process, the process
+    /// adopts it.
     async fn is_own(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
         if lock(&self.ids).contains(id) {
             return Ok(true);

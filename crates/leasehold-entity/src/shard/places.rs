@@ -1,8 +1,10 @@
-//! The places for the tasks of a kind, shared by the rule of I21. A task runs only in a place, so they bound how many run at once.
+//! The places in which the tasks of a kind run, which bound how many run at once. They are shared fairly, so
+//! that no key or type of tasks starves the others (invariant I21).
 //!
-//! A key may take another while it holds fewer than are left for it. So may a type of tasks, if there are several. There can be any
-//! number of keys, so the last quarter is kept for those that have none. A free place goes to the type that holds the fewest, and
-//! there to the next key in line. That key is woken, and reads a task for the place.
+//! A key may take another while it holds fewer than are left for it. So may a type of tasks, if there are
+//! several. There can be any number of keys, so the last quarter is kept for those that have none. A free
+//! place goes to the type that holds the fewest, and there to the next key in line. That key is woken, and
+//! reads a task for the place.
 
 use super::{Wanted, due::DueKeys};
 use crate::{
@@ -28,7 +30,8 @@ pub(crate) struct TaskPlaces {
     due: Weak<DueKeys>,
 }
 
-/// The right to run one task. It is kept for its key until a task occupies it, and is free when it is dropped.
+/// The right to run one task. It is kept for its key until a task occupies it, and is free when it is
+/// dropped.
 pub(crate) struct TaskPlace {
     /// The type of the task.
     pub(crate) task: Arc<str>,
@@ -50,7 +53,8 @@ struct Allocation {
 #[derive(Default)]
 struct OfType {
     held: usize,
-    /// The number of the type's latest grant. Of two types that hold equally many places, the one with the older grant goes first.
+    /// The number of the type's latest grant. Of two types that hold equally many places, the one with the
+    /// older grant goes first.
     last_grant: u64,
     /// The keys that wait, each with the number of its tasks.
     line: LinkedHashMap<Arc<str>, usize>,
@@ -60,7 +64,7 @@ struct OfType {
 /// The places of one key for one type.
 #[derive(Default)]
 struct Holder {
-    /// This also counts the places that no task occupies yet.
+    /// The number of places, including those that no task occupies yet.
     held: usize,
     running: Vec<Running>,
 }
@@ -92,7 +96,8 @@ pub(crate) struct Running {
 }
 
 impl Allocation {
-    /// Lets one more task of a key wait. Returns false if the key is new, and the line already has `most_keys`.
+    /// Lets one more task of a key wait. Returns false if the key is new, and the line already has
+    /// `most_keys`.
     fn add(&mut self, task: &str, key: Arc<str>, most_keys: usize) -> bool {
         let line = &mut self.types.entry(task.into()).or_default().line;
         let has_room = line.len() < most_keys;
@@ -111,7 +116,8 @@ impl Allocation {
         let free = self.free;
         let is_shared = self.registered_types > 1;
         let candidates = self.types.iter_mut().filter_map(|(task, of_type)| {
-            // One of several types stops when it holds as many places as are free, so half of the difference is left for it.
+            // One of several types stops when it holds as many places as are free, so half of the difference
+            // is left for it.
             let left = if is_shared { free.saturating_sub(of_type.held).div_ceil(2) } else { free };
             let key = of_type.next_key(left)?.clone();
             Some((task, of_type, key))
@@ -201,7 +207,8 @@ impl TaskPlaces {
         }
     }
 
-    /// Takes the key and the type of each task that a search has found. Returns whether any could join its line.
+    /// Takes the key and the type of each task that a search has found. Returns whether any could join its
+    /// line.
     pub(super) fn add_found(self: &Arc<Self>, found: Vec<(String, String)>) -> bool {
         self.change(|allocation| {
             let mut has_any_joined = false;

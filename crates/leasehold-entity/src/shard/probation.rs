@@ -1,12 +1,15 @@
-//! Finds the message, timer, task or alarm that ends its process, and spares those that only happened to be there.
+//! Finds the message, timer, task or alarm that ends its process, and spares those that only happened to be
+//! there.
 //!
-//! After a crash, the work that was due before it is *suspect*. Its code runs in *steps*, each from one wait to the next. The table
-//! `suspect` counts a crash against it before each step, and takes that back after the step. So only a crash within its own code
-//! stays counted. Work with such a crash steps alone, and ever more rarely, so that a kill from outside seldom falls into a step.
-//! Decision 0043 has the reasons.
+//! After a crash, the work that was due before it is *suspect*. Its code runs in *steps*, each from one wait
+//! to the next. The table `suspect` counts a crash against it before each step, and takes that back after the
+//! step. So only a crash within its own code stays counted. Work with such a crash steps alone, and ever more
+//! rarely, so that a kill from outside seldom falls into a step. Decision 0043 in
+//! `docs/contributing/decisions` has the reasons.
 //!
-//! This file writes the *marks*, the rows of that table. They belong to no key's commit, and have no fence. The machine of a key reads
-//! their [counts](CrashCounts), and decides whether a suspect runs, and when its mark is cleared.
+//! This file writes the *marks*, the rows of that table. They belong to no key's commit, and have no fence.
+//! The machine of a key reads their [counts](CrashCounts), and decides whether a suspect runs, and when its
+//! mark is cleared.
 
 use crate::{
     TARGET,
@@ -34,24 +37,29 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// With so many crashes within its steps, work is set aside. Kills from outside hardly ever fall into so many steps of one run.
+/// With this many crashes within its steps, work is set aside. Kills from outside hardly ever fall into so
+/// many steps of one run.
 pub(crate) const MAX_CRASHES: i64 = 4;
-/// So many suspects without a crash step together, and share one write of their marks. A crash counts against all of them, and they
-/// then step alone. So a larger group would slow down more innocent work.
+/// How many suspects without a crash step together, and share one write of their marks. A crash counts
+/// against all of them, and they then step alone. So a larger group would slow down more innocent work.
 const GROUP_SIZE: usize = 16;
-/// The rest after a lone step is so many times as long as the step. A kill at a random moment then meets a step once in twenty.
+/// The rest after a lone step is this many times as long as the step. A kill at a random moment then meets a
+/// step once in twenty.
 const REST_FACTOR: u32 = 19;
 /// A step counts as at least this long, because timers resolve no shorter time.
 const SHORTEST_STEP: Duration = Duration::from_millis(1);
-/// Without this limit of a rest, one stall of the database would stop the lone suspects for minutes.
+/// The longest rest after a lone step. Without a limit, one stall of the database would stop the lone
+/// suspects for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(3);
 /// The time between two steps of one suspect, by its crashes. Each further crash is less likely to be chance.
 const GAPS: [Duration; MAX_CRASHES as usize] =
     [Duration::ZERO, Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1)];
-/// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall into it each time.
+/// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall
+/// into it each time.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
 
-/// The handle of the one background task of a process that lets suspects step. That task waits while there are none.
+/// The handle of the one background task of a process that lets suspects step. That task waits while there
+/// are none.
 #[derive(Clone)]
 pub(crate) struct Probation(mpsc::UnboundedSender<Request>);
 
@@ -88,7 +96,8 @@ struct Survey {
     began: Instant,
 }
 
-/// One run of suspect work. If it is dropped before it is [cleared](Self::clear), its mark is as it was before.
+/// One run of suspect work. If it is dropped before it is [cleared](Self::clear), its mark is as it was
+/// before.
 pub(crate) struct Suspect {
     survey: Arc<Survey>,
     /// The mark before this run.
@@ -125,11 +134,12 @@ impl Probation {
 
     /// Leaves the last mark of a run. One without interruptions is deleted.
     fn end_run(&self, mark: Mark) {
-        // Without the task, the runtime has ended.
+        // Sending fails only if the runtime has ended.
         let _ = self.0.send(Request::End(mark));
     }
 
-    /// Reads the marks of a kind. If that fails, nothing is suspect, because work must not wait for this safeguard.
+    /// Reads the marks of a kind. If that fails, nothing is suspect, because work must not wait for this
+    /// safeguard.
     pub(super) async fn survey(&self, backend: &Backend, kind: &Arc<str>, follows_crash: bool) -> Suspects {
         let began = Instant::now();
         match list_marks(&*backend.database, kind).await {
@@ -159,8 +169,8 @@ async fn list_marks(
 }
 
 impl Suspects {
-    /// Returns a row as a suspect if it has a mark, or needs one. `may_have_run` says whether the term before this one could have
-    /// been running the row at its end.
+    /// Returns a row as a suspect if it has a mark, or needs one. `may_have_run` says whether the term before
+    /// this one could have been running the row at its end.
     pub(crate) fn of(&self, key: &str, row: &Message, may_have_run: bool) -> Option<Suspect> {
         let survey = self.0.as_ref()?;
         let needs_mark = survey.follows_crash && may_have_run;
@@ -185,8 +195,9 @@ impl Suspects {
 }
 
 impl Survey {
-    /// All alarms of a key share the name of their mark. One that has become due since the mark is another alarm, unless it has
-    /// only paused after a failure. Other rows have ids, which tell them apart.
+    /// Whether a mark belongs to an earlier alarm of the same key. All alarms of a key share the name of
+    /// their mark. One that has become due since the mark is another alarm, unless it has only paused after a
+    /// failure. Other rows have ids, which tell them apart.
     fn is_of_earlier_alarm(&self, listed: &ListedMark, row: &Message) -> bool {
         row.is_set_alarm() && row.failures == 0 && row.late < listed.age + self.began.elapsed()
     }
@@ -197,7 +208,8 @@ impl Suspect {
         CrashCounts { crashes: self.before.crashes, interruptions: self.before.interruptions }
     }
 
-    /// Waits until a crash would be counted against the suspect. Returns `None` if the task for that has ended.
+    /// Waits until a crash would be counted against the suspect. Returns `None` if the task for that has
+    /// ended.
     pub(crate) async fn step(&self) -> Option<Step> {
         let CrashCounts { crashes, interruptions } = self.counts();
         let has_begun = self.has_begun.swap(true, Relaxed);
@@ -314,8 +326,8 @@ impl Rounds {
         self.unwritten.insert((mark.kind.clone(), mark.work.clone()), mark);
     }
 
-    /// Marks the suspects, and waits until each has had its step. They step also if their marks cannot be written. A crash is then
-    /// not counted.
+    /// Marks the suspects, and waits until each has had its step. They step also if their marks cannot be
+    /// written. A crash is then not counted.
     async fn step(&mut self, database: &dyn Database, requests: Vec<StepRequest>) {
         for request in &requests {
             self.mark(request.during.clone());
@@ -366,7 +378,8 @@ fn take_waiting(requests: &mut VecDeque<StepRequest>, count: usize) -> Vec<StepR
 
 /// The name of an alarm in its mark is a hash of its key, of 128 bits.
 ///
-/// The key may be personal data, which an erasure would have to find. No two keys may share a name, or they would share crashes.
+/// The key may be personal data, which an erasure would have to find. No two keys may share a name, or they
+/// would share crashes.
 fn name_of_alarm(key: &str) -> String {
     let hash = Sha256::digest(key).iter().take(16).fold(0, |hash, byte| hash << 8 | u128::from(*byte));
     format!("alarm {hash:032x}")

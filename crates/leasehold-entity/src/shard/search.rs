@@ -1,8 +1,8 @@
 //! Finds the due work of this process's shards, and wakes its keys. Their pages check it again.
 //!
-//! Commits and hints wake most keys sooner. The searches find the rest: what has become due with time, what SQL has sent, what a former
-//! owner has left, and each wake-up that was lost. Each [`Source`] has a task that searches, and then pauses. If its answer was
-//! full, it only waits until the lines have room for more.
+//! Commits and hints wake most keys sooner. The searches find the rest: what has become due with time, what
+//! SQL has sent, what a former owner has left, and each wake-up that was lost. Each [`Source`] has a task
+//! that searches, and then pauses. If its answer was full, it only waits until the lines have room for more.
 
 use super::{
     Kind, Shard, Wanted,
@@ -27,12 +27,14 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// How many keys of each sort one search finds. It pauses while so many of them wait, because more would only lengthen the line.
+/// How many keys of each sort one search finds. It pauses while this many of them wait, because more would
+/// only lengthen the line.
 const SEARCH_KEYS: usize = 256;
-/// A search pauses for this many times as long as it took, and for this fraction of the time since it has last found something. So it
-/// gets about a tenth of the time, and slows down as its kind gets idle.
+/// A search pauses for this many times as long as it took, and for this fraction of the time since it has
+/// last found something. So it gets about a tenth of the time, and slows down as its kind gets idle.
 const PAUSE_RATIO: u32 = 10;
-/// The shortest pause of the searches for messages and tasks, even if they are asked for. It keeps them from spinning.
+/// The shortest pause of the searches for messages and tasks, even if they are asked for. It keeps them from
+/// spinning.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
 /// The longest pause of a search. This is how late work can be found that nothing announces.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -73,7 +75,8 @@ pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, che
     }
 }
 
-/// Pauses after searches that `took` so long, and have found nothing for the time `idle`. A request for a search shortens the pause.
+/// Pauses after searches that `took` so long, and have found nothing for the time `idle`. A request for a
+/// search shortens the pause.
 async fn pause(source: Source, due: &DueKeys, took: Duration, idle: Duration) {
     let shortest = if source == Source::Alarms { LONGEST_PAUSE } else { SHORTEST_PAUSE };
     let if_requested = took.clamp(shortest, LONGEST_PAUSE);
@@ -94,7 +97,8 @@ async fn until_line_is_short(due: &DueKeys, sorts: &[Sort]) {
 
 struct Search {
     limit: Limit,
-    /// The last mailbox that was visited. They are visited in a circle, so that neither a long nor a blocked one hides others.
+    /// The last mailbox that was visited. They are visited in a circle, so that neither a long nor a blocked
+    /// one hides others.
     after: Position,
     newest: Newest,
     /// When the search has last found something.
@@ -103,7 +107,8 @@ struct Search {
 }
 
 impl Search {
-    /// Searches once. Returns the sorts of which more may be due, or `None` if the search was skipped or has failed.
+    /// Searches once. Returns the sorts of which more may be due, or `None` if the search was skipped or has
+    /// failed.
     async fn next(&mut self, source: Source, kind: &Kind) -> Option<Vec<Sort>> {
         // The tasks of a shard that is being handed over cannot start, and would be found again and again.
         let is_served = |shard: &&Arc<Shard>| {
@@ -123,8 +128,8 @@ impl Search {
         }
     }
 
-    /// Asks within the limit, and records a failure. A replica whose search fails cannot serve its shards, so that is evidence
-    /// against it.
+    /// Asks within the limit, and records a failure. A replica whose search fails cannot serve its shards, so
+    /// that is evidence against it.
     async fn page<'a, T>(
         limit: &mut Limit,
         check: &Check,
@@ -201,7 +206,8 @@ impl Search {
         if timers.len() >= first_limit {
             unfinished.push(Sort::Timer);
         }
-        // If the line cannot take all these keys, the next search begins at the same position. So no mailbox is passed over.
+        // If the line cannot take all these keys, the next search begins at the same position. So no mailbox
+        // is passed over.
         if kind.due.waiting(Sort::Mailbox) + mailboxes.len() <= MAX_WAITING {
             self.after = match mailboxes.last() {
                 Some((last, _)) if !is_circle_complete => last.clone(),
@@ -219,7 +225,8 @@ impl Search {
         Some(unfinished)
     }
 
-    /// Lets the keys of new messages pass a backlog. A failure only delays them, so it is no evidence against this replica.
+    /// Lets the keys of new messages pass a backlog. A failure only delays them, so it is no evidence against
+    /// this replica.
     async fn wake_newest(&mut self, kind: &Kind, shards: &[i64]) {
         match self.check.wait(self.newest.search(kind, shards, self.limit.get())).await {
             Ok(keys) => self.wake(kind, Sort::Announced, keys),

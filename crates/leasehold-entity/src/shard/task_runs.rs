@@ -1,4 +1,5 @@
-//! Lets operators see and end the tasks that run on this replica. No turn or task depends on it, so a failure is only logged.
+//! Lets operators see and end the tasks that run on this replica. No turn or task depends on it, so a failure
+//! is only logged.
 
 use super::{Kind, Running};
 use crate::{
@@ -11,15 +12,16 @@ use crate::{
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
-/// How often the running tasks are listed. A run whose row an operator has removed goes on for up to this time.
+/// How often the running tasks are listed. A run whose row an operator has removed goes on for up to this
+/// time.
 const LIST_EVERY: Duration = Duration::from_secs(2);
-/// The waiting tasks are counted only with one of so many lists, because a count reads up to 10,000 rows.
-const LISTS_OF_A_COUNT: u32 = 3;
+/// The waiting tasks are counted only once in this many lists, because a count reads up to 10,000 rows.
+const LISTS_PER_COUNT: u32 = 3;
 
 pub(super) async fn follow(kind: Weak<Kind>) {
     let mut is_listed = false;
     let mut has_failed = false;
-    for round in (0..LISTS_OF_A_COUNT).cycle() {
+    for round in (0..LISTS_PER_COUNT).cycle() {
         sleep(LIST_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
         let followed = async {

@@ -36,8 +36,9 @@ impl Item for Write {
     }
 }
 
-/// Sends `count` writes of `size` for each `(kind, count, size)`, and returns when the last write of each kind ends, in seconds.
-/// A request takes `latency` ms, and `each` ms for each unit of size. It fails after 5 s.
+/// Sends `count` writes of `size` for each `(kind, count, size)`, and returns when the last write of each
+/// kind ends, in seconds. A request takes `latency` ms, and `each` ms for each unit of size. It fails after
+/// 5 s.
 async fn serve(latency: u64, each: u64, writes: &[(&str, usize, usize)]) -> Vec<u64> {
     let (sender, mut arrivals) = unbounded_channel();
     let began = Instant::now();

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 /// Each count of a backlog stops here, so that it takes well under a second.
 pub const MOST_COUNTED: u64 = 100_000;
-/// How many rows of each sort a search for keys reads. With so many messages, a kind is full.
-const MOST_SEARCHED: u64 = 1_000_000;
+/// How many rows of each sort a search for keys reads. With this many messages, a kind is full.
+const MAX_SEARCHED: u64 = 1_000_000;
 
-/// A subquery for up to `$2` rows of one sort. Its parts are the columns, the table, the condition and the order of an index.
+/// A subquery for up to `$2` rows of one sort. Its parts are the columns, the table, the condition and the
+/// order of an index.
 #[rustfmt::skip]
 macro_rules! bounded {
     (messages) => { bounded!("slot, key, id", "@message", "name IS NULL AND due_at IS NOT NULL", "slot, key, id") };
@@ -33,7 +34,8 @@ macro_rules! bounded {
 }
 pub(super) use bounded;
 
-/// The first `$3` keys of such rows by a measure, each with the number of all rows. Keys with the prefix `$4` come first.
+/// The first `$3` keys of such rows by a measure, each with the number of all rows. Keys with the prefix `$4`
+/// come first.
 macro_rules! worst_keys {
     ($rows:expr, $group:literal, $measure:literal) => {
         concat!(
@@ -67,9 +69,11 @@ macro_rules! oldest_failing_keys {
     };
 }
 
-/// Sums up the rows of the key `$2`, which has the slot `$3`: their number, the most failures, the oldest time, and that error.
+/// Sums up the rows of the key `$2`, which has the slot `$3`: their number, the most failures, the oldest
+/// time, and that error.
 ///
-/// Only the first message of a mailbox can have failed, unless dead letters were revived before it. So 100 messages are enough.
+/// Only the first message of a mailbox can have failed, unless dead letters were revived before it. So 100
+/// messages are enough.
 macro_rules! work_of_key {
     ($failing_since:literal) => {
         concat!(
@@ -105,7 +109,8 @@ pub struct Backlog {
     pub dead_letters: u64,
     /// The messages, timers, tasks and alarms whose latest attempt has failed.
     pub failing: u64,
-    /// The earliest time at which a message was sent, a timer or alarm was due, or failing work first failed. It counts from 1970.
+    /// The earliest time at which a message was sent, a timer or alarm was due, or failing work first failed.
+    /// It counts from 1970.
     pub oldest_due_at_ms: Option<i64>,
     /// Whether a count has stopped at its bound.
     pub is_partial: bool,
@@ -120,11 +125,12 @@ pub enum Order {
     Most,
 }
 
-/// A key with messages, or with timers, tasks or an alarm that are due or have failed. A running task counts too.
+/// A key with messages, or with timers, tasks or an alarm that are due or have failed. A running task counts
+/// too.
 #[derive(Debug, Default, Serialize)]
 pub struct Stuck {
     pub key: String,
-    /// How many of these it has.
+    /// How many such messages, timers, tasks and alarms the key has.
     pub waiting: u64,
     /// The failures of the work that has failed most often.
     pub failures: i64,
@@ -221,12 +227,12 @@ impl Tables<'_> {
                 worst_keys!(bounded!(failing, "key, failures"), "key", "count(*) DESC"),
             ],
         };
-        let values = [kind, &MOST_SEARCHED.to_string(), &limit.to_string(), prefix];
+        let values = [kind, &MAX_SEARCHED.to_string(), &limit.to_string(), prefix];
         let read = |row: &mut Columns| (row.get::<String>(), row.get::<u64>());
         let mut candidates = Candidates::default();
         for sql in statements {
             for (key, searched) in self.query(sql, &values, read).await? {
-                candidates.is_partial |= searched >= MOST_SEARCHED;
+                candidates.is_partial |= searched >= MAX_SEARCHED;
                 if key.starts_with(prefix) {
                     candidates.keys.insert(key);
                 }
@@ -235,7 +241,7 @@ impl Tables<'_> {
         Ok(candidates)
     }
 
-    /// `None` if the key has no such work.
+    /// Sums up the waiting and failing work of a key. Returns `None` if it has none.
     pub(crate) async fn stuck(
         &self,
         revision: Revision,

@@ -42,8 +42,8 @@ macro_rules! alarm_error {
 }
 pub(super) use alarm_error;
 
-/// When that alarm first failed, in milliseconds. The id is [`FAILING_SINCE`](crate::database::messages::FAILING_SINCE), and an erasure
-/// empties the reply.
+/// When that alarm first failed, in milliseconds. The id is
+/// [`FAILING_SINCE`](crate::database::messages::FAILING_SINCE), and an erasure empties the reply.
 macro_rules! alarm_failing_since {
     () => {
         concat!(
@@ -68,7 +68,7 @@ impl Tables<'_> {
         self.query(KINDS, &[], |row| Kind { kind: row.get(), group: row.get(), shards: row.get() }).await
     }
 
-    /// The first keys behind `after` that have a state and begin with `prefix`.
+    /// The first keys after `after` that have a state and begin with `prefix`.
     pub(crate) async fn keys(
         &self,
         kind: &str,

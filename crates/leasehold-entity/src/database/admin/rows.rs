@@ -5,7 +5,8 @@ use crate::database::{Fault, FaultKind, columns::Columns, slot_of};
 use serde::Serialize;
 use serde_json::json;
 
-/// A replica writes its list of running tasks every 2 s, so this allows for a few failed writes.
+/// How long a replica's list of running tasks is valid. It is written every 2 s, so this allows for a few
+/// failed writes.
 const RUNS_ARE_VALID_MS: &str = "10000";
 
 /// The error of a row. The dead letter of an alarm has it in its body.
@@ -45,7 +46,7 @@ macro_rules! by_ids {
 }
 pub(super) use by_ids;
 
-/// Changes those rows. The condition is checked under their locks.
+/// Changes the rows with the ids `$2` that meet a condition. The condition is checked under their locks.
 macro_rules! change {
     ($verb:literal, $condition:literal) => {
         concat!($verb, by_ids!($condition), " RETURNING", columns!())
@@ -67,9 +68,10 @@ pub struct Message {
     pub error: Option<String>,
     #[serde(skip)]
     pub body: String,
-    /// `message`, `timer`, `task`, `result` or `alarm`.
+    /// The type of the row: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
-    /// Only the tasks of an entity have this field and the next. They can be 2 s old, and after a crash 10 s.
+    /// Whether the task is running. This field and `run` are set only when the tasks of one entity are read.
+    /// They can be 2 s old, and after a crash 10 s.
     pub is_running: bool,
     pub run: Option<TaskRun>,
 }
@@ -111,7 +113,7 @@ pub(crate) enum Operation {
     DeleteAny,
     Retry,
     SetAside,
-    /// A task that succeeds becomes its result, and keeps its id. This leaves such a row alone.
+    /// Sets aside only rows that are still tasks. A task that succeeds becomes its result, and keeps its id.
     SetAsideTasks,
 }
 
@@ -157,7 +159,7 @@ impl Tables<'_> {
         Ok(rows)
     }
 
-    /// Returns the id of the message.
+    /// Inserts a message, and returns its id.
     pub(crate) async fn send(&self, kind: &str, key: &str, json: &str) -> Result<i64, Fault> {
         const SEND: &str = "INSERT INTO @message (kind, key, slot, body, sent_at, due_at)
             VALUES ($1, $2, CAST($3 AS bigint), $4, @now, @now) RETURNING id";
@@ -180,12 +182,12 @@ impl Tables<'_> {
         self.query(MAILBOX, &[kind, key, &slot, &limit.to_string()], Message::from_row).await
     }
 
-    /// The results of tasks are among them.
+    /// The timers of a key, and the results of its tasks.
     pub(crate) async fn timers(&self, kind: &str, key: &str, limit: usize) -> Result<Vec<Message>, Fault> {
         self.named_rows(kind, key, "timer", limit).await
     }
 
-    /// Each says whether it runs.
+    /// The tasks of a key, each with whether it is running.
     pub(crate) async fn tasks(&self, kind: &str, key: &str, limit: usize) -> Result<Vec<Message>, Fault> {
         let mut tasks = self.named_rows(kind, key, "task", limit).await?;
         if !tasks.is_empty() {

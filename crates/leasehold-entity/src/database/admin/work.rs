@@ -1,7 +1,8 @@
 //! Searches that go through the work of a kind, page by page.
 //!
-//! A page is found in an index, and then read by its ids. An owner or another operator can take any of its rows away meanwhile. So
-//! only what was found tells whether there is more, and never what was read or changed.
+//! A page is found in an index, and then read by its ids. An owner or another operator can take any of its
+//! rows away meanwhile. So only what was found tells whether there is more, and never what was read or
+//! changed.
 
 use super::{
     Tables,
@@ -20,28 +21,30 @@ use std::time::Duration;
 #[derive(Debug, Clone, Serialize)]
 pub struct Work {
     pub key: String,
-    /// An alarm has no id, unless it is a dead letter.
+    /// The id of the row. An alarm has no id, unless it is a dead letter.
     pub id: Option<i64>,
-    /// `message`, `timer`, `task`, `result` or `alarm`.
+    /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
     /// The variant of the protocol, or the kind of a task.
     pub variant: Option<String>,
     pub name: Option<String>,
     pub failures: i64,
     pub error: Option<String>,
-    /// When it first failed, counted from 1970. Without that time, a message or a task has the time when it was sent.
+    /// When the work first failed, counted from 1970. Without that time, a message or a task has the time
+    /// when it was sent.
     pub since_at_ms: Option<i64>,
     pub is_dead: bool,
     /// The time of the database when this was read.
     #[serde(skip)]
     pub(crate) read_at_ms: i64,
-    /// Whether it is a message that has failed and waits, while an earlier message of its key is a dead letter.
+    /// Whether it is a message that has failed and waits, while an earlier message of its key is a dead
+    /// letter.
     #[serde(skip)]
     pub(crate) follows_dead_letter: bool,
 }
 
 impl Work {
-    /// A task that is put off has an error, but no failure.
+    /// Whether an attempt has gone wrong. A task that is put off has an error, but no failure.
     pub(crate) const fn has_failed(&self) -> bool {
         self.is_dead || self.failures > 0 || self.error.is_some()
     }
@@ -107,13 +110,13 @@ fn variant_in(json: &str) -> Option<&str> {
 #[derive(Clone, Copy)]
 pub(crate) enum Source {
     Id(i64),
-    /// These come by key and id.
+    /// The dead letters, by key and id.
     DeadLetters,
     /// The waiting rows that have failed, by key and id.
     Failing,
     /// The tasks that pause without a failure, as while no program can read them, and after crashes.
     PutOffTasks,
-    /// These come by key.
+    /// The alarms that have failed, by key.
     FailingAlarms,
     /// The waiting messages of the one key.
     Mailbox,
@@ -163,8 +166,9 @@ impl Position {
     }
 }
 
-/// Finds the first `$5` rows with a condition, behind the key `$2` and the id `$3`, and up to the key `$4`. The index on PostgreSQL has
-/// no ids, so the rows are sorted. The subquery finds the last key that the page can need, so that no later one is read.
+/// Finds the first `$5` rows with a condition, after the key `$2` and the id `$3`, and up to the key `$4`.
+/// The index on PostgreSQL has no ids, so the rows are sorted. The subquery finds the last key that the page
+/// can need, so that no later one is read.
 macro_rules! page_by_key {
     ($condition:literal) => {
         concat!(
@@ -177,7 +181,8 @@ macro_rules! page_by_key {
     };
 }
 
-/// The columns of a [`Work`], for the ids `$2`. The first 128 characters of a body have room for the name of its variant.
+/// The columns of a [`Work`], for the ids `$2`. The first 128 characters of a body have room for the name of
+/// its variant.
 macro_rules! work_by_ids {
     ($failing_since:literal) => {
         concat!(
@@ -199,7 +204,8 @@ macro_rules! work_by_ids {
     };
 }
 
-/// One pass through a source. It only advances, so work that fails again is not met twice. After an error, it must not be used again.
+/// One pass through a source. It only advances, so work that fails again is not met twice. After an error, it
+/// must not be used again.
 pub(crate) struct Search<'a> {
     tables: Tables<'a>,
     kind: &'a str,
@@ -338,7 +344,8 @@ impl<'a> Search<'a> {
         Ok(found)
     }
 
-    /// Rows of other kinds are among them, so that no statement passes over many.
+    /// Finds the next ids of the whole table. They include rows of other kinds, so that no statement has to
+    /// skip many.
     async fn find_by_id(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         const IDS: &str = "SELECT id FROM @message WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
         let last_id = self.last_id().await?;
@@ -355,7 +362,8 @@ impl<'a> Search<'a> {
         Ok(self.last_id.unwrap_or(0))
     }
 
-    /// No index has these tasks in a stable order, so their ids are read at once.
+    /// Finds the next tasks that are put off. No index has them in a stable order, so the first call reads
+    /// all their ids.
     async fn find_put_off_tasks(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         const PAUSED: &str = concat!(
             "SELECT CASE WHEN failures = 0 AND key >= $3 AND key <= $4 THEN id END FROM ",

@@ -1,11 +1,13 @@
-//! The server's time of day, as its answers show it. The clock of the replica's own host may differ by any amount.
+//! The server's time of day, as its answers show it. The clock of the replica's own host may differ by any
+//! amount.
 
 use crate::lock;
 use leasehold::store::{SystemWallClock, WallClock};
 use std::{sync::Mutex, time::SystemTime};
 use tokio::time::Instant;
 
-/// This clock is right within a round trip. It is never behind a statement that has been answered, so no timer's turn precedes its time.
+/// An estimate of the server's clock, which is right within a round trip. It is never behind a statement that
+/// has been answered, so no timer's turn precedes its time.
 #[derive(Debug)]
 pub(super) struct DatabaseClock(Mutex<Reading>);
 
@@ -21,7 +23,8 @@ impl DatabaseClock {
         Self(Mutex::new(Reading { time: SystemWallClock.time(), at: Instant::now() }))
     }
 
-    /// A request that was `sent` has just been answered, and has run at `time`. The clock is moved only as far as that demands.
+    /// Adjusts the clock to a request that left at `sent`, ran at the server's `time`, and has just been
+    /// answered. The clock is moved only as far as that demands.
     pub(super) fn observe(&self, time: SystemTime, sent: Instant) {
         let mut reading = lock(&self.0);
         let now = Instant::now();

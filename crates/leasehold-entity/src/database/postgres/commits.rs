@@ -5,7 +5,8 @@ use crate::database::{Fault, OwnerRow, PROCESS, Part, history::count_erasures, m
 use std::{borrow::Cow, sync::Arc};
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
-/// PostgreSQL compresses larger rows, and only `commit_batch` chooses the method.
+/// The largest state that `commit_call` takes. PostgreSQL compresses larger rows, and only `commit_batch`
+/// chooses the method.
 const LARGEST_LONE_STATE: usize = 1500;
 
 /// The ids and the replies of packs. The functions take them from the owners of release 0.1.6.
@@ -14,7 +15,8 @@ const NO_PACKS: &[&str] = &[];
 /// The index and the owner row of each part that a commit has not written.
 type Unwritten = Vec<(usize, Option<OwnerRow>)>;
 
-/// The arrays that `commit_batch` takes. A row names its part by its position, counted from 1. NULL values delete a state or an alarm.
+/// The arrays that `commit_batch` takes. A row names its part by its position, counted from 1. NULL values
+/// delete a state or an alarm.
 #[derive(Default)]
 struct Batch<'a> {
     kinds: Vec<&'a str>,
@@ -115,7 +117,8 @@ impl Postgres {
         Ok(rows.iter().map(|row| unwritten(row, parts.len())).collect::<Result<_, Fault>>()?)
     }
 
-    /// Returns false if the part has more than one small call, or has not been written.
+    /// Commits a single small call by a cheaper function. Returns false if the part has more than one small
+    /// call, or has not been written.
     async fn commit_call(&self, part: &Part) -> Result<bool, CallFailure> {
         let ([(key, Some(state))], [(caller_key, receipt)], [], []) =
             (&*part.states, &*part.receipts, &*part.alarms, &*part.mail)

@@ -1,5 +1,5 @@
-//! Counts the messages of a kind. A million take seconds, and the searches share the session. So a large backlog is counted in parts,
-//! between which they go on.
+//! Counts the messages of a kind. A million take seconds, and the searches share the session. So a large
+//! backlog is counted in parts, between which they go on.
 
 #[cfg(test)]
 #[cfg(feature = "_all-tests")]
@@ -14,9 +14,10 @@ use crate::database::{
 use std::time::Duration;
 use tokio_postgres::types::ToSql;
 
-/// One statement counts so many messages in about a tenth of a second.
+/// How many messages one statement counts, which takes about a tenth of a second.
 const AT_ONCE: i64 = 50_000;
-/// A part has so many slots. The largest backlog that is counted then has fewer than [`AT_ONCE`] messages in each.
+/// The number of slots in one part. The largest backlog that is counted then has fewer than [`AT_ONCE`]
+/// messages in each.
 const SLOTS_OF_PART: u32 = 64;
 
 impl Postgres {

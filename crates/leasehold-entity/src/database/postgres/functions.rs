@@ -17,14 +17,16 @@ use tokio_postgres::types::Type;
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
     SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
     SET enable_incremental_sort = off";
-/// Only a warning shows that a commit has stopped waiting for a standby.
+/// The settings of writes. Only a warning shows that a commit has stopped waiting for a standby.
 const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
-/// A policy that is added while a read waits for the table then makes it fail. Writes cannot have this, because the user's
-/// triggers may rely on policies. The time limit is that of commits, for the reason that `commits.sql` gives.
+/// The settings of reads. With `row_security` off, a read fails if a policy is added while it waits for the
+/// table. Writes cannot have this, because the user's triggers may rely on policies. The time limit is that
+/// of commits, for the reason that `commits.sql` gives.
 const FOR_READS: &str =
     "set_config('row_security', @has_policies@::text, true), set_config('lock_timeout', '500ms', true)";
 
-/// The tables have a schema of their own, because a store of leases refuses one that has other tables.
+/// The name of the entities' schema. They need their own, because a store of leases refuses a schema that has
+/// other tables.
 pub(crate) fn schema_of(leases: &Schema) -> String {
     format!("{leases}_entity")
 }
@@ -52,7 +54,7 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     Ok(sql)
 }
 
-/// The sweeps share their session with the searches, so they must not wait long for a lock.
+/// The settings of sweeps. They share their session with the searches, so they must not wait long for a lock.
 const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
 
 /// The tables that must be whole for any function. A statement names those that it needs beyond them.
@@ -75,15 +77,15 @@ const SHARDS: &str = "of_kind text, shard_count bigint, shards bigint[]";
 const MOST: &str = "most bigint";
 
 pub(super) struct Functions {
-    // On the session for commits.
+    // These functions run on the session for commits.
     pub(super) commit: Variants,
     pub(super) commit_messages: Variants,
     pub(super) commit_call: Variants,
-    // On the session for reads.
+    // These functions run on the session for reads.
     pub(super) read: Variants,
     pub(super) read_messages: Variants,
     pub(super) mark: Function,
-    // In the background.
+    // The remaining functions run on the background session.
     pub(super) assign: Function,
     pub(super) due_alarms: Function,
     pub(super) sweep_receipts: Function,
@@ -152,7 +154,8 @@ impl Functions {
     }
 }
 
-/// Only a request that concerns a history checks those tables, so trouble there fails no other.
+/// A function with and without the check of the history tables. Only a request that concerns a history checks
+/// those tables, so trouble there fails no other.
 pub(super) struct Variants {
     pub(super) plain: Function,
     pub(super) with_history: Function,
@@ -162,12 +165,13 @@ pub(super) struct Variants {
 pub(super) struct Function {
     pub(super) cheap: Query,
     pub(super) thorough: Query,
-    /// `None` if it needs only the tables that all requests need.
+    /// The check for locks on the function's tables. `None` if it uses only the tables that all requests
+    /// need.
     pub(super) locks: Option<LockCheck>,
 }
 
-/// A session keeps 16 prepared statements, and each function needs two. A function's *place* is below this number, and differs from
-/// that of the session's other functions.
+/// A session keeps 16 prepared statements, and each function needs two. A function's *place* is below this
+/// number, and differs from that of the session's other functions.
 const PLACES: usize = 8;
 
 /// Adds a parameter to `types` for each of the declared arguments, and returns them as `name => $1, …`.
@@ -223,7 +227,8 @@ impl<'a> Statement<'a> {
         Variants { plain, with_history: self.at(place_with_history) }
     }
 
-    /// With a history, `append_history` follows the function. `unwritten` selects the positions of the parts that it leaves out.
+    /// Builds both variants of a function that commits. With a history, `append_history` follows the
+    /// function. `unwritten` selects the positions of the parts that it leaves out.
     fn commits(mut self, place: usize, place_with_history: usize, unwritten: &str) -> Variants {
         let plain = self.at(place);
         let entries = add_parameters(history::APPEND, &mut self.types);
@@ -236,7 +241,7 @@ impl<'a> Statement<'a> {
         Variants { plain, with_history: self.at(place_with_history) }
     }
 
-    /// Without a place, the statements are not prepared.
+    /// Wraps the call in each of the two checks. Without a place, the statements are not prepared.
     fn checked(&self, place: Option<usize>) -> Function {
         let tables: Vec<_> = self.tables.iter().map(|table| format!("\"{}\".{table}", self.schema)).collect();
         let cheap = self.behind(&cheap_check(&tables), "false");
@@ -249,8 +254,9 @@ impl<'a> Statement<'a> {
         }
     }
 
-    /// A statement that calls the function only if `check` names no table as `unfinished` or `hidden`. It has at least one row.
-    /// `has_policies` is the expression for whether row security applies to any of the tables.
+    /// A statement that calls the function only if `check` names no table as `unfinished` or `hidden`. It has
+    /// at least one row. `has_policies` is the expression for whether row security applies to any of the
+    /// tables.
     fn behind(&self, check: &str, has_policies: &str) -> String {
         let Self { name, call, .. } = self;
         let setting = self.setting.replace("@has_policies@", has_policies);
@@ -262,7 +268,8 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// Passes only if the tables are as they were installed. Otherwise `unfinished` is the empty text, which asks for the thorough check.
+/// Passes only if the tables are as they were installed. Otherwise `unfinished` is the empty text, which asks
+/// for the thorough check.
 fn cheap_check(tables: &[String]) -> String {
     let is_plain = |table| {
         format!(

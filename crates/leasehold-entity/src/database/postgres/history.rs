@@ -44,7 +44,7 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     ]
 }
 
-/// An empty array stands for one of only NULLs, and costs the server less.
+/// Like `column`, but sends an empty array if all values are NULL, which costs the server less.
 fn sparse<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
     rows: &[R],
     value: impl Fn(R) -> Option<T>,

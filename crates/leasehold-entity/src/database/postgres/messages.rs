@@ -3,7 +3,7 @@
 use super::{get, text};
 use crate::database::{
     Fault, Part, duration_of, history,
-    messages::{Backlog, Found, Mail, Message, Nature, NewMessage, Update},
+    messages::{Backlog, Found, Mail, Message, NewMessage, RowType, Update},
     millis,
 };
 use bytes::Bytes;
@@ -41,7 +41,7 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut sent = Vec::new();
     for (position, part) in (1..).zip(parts) {
         changes.extend(part.mail.iter().map(|(key, mail)| Change { part: position, key, mail }));
-        sent.extend(lasting(position, part));
+        sent.extend(surviving_rows(position, part));
     }
     let handling: Vec<_> = changes.iter().copied().filter(|change| change.mail.handled.is_some()).collect();
     let erased_entries = history::share_of(history::count_erasures(parts));
@@ -69,7 +69,8 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     ]
 }
 
-/// These are rare, so they are passed as records of JSON, and need no arrays of their own.
+/// Updates, erasures and cancellations are rare, so they are passed as records of JSON, and need no arrays of
+/// their own.
 impl Change<'_> {
     fn update(&self) -> Option<Value> {
         let Self { part, key, mail } = self;
@@ -84,7 +85,7 @@ impl Change<'_> {
         Some(record)
     }
 
-    /// The commit deletes up to `entries` of the key's history.
+    /// The record of the change's erasure. The commit deletes up to `entries` of the key's history.
     fn erasure(&self, entries: u32) -> Option<Value> {
         let Self { part, key, mail } = self;
         let erasure = mail.erasure.as_ref()?;
@@ -93,7 +94,8 @@ impl Change<'_> {
         }))
     }
 
-    /// A record without a name cancels all timers and tasks of the key.
+    /// The records of the change's cancellations. A record without a name cancels all timers and tasks of the
+    /// key.
     fn cancellations(&self) -> Vec<Value> {
         let Self { part, key, mail } = self;
         let mut records = Vec::new();
@@ -107,8 +109,9 @@ impl Change<'_> {
     }
 }
 
-/// The new rows of a part, without those that a later change of it removes. The function inserts last, so it would keep them.
-fn lasting(position: i64, part: &Part) -> Vec<Sent<'_>> {
+/// The new rows of a part, without those that a later change of it removes. The function inserts last, so it
+/// would keep them.
+fn surviving_rows(position: i64, part: &Part) -> Vec<Sent<'_>> {
     let mut sent = Vec::new();
     for of_key in part.mail.chunk_by(|a, b| a.0 == b.0).rev() {
         // The changes are visited backwards, so these three tell what the later ones do.
@@ -154,7 +157,7 @@ pub(super) fn message(row: &Row, id: i64, body: Bytes, late: i64) -> Result<Mess
     let name = |column| Ok::<_, Fault>(get::<Option<&str>>(row, column)?.map(Arc::from));
     Ok(Message {
         id,
-        nature: Nature::of(name(4)?, get(row, 5)?, get(row, 6)?),
+        row_type: RowType::of(name(4)?, get(row, 5)?, get(row, 6)?),
         sender: name(7)?.zip(name(8)?),
         version: get(row, 9)?,
         body,

@@ -9,13 +9,14 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-/// The function `run_statement` takes so many values.
-const MOST_VALUES: usize = 6;
+/// The maximum number of values that the function `run_statement` takes.
+const MAX_VALUES: usize = 6;
 
 impl Postgres {
     /// Puts the SQL of PostgreSQL in place of each `@`.
     pub(super) fn translate(&self, sql: &str) -> String {
-        // Neither changes in a failover or in a restore into the same database.
+        // Neither the name of the database nor the system identifier changes in a failover or in a restore
+        // into the same database.
         let instance = if self.may_identify_server {
             "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))"
         } else {
@@ -48,9 +49,9 @@ impl Postgres {
     }
 
     async fn run_with_settings(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, CallFailure> {
-        assert!(values.len() <= MOST_VALUES, "too many values for {sql}");
+        assert!(values.len() <= MAX_VALUES, "too many values for {sql}");
         let parameters: String = (1..=values.len()).map(|number| format!(", ${number}")).collect();
-        // The statement is no parameter, so that the server's views and logs show it.
+        // The statement is not a parameter, so that the server's views and logs show it.
         let call = format!("SELECT \"{}\".run_statement($sql${sql}$sql${parameters})", self.schema);
         let mut rows = Vec::new();
         for row in self.send_texts(call, values).await? {
@@ -67,13 +68,14 @@ impl Postgres {
     }
 }
 
-/// A restore may have removed it, and a role that only reads may have no right to call it.
+/// Whether an error may mean that `run_statement` cannot be called. A restore may have removed it, and a role
+/// that only reads may have no right to call it.
 fn may_lack_function(code: &SqlState) -> bool {
     [SqlState::UNDEFINED_FUNCTION, SqlState::INVALID_SCHEMA_NAME, SqlState::INSUFFICIENT_PRIVILEGE]
         .contains(code)
 }
 
-/// The column is a text or a `bigint`. NULL becomes the empty text.
+/// Reads a column of type `text` or `bigint` as a text. NULL becomes the empty text.
 fn text_in(row: &Row, column: usize) -> Result<String, Fault> {
     let text = match row.try_get::<_, Option<i64>>(column) {
         Ok(number) => number.map(|number| number.to_string()),

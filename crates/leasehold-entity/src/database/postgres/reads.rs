@@ -51,7 +51,7 @@ impl<'a> Keys<'a> {
 struct Pages<'a> {
     positions: Vec<i64>,
     slots: Vec<i64>,
-    // These three have one value for each type of tasks of each page.
+    // The three `task_` arrays have one value for each type of tasks of each page.
     task_positions: Vec<i64>,
     task_types: Vec<&'a str>,
     task_limits: Vec<i64>,
@@ -112,7 +112,8 @@ impl Postgres {
     }
 }
 
-/// A page has several rows, and is `earlier` after the first. `reads.sql` says what the two numbers of a row mean.
+/// Converts a result row into a record. A page has several rows, and `earlier` holds those read so far.
+/// `reads.sql` says what the two numbers of a row mean.
 fn record(row: &Row, of: &Table, earlier: Option<Record>) -> Result<Record, Fault> {
     let first: i64 = get(row, 1)?;
     let second: i64 = get(row, 3)?;

@@ -1,7 +1,7 @@
 //! Where PostgreSQL keeps the [`Revision`] of the tables.
 //!
-//! The number stands in the body of `assign`, which all releases have. So it goes whenever an earlier release or its dump replaces the
-//! functions, which would leave an object of its own behind.
+//! The number stands in the body of `assign`, which all releases have. So it goes whenever an earlier release
+//! or its dump replaces the functions, which would leave an object of its own behind.
 
 use super::{CallFailure, Postgres, get, schema_fault};
 use crate::{
@@ -10,12 +10,14 @@ use crate::{
 };
 use tokio_postgres::error::SqlState;
 
-/// The number in the body of `assign`, or NULL for the releases up to 0.1.6. No transaction's snapshot hides it.
+/// The number in the body of `assign`, or NULL for the releases up to 0.1.6. No transaction's snapshot hides
+/// it.
 pub(super) const STORED_REVISION: &str =
     "substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
   FROM 'revision CONSTANT int := ([0-9]+)')::int";
 
-/// Release 0.1.6 has added the column `era`. A dump of an earlier release takes it away, even if it leaves newer tables in place.
+/// Release 0.1.6 has added the column `era`. A dump of an earlier release takes it away, even if it leaves
+/// newer tables in place.
 const LACKS_ERA: &str = "to_regclass('@owner') IS NOT NULL
   AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')";
 
@@ -25,14 +27,16 @@ impl Postgres {
         lock(&self.known_revision).is_current()
     }
 
-    /// Falls back to the calls that all supported tables understand, until the next sweep has read the revision.
-    pub(super) fn doubt_revision(&self) {
+    /// Falls back to the calls that all supported tables understand, until the next sweep has read the
+    /// revision.
+    pub(super) fn reset_revision(&self) {
         *lock(&self.known_revision) = Revision::OLDEST_SUPPORTED;
     }
 
     pub(super) async fn read_revision(&self) -> Result<Revision, Fault> {
         let revision = match self.select_revision(STORED_REVISION).await {
-            // All roles may read the text of a function by default. One that may not takes the tables for those of release 0.1.6.
+            // All roles may read the text of a function by default. One that may not takes the tables for
+            // those of release 0.1.6.
             Err(failure) if failure.code == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
                 self.select_revision("NULL::int").await?
             }
@@ -42,7 +46,7 @@ impl Postgres {
         Ok(revision)
     }
 
-    /// `stored` is the expression for the stored number.
+    /// Queries the revision. `stored` is the SQL expression for the stored number.
     async fn select_revision(&self, stored: &str) -> Result<Revision, CallFailure> {
         let sql = self.translate(&["SELECT", LACKS_ERA, ",", stored].join(" "));
         let rows = self.send_texts(sql, &[]).await?;

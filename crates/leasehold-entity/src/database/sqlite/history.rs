@@ -7,7 +7,7 @@ use crate::database::{
 };
 use rusqlite::{Connection, Result, params};
 
-/// So many erased histories take equal shares of a sweep, so that a long one holds up no short one.
+/// How many erased histories take equal shares of a sweep, so that a long one holds up no short one.
 const TOMBSTONES: u32 = 100;
 
 const DELETE: &str = "DELETE FROM leasehold_entity_history WHERE rowid = ?";
@@ -54,7 +54,8 @@ pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64
     Ok(())
 }
 
-/// Deletes the oldest entries before a tombstone, and that one when it is alone. Returns the number of the former.
+/// Deletes the oldest entries before a tombstone, and the tombstone once none is left. Returns the number of
+/// deleted entries, without the tombstone.
 fn sweep_erased(db: &Connection, kind: &str, key: &str, sequence: i64, limit: u32) -> Result<u32> {
     let oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
     let tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
@@ -68,7 +69,8 @@ pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
     exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])
 }
 
-/// Returns how many expired entries it has deleted, or the limit if erased ones may be left.
+/// Deletes expired and erased entries. Returns how many expired entries it has deleted, or the limit if
+/// erased ones may be left.
 pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);

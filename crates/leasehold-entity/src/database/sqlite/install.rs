@@ -4,7 +4,8 @@ use super::{PREFIX, exists, first};
 use crate::database::{Revision, revision::LAYOUT};
 use rusqlite::{Connection, Result};
 
-/// The statements that bring the tables to each revision. A file gets those above its own revision, in this order.
+/// The statements that bring the tables to each revision. A file gets those above its own revision, in this
+/// order.
 const MIGRATIONS: [(Revision, &str); 2] =
     [(Revision::OF_0_1_6, include_str!("tables.sql")), (Revision(2), include_str!("revision_2.sql"))];
 

@@ -1,13 +1,14 @@
 //! The statements for messages, timers and tasks.
 //!
-//! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once gets an earlier time.
+//! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once
+//! gets an earlier time.
 
 use super::{execute, first, prepare};
 use crate::database::{
     duration_of,
     messages::{
-        Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, Nature, PAGE_BYTES,
-        PAGE_ROWS, PageRead, ROW_BYTES, Rows, TaskSearch, Update,
+        Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
+        PageRead, ROW_BYTES, RowType, Rows, TaskSearch, Update,
     },
     millis,
 };
@@ -18,7 +19,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// The table with one of its indexes, whatever the statistics say.
+/// Builds a statement on the table of messages that uses the given index, whatever the statistics say.
 macro_rules! sql {
     ($before:literal, $index:literal, $after:literal) => {
         concat!(
@@ -93,16 +94,17 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
 }
 
 /// One sort of the rows of a page: the messages, the timers, or the tasks of one type.
-struct Sort<'a> {
+struct PageQuery<'a> {
     sql: &'static str,
-    /// The second value of the statement. It is the slot for a mailbox, and otherwise says whether timers are wanted.
+    /// The second value of the statement. It is the slot for a mailbox, and otherwise says whether timers are
+    /// wanted.
     selector: u32,
-    /// The empty text stands for any type.
+    /// The type of the wanted tasks, or the empty text for any row.
     task_type: &'a str,
     max_rows: u32,
 }
 
-fn sorts_of(page: &PageRead) -> Vec<Sort<'_>> {
+fn queries_of(page: &PageRead) -> Vec<PageQuery<'_>> {
     let mailbox = sql!(
         "SELECT *",
         "mailbox",
@@ -113,14 +115,14 @@ fn sorts_of(page: &PageRead) -> Vec<Sort<'_>> {
         "due_of_key",
         "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at"
     );
-    let mut sorts = vec![
-        Sort { sql: mailbox, selector: page.slot, task_type: "", max_rows: PAGE_ROWS },
-        Sort { sql: named, selector: 1, task_type: "", max_rows: PAGE_ROWS },
+    let mut queries = vec![
+        PageQuery { sql: mailbox, selector: page.slot, task_type: "", max_rows: PAGE_ROWS },
+        PageQuery { sql: named, selector: 1, task_type: "", max_rows: PAGE_ROWS },
     ];
     for (task_type, max_rows) in &page.tasks {
-        sorts.push(Sort { sql: named, selector: 0, task_type, max_rows: *max_rows });
+        queries.push(PageQuery { sql: named, selector: 0, task_type, max_rows: *max_rows });
     }
-    sorts
+    queries
 }
 
 pub(super) fn read(
@@ -132,12 +134,12 @@ pub(super) fn read(
     now: i64,
 ) -> Result<Rows> {
     let mut found = Rows::default();
-    for sort in sorts_of(page) {
-        let mut statement = prepare(db, sort.sql)?;
-        let mut rows = statement.query(params![kind, sort.selector, key])?;
+    for query in queries_of(page) {
+        let mut statement = prepare(db, query.sql)?;
+        let mut rows = statement.query(params![kind, query.selector, key])?;
         let mut count = 0;
         let mut bytes = 0;
-        while count < sort.max_rows as usize
+        while count < query.max_rows as usize
             && bytes < PAGE_BYTES as usize
             && let Some(row) = rows.next()?
         {
@@ -148,7 +150,7 @@ pub(super) fn read(
             if !is_due {
                 break;
             }
-            let is_of_type = sort.task_type.is_empty() || message.task_kind() == Some(sort.task_type);
+            let is_of_type = query.task_type.is_empty() || message.task_kind() == Some(query.task_type);
             if !is_of_type || page.running.contains(&message.id) {
                 continue;
             }
@@ -168,10 +170,10 @@ fn message(row: &Row<'_>, late: Duration) -> Result<Message> {
     let name = |column: &str| Ok::<_, Error>(row.get::<_, Option<String>>(column)?.map(Arc::from));
     Ok(Message {
         id: row.get("id")?,
-        nature: Nature::of(name("name")?, row.get("task")?, row.get("task_id")?),
+        row_type: RowType::of(name("name")?, row.get("task")?, row.get("task_id")?),
         sender: name("sender_kind")?.zip(name("sender_key")?),
         version: row.get("version")?,
-        // As bytes, so that a damaged text fails only its own turn.
+        // The body is read as bytes, so that a damaged text fails only its own turn.
         body: row.get_ref("body")?.as_bytes().unwrap_or_default().to_vec().into(),
         trace: row.get("trace")?,
         hops: row.get("hops")?,
@@ -186,7 +188,8 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
     let shards: HashSet<_> = shards.into_iter().collect();
     let mut found = Found::default();
     let is_own = |slot: u32| shards.contains(&i64::from(slot % count));
-    // No key has a NUL, so this is the first text behind `after`. SQLite would step through a mailbox to find a greater key.
+    // No key has a NUL, so this is the first text behind `after`. SQLite would step through a mailbox to find
+    // a greater key.
     let next = sql!(
         "SELECT slot, key, failures = 0 OR due_at < ?",
         "mailbox",

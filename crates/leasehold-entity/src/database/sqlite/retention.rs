@@ -31,7 +31,8 @@ pub(super) fn correct(db: &Connection, step: &ExpiryStep, now: i64) -> Result<Co
             Direction::Extend => expires_at < wanted,
             Direction::Shorten => expires_at > wanted,
         };
-        // An entry that has expired stays so, because the sweep may have deleted later ones. The same goes for a tombstone.
+        // An entry that has expired stays so, because the sweep may have deleted later ones. The same goes
+        // for a tombstone.
         if is_wrong && expires_at > now {
             execute(db, update, params![wanted, &*step.kind, key, sequence])?;
             corrected.changed += 1;

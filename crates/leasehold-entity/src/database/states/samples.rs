@@ -1,4 +1,5 @@
-//! Reads rows to compare them with a program. Each statement reads one stretch of an index, so its cost does not grow with the tables.
+//! Reads rows to compare them with a program. Each statement reads one stretch of an index, so its cost does
+//! not grow with the tables.
 
 use super::StoredVersion;
 use crate::database::{Database, Fault, Read, Record, State, Table, columns::Columns};
@@ -8,14 +9,16 @@ use std::sync::Arc;
 /// A message, timer, task or result.
 pub(crate) struct WaitingRow {
     pub(crate) id: i64,
-    /// Whether it is of the kind that was asked for, and is neither a dead letter nor a revived alarm, whose body no turn reads.
+    /// Whether the row is of the kind that was asked for, and is neither a dead letter nor a revived alarm,
+    /// whose body no turn reads.
     pub(crate) is_wanted: bool,
     pub(crate) key: String,
     /// The kind of a task that has no result yet.
     pub(crate) task: Option<String>,
     /// The version of the protocol. A message from SQL has none.
     pub(crate) version: Option<i64>,
-    /// Only [`read_rows`] returns all of it. A list has at most the beginning, with the variant.
+    /// The JSON of the row. Only [`read_rows`] returns all of it. A list has at most the beginning, with the
+    /// variant.
     pub(crate) body: String,
 }
 
@@ -60,8 +63,8 @@ pub(crate) async fn read_states(
     Ok(states)
 }
 
-/// Up to `limit` rows from each of four places: the mailboxes, the timers and tasks of the first keys, the next timers and results, and
-/// the next tasks. A row can be in two of them.
+/// Up to `limit` rows from each of four places: the mailboxes, the timers and tasks of the first keys, the
+/// next timers and results, and the next tasks. A row can be in two of them.
 pub(crate) async fn list_first_rows(
     database: &dyn Database,
     kind: &str,
@@ -91,7 +94,7 @@ pub(crate) async fn list_first_rows(
     waiting_rows(rows)
 }
 
-/// The rows of all kinds behind the id `after`, without their bodies. No index has all rows of one kind.
+/// The rows of all kinds after the id `after`, without their bodies. No index has all rows of one kind.
 pub(crate) async fn list_rows(
     database: &dyn Database,
     kind: &str,
@@ -105,7 +108,7 @@ pub(crate) async fn list_rows(
     waiting_rows(database.query(BY_ID, &[kind, &after.to_string(), &limit.to_string()]).await?)
 }
 
-/// Those of the listed rows that still wait, with their whole bodies.
+/// Reads the listed rows that still wait, with their whole bodies.
 pub(crate) async fn read_rows(
     database: &dyn Database,
     kind: &str,

@@ -3,12 +3,14 @@
 use super::Work;
 use leasehold::{extension::error_pattern, store::format::checksum};
 
-/// A stored error is cut after 500 bytes, at a place that depends on the length of its ids. So only its beginning is compared.
+/// A stored error is cut after 500 bytes, at a place that depends on the length of its ids. So only its
+/// beginning is compared.
 const COMPARED_BYTES: usize = 200;
 
 /// What the work of one group has in common.
 pub(super) struct Cause {
-    /// A hash of the trigger, the variant and the error. Operators copy it between commands, so it must not change in a release.
+    /// A hash of the trigger, the variant and the error. Operators copy it between commands, so it must not
+    /// change in a release.
     pub(super) id: String,
     /// The error, with placeholders.
     pub(super) error: String,

@@ -15,7 +15,8 @@ use std::time::Duration;
 const LONG_WAIT: Duration = Duration::from_mins(10);
 
 impl Admin {
-    /// Fails for the tables of an earlier release. A verb that needs what this release has added calls it first.
+    /// Fails for the tables of an earlier release. A verb that needs what this release has added calls it
+    /// first.
     pub async fn need_current_tables(&self) -> Result<()> {
         database::require_current_tables(&*self.database).await.map_err(|error| match error {
             StorageError::Config(why) => Error::Unavailable(why),

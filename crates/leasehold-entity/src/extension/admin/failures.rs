@@ -8,22 +8,24 @@ use crate::database::admin::{
 use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// So many examples fit on a screen.
+/// The number of examples for each group, which fit on one screen.
 const EXAMPLES: usize = 20;
 
 /// The failing work and the dead letters of a kind.
 #[derive(Debug, Serialize)]
 pub struct Failures {
-    /// The largest comes first.
+    /// The groups, the largest first.
     pub groups: Vec<Group>,
-    /// Whether the search has stopped at its bound, so that the counts are too low, and groups may be missing.
+    /// Whether the search has stopped at its bound, so that the counts are too low, and groups may be
+    /// missing.
     pub is_partial: bool,
 }
 
 /// The work that has one trigger, one variant, and errors that differ only in ids and numbers.
 #[derive(Debug, Serialize)]
 pub struct Group {
-    /// Eight hexadecimal digits. They stay the same when failing work becomes a dead letter.
+    /// The id of the group, in eight hexadecimal digits. It stays the same when failing work becomes a dead
+    /// letter.
     #[serde(rename = "group")]
     pub id: String,
     pub trigger: String,
@@ -31,7 +33,7 @@ pub struct Group {
     pub variant: Option<String>,
     /// The beginning of the error, with `#` for ids and numbers.
     pub error: String,
-    /// How much of it waits for its next attempt.
+    /// How much of the group's work waits for its next attempt.
     pub failing: u64,
     pub dead_letters: u64,
     /// The earliest first failure, counted from 1970.
@@ -54,7 +56,7 @@ impl Group {
         }
     }
 
-    /// Its failing work and its dead letters.
+    /// The size of the group: its failing work and its dead letters.
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.failing + self.dead_letters
@@ -75,8 +77,8 @@ impl Group {
 }
 
 impl Admin {
-    /// Reads up to `most_rows` dead letters, and as many failing rows, failing alarms and tasks that are put off. It reads them one
-    /// after the other, so work that changes meanwhile can be missed or counted twice.
+    /// Reads up to `most_rows` dead letters, and as many failing rows, failing alarms and tasks that are put
+    /// off. It reads them one after the other, so work that changes meanwhile can be missed or counted twice.
     pub async fn failures(
         &self,
         kind: &str,

@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct Filter {
     /// The beginning of the key.
     pub prefix: Option<String>,
-    /// `message`, `timer`, `task`, `result` or `alarm`.
+    /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: Option<String>,
     /// The variant of the protocol, or the kind of a task.
     pub variant: Option<String>,
@@ -16,7 +16,8 @@ pub struct Filter {
     pub name: Option<String>,
     /// A part of the latest error.
     pub error: Option<String>,
-    /// The ages count from [`Work::since_at_ms`], by the clock of the database. Work without that time meets neither.
+    /// The minimum age. It and `newer_than` count from [`Work::since_at_ms`], by the clock of the database.
+    /// Work without that time meets neither.
     pub older_than: Option<Duration>,
     pub newer_than: Option<Duration>,
     /// The id of a [`Group`](super::Group).
@@ -24,7 +25,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether it selects all work.
+    /// Whether the filter selects all work.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

@@ -1,6 +1,7 @@
 //! Renames a kind in all tables.
 //!
-//! The new name is marked first, and loses its mark first. So the two rows of `assignment` tell a repetition where to go on.
+//! The new name is marked first, and loses its mark first. So the two rows of `assignment` tell a repetition
+//! where to go on.
 
 use super::{Admin, Error, Result};
 use crate::{
@@ -18,12 +19,13 @@ use serde::Serialize;
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Renamed {
     pub states: usize,
-    /// Messages, timers, tasks and dead letters.
+    /// The number of messages, timers, tasks and dead letters.
     pub messages: usize,
 }
 
 impl Admin {
-    /// Fails if the group of a kind has replicas in this store, or is unknown there. A kind that is being renamed passes, because they cannot serve it.
+    /// Fails if the group of a kind has replicas in this store, or is unknown there. A kind that is being
+    /// renamed passes, because they cannot serve it.
     pub async fn need_unserved(&self, kind: &str, store: &StoreHandle) -> Result<()> {
         let Some([group, count]) = self.group(kind).await? else { return Ok(()) };
         if unfinished_command(&group).is_some() {
@@ -45,9 +47,9 @@ impl Admin {
         }
     }
 
-    /// Gives all rows of the kind `old` to the kind `new`, which keeps the group. Running owners can commit nothing from the start on.
-    /// After an error, no replica serves either name until a repetition has succeeded. A repetition after a success moves the messages
-    /// that were sent to the old name since.
+    /// Gives all rows of the kind `old` to the kind `new`, which keeps the group. Running owners can commit
+    /// nothing from the start on. After an error, no replica serves either name until a repetition has
+    /// succeeded. A repetition after a success moves the messages that were sent to the old name since.
     pub async fn rename(&self, old: &str, new: &str) -> Result<Renamed> {
         check_name("kind", old).and_then(|()| check_name("new kind", new)).map_err(Error::Usage)?;
         if new == CHECKPOINT || old == CHECKPOINT {
@@ -73,7 +75,7 @@ impl Admin {
         group_of(&*self.database, kind).await.map_err(super::unchanged)
     }
 
-    /// Returns the group of the kind.
+    /// Marks the new name and then the old one, and returns the group of the kind.
     async fn mark_both_names(&self, renaming: &Renaming<'_>) -> Result<Layout> {
         let Renaming { old, new, .. } = *renaming;
         let mark = format!("{} ", renaming.mark());

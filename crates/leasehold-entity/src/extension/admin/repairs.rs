@@ -1,7 +1,7 @@
 //! Lists and repairs the selected work, beside its owners.
 //!
-//! An owner may have read a row before. But its commit cannot handle or change one that is gone or set aside, and it drops the run
-//! of such a task within seconds.
+//! An owner may have read a row before. But its commit cannot handle or change one that is gone or set aside,
+//! and it drops the run of such a task within seconds.
 
 use super::{Admin, Filter, Message, Result, Work, check_key};
 use crate::database::admin::{
@@ -11,7 +11,8 @@ use crate::database::admin::{
 };
 use std::collections::VecDeque;
 
-/// A search with a filter reads so many rows at once. They come without their bodies, so each has under 2 KiB.
+/// How many rows a search with a filter reads at once. They come without their bodies, so each has under
+/// 2 KiB.
 pub(super) const SEARCHED_AT_ONCE: usize = 1000;
 
 /// The work of a kind, or that with this key or id.
@@ -56,7 +57,7 @@ pub struct Options {
     pub scope: Scope,
     /// Whether a message is left out if it would overtake a dead letter of its key.
     pub keeps_order: bool,
-    /// Whether it only counts. Its pages are then empty.
+    /// Whether the action only counts. Its pages are then empty.
     pub is_dry_run: bool,
 }
 
@@ -71,13 +72,13 @@ pub struct Page {
 /// What an action has done so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Progress {
-    /// The rows and alarms that it has looked at.
+    /// The rows and alarms that the action has looked at.
     pub examined: u64,
-    /// Those that it has acted on, or would have in a dry run.
+    /// The rows and alarms that the action has acted on, or would have in a dry run.
     pub changed: u64,
     /// The messages that [`Options::keeps_order`] has left out.
     pub held_back: u64,
-    /// The messages that it has selected although they overtake a dead letter of their key.
+    /// The messages that the action has selected although they overtake a dead letter of their key.
     pub overtaking: u64,
     /// Whether there were too many tasks in a pause to look at all of them.
     pub is_partial: bool,
@@ -91,13 +92,14 @@ pub struct Pages<'a> {
     action: Action,
     options: Options,
     limit: usize,
-    /// The first one is under way.
+    /// The remaining searches. The first one is under way.
     searches: VecDeque<Search<'a>>,
     /// The rows that are selected, and not yet acted on.
     ids: VecDeque<i64>,
     /// The tasks that a search has selected to be set aside. They have a statement of their own.
     task_ids: VecDeque<i64>,
-    /// The selected alarms. The keys of one run are neighbours among the failing alarms, so one statement can retry them.
+    /// The selected alarms. The keys of one run are neighbours among the failing alarms, so one statement can
+    /// retry them.
     alarm_runs: VecDeque<Vec<String>>,
     /// The latest key of which a dead message was not selected.
     key_with_dead_letter: Option<String>,
@@ -199,7 +201,8 @@ impl Pages<'_> {
         true
     }
 
-    /// The statement of the operation checks this again, under the lock of the row.
+    /// Whether the action can apply to this work. The statement of the operation checks this again, under the
+    /// lock of the row.
     const fn applies_to(&self, work: &Work) -> bool {
         let has_id = self.which.id.is_some();
         match self.action {

@@ -10,7 +10,8 @@ use serde::Serialize;
 use std::{cmp::Ordering, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// How many entries one step visits. Commits that append entries wait for it, so it must take only milliseconds.
+/// How many entries one step visits. Commits that append entries wait for it, so it must take only
+/// milliseconds.
 const STEP: u32 = 500;
 /// How often a step is tried. It gives way to a slow commit, and may be repeated.
 const TRIES: u32 = 8;
@@ -27,7 +28,7 @@ pub enum Shortening {
 pub struct Retention {
     pub extended: u64,
     pub shortened: u64,
-    /// Those that expire later than they should, if shortening is forbidden.
+    /// The entries that expire later than they should, if shortening is forbidden.
     pub kept_longer: u64,
 }
 
@@ -36,9 +37,9 @@ pub struct Retention {
 pub struct RetentionPreview {
     pub would_extend: u64,
     pub would_shorten: u64,
-    /// Those of the shortened ones that would expire at once.
+    /// The shortened entries that would expire at once.
     pub would_delete: u64,
-    /// Those that expire later than they should, if shortening is forbidden.
+    /// The entries that expire later than they should, if shortening is forbidden.
     pub kept_longer: u64,
 }
 
@@ -75,7 +76,8 @@ impl Admin {
         }
     }
 
-    /// Lets each entry of a kind expire `keep` after its commit, unless it has expired already. Calls `on_step` after each step.
+    /// Lets each entry of a kind expire `keep` after its commit, unless it has expired already. Calls
+    /// `on_step` after each step.
     pub async fn keep_history(
         &self,
         kind: &str,

@@ -19,12 +19,12 @@ impl Admin {
         Ok(self.tables().backlog(kind).await?)
     }
 
-    /// The first `limit` keys.
+    /// The `limit` worst keys by `order`.
     pub async fn stuck(&self, kind: &str, order: Order, limit: usize) -> Result<StuckKeys> {
         self.stuck_with_prefix(kind, "", order, limit).await
     }
 
-    /// The first `limit` keys that begin with `prefix`.
+    /// The `limit` worst keys by `order` that begin with `prefix`.
     pub async fn stuck_with_prefix(
         &self,
         kind: &str,
@@ -38,7 +38,7 @@ impl Admin {
         let candidates = tables.worst_keys(revision, kind, prefix, order, limit + 1).await?;
         let mut keys = Vec::new();
         for key in &candidates.keys {
-            // Its work may have been done meanwhile.
+            // The key's work may have been done meanwhile.
             if let Some(stuck) = tables.stuck(revision, kind, key).await? {
                 keys.push(stuck);
             }

@@ -1,6 +1,7 @@
 //! Reads the page of a key that has a ticket, and starts its tasks.
 //!
-//! The turns of a page do not wait for each other's commits. But each keeps the ticket until then, so that no page has a row twice.
+//! The turns of a page do not wait for each other's commits. But each keeps the ticket until then, so that no
+//! page has a row twice.
 
 use super::{Driver, Work};
 use crate::{
@@ -11,13 +12,13 @@ use crate::{
         slot_of,
     },
     key::{
-        after_commit::{fate_of, log_suspect},
+        after_commit::{commit_result_of, log_suspect},
         machine::Ending,
         page::Leftover,
         row::{Precaution, Verdict},
         task_run,
     },
-    shard::{Suspect, Suspects, TaskPlace, Ticket, Wanted},
+    shard::{PageTicket, Suspect, Suspects, TaskPlace, Wanted},
 };
 use leasehold::store::AttemptId;
 use leasehold_service::Reason;
@@ -25,11 +26,12 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-/// A key has at most a page of messages and one of timers uncommitted. So later rows cannot have been running at a crash.
+/// The most rows that can be uncommitted. A key has at most a page of messages and one of timers uncommitted.
+/// So later rows cannot have been running at a crash.
 const UNCOMMITTED_ROWS: u32 = 2 * PAGE_ROWS;
 
 pub(super) struct OpenPage {
-    pub(super) ticket: Arc<Ticket>,
+    pub(super) ticket: Arc<PageTicket>,
     /// The places of the tasks that the allowance has left out. The next page gets them.
     places: Vec<TaskPlace>,
     suspects: Suspects,
@@ -109,20 +111,20 @@ impl Driver {
         let shard = self.shard();
         let key = &self.lineage.key;
         let suspects = shard.suspects().await.clone();
-        let (before, mut questions) = self.update(|active| {
+        let (before, mut needed_reads) = self.update(|active| {
             let before = active.key.uncommitted();
-            (before, active.key.questions(None))
+            (before, active.key.needed_reads(None))
         });
         if wanted.rows {
             // The running tasks are listed before the read, whose snapshot may be older than their results.
             let running = shard.kind.places.running(key);
             let read = PageRead { slot: slot_of(key), tasks: wanted.tasks(), running };
-            questions.push((Table::Page(read), wanted.allowance()));
+            needed_reads.push((Table::Page(read), wanted.allowance()));
         }
         if wanted.alarm {
-            questions.push((Table::Alarm, 0));
+            needed_reads.push((Table::Alarm, 0));
         }
-        let answers = self.read(questions).await?;
+        let answers = self.read(needed_reads).await?;
 
         let mut rows = Rows::default();
         let mut alarm = None;
@@ -166,7 +168,8 @@ impl Driver {
         page.ticket.again(sort, wanted);
     }
 
-    /// Returns the ending if a suspect must not run. One that has often been cut short is put off first, by a commit of its own.
+    /// Returns the ending if a suspect must not run. One that has often been cut short is put off first, by a
+    /// commit of its own.
     pub(super) async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
         let counts = suspect.counts();
         match self.update(|active| active.key.judge(counts)) {
@@ -190,12 +193,12 @@ impl Driver {
         let (sender, committed) = oneshot::channel();
         // The committer tells the machine, because this future can be dropped before the end.
         owner.submit(&self.lineage, writes, Some(room), Span::current(), move |result| {
-            keys.update(&key, |active| active.key.end(fate_of(&result)));
+            keys.update(&key, |active| active.key.end(commit_result_of(&result)));
             let _ = sender.send(result);
         });
         match committed.await {
             Ok(Ok(())) => Ok(()),
-            _ => Err(self.why_not()),
+            _ => Err(self.failure_reason()),
         }
     }
 

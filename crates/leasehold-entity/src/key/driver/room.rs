@@ -1,4 +1,5 @@
-//! What a turn waits for before its handler may run: room for what it reads, that read, and a pass for each step.
+//! What a turn waits for before its handler may run: room for what it reads, that read, and a pass for each
+//! step.
 //!
 //! What was checked before a wait is checked after it.
 
@@ -18,9 +19,10 @@ use leasehold_service::Reason;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::sleep;
 
-/// A caller that reads its replies has made room after about this time.
+/// The first pause of a parked call. A caller that reads its replies has made room after about this time.
 const SHORTEST_PARKED_PAUSE: Duration = Duration::from_millis(5);
-/// A caller that reads nothing wakes each of its keys five times a second, and waits no longer than this when it reads again.
+/// The longest pause of a parked call. A caller that reads nothing wakes each of its keys five times a
+/// second, and waits no longer than this when it reads again.
 const LONGEST_PARKED_PAUSE: Duration = Duration::from_millis(200);
 
 /// Lets a handler run until it waits.
@@ -33,7 +35,8 @@ pub(super) struct Pass {
 
 /// A turn that has all that it needs.
 pub(super) struct Prepared {
-    /// How the turn ends, if its handler is not to run. That is rare, so the box keeps the future of each turn small.
+    /// How the turn ends, if its handler is not to run. That is rare, so the box keeps the future of each
+    /// turn small.
     pub(super) ending: Option<Box<Ending>>,
     pub(super) pass: Pass,
 }
@@ -55,8 +58,8 @@ impl Pass {
     }
 }
 
-/// The pauses between two looks whether a caller has read its replies. To wake its calls for each reply would slow down the callers
-/// that do read.
+/// The pauses between two checks of whether a caller has read its replies. To wake its calls for each reply
+/// would slow down the callers that do read.
 pub(super) fn parked_pauses() -> Backoff {
     backoff(SHORTEST_PARKED_PAUSE, LONGEST_PARKED_PAUSE)
 }
@@ -66,7 +69,8 @@ pub(super) fn is_parked(work: &Work) -> bool {
 }
 
 impl Driver {
-    /// Waits for all that a turn needs before its first step. Returns `None` if the call is parked, or the row lacks room.
+    /// Waits for all that a turn needs before its first step. Returns `None` if the call is parked, or the
+    /// row lacks room.
     pub(super) async fn prepare(
         &self,
         work: &Work,
@@ -79,7 +83,7 @@ impl Driver {
                     ending = repetition.map(|answer| Box::new(Ending::Repeated(answer)));
                     break state_bytes;
                 }
-                Need::Answers(questions) => Box::pin(self.ask(work, questions)).await?,
+                Need::Answers(needed_reads) => Box::pin(self.ask(work, needed_reads)).await?,
                 Need::Room if work.call().is_some() => Box::pin(self.wait_for_room()).await?,
                 // A row waits for room in its line, so that calls go on.
                 Need::Room => {
@@ -98,7 +102,8 @@ impl Driver {
         let lane = self.keys.common.first_steps.lane(state_bytes);
         let health = &self.shard().kind.backend.health;
         loop {
-            // A call waits out an outage here. It has not begun, so it can be told the cause, and that it has had no effect.
+            // A call waits out an outage here. It has not begun, so it can be told the cause, and that it has
+            // had no effect.
             health.until_up().await;
             let pass = self.pass(state_bytes, lane, suspect).await;
             if health.is_down() {
@@ -120,15 +125,16 @@ impl Driver {
         if !self.take_room(active, sort, 0) {
             return Need::Room;
         }
-        let questions = active.key.questions(work.call());
-        if !questions.is_empty() {
-            return Need::Answers(questions);
+        let needed_reads = active.key.needed_reads(work.call());
+        if !needed_reads.is_empty() {
+            return Need::Answers(needed_reads);
         }
         let repetition = work.call().and_then(|call| active.key.repetition(call));
         Need::Nothing { repetition, state_bytes: active.key.state_bytes() }
     }
 
-    /// A turn that has begun cannot go back into its queue, so it waits while its call is parked.
+    /// Waits for the pass of a further step. A turn that has begun cannot go back into its queue, so it waits
+    /// while its call is parked.
     pub(super) async fn later_pass(
         &self,
         work: &Work,
@@ -161,8 +167,8 @@ impl Driver {
         }
     }
 
-    /// Whether the key has room for all that it needs and `more`, or can get it at once. A key that has had its turn gives way
-    /// to those who wait. One with a page does so at its end.
+    /// Whether the key has room for all that it needs and `more`, or can get it at once. A key that has had
+    /// its turn gives way to those who wait. One with a page does so at its end.
     pub(super) fn take_room(&self, active: &mut Active, sort: Sort, more: usize) -> bool {
         self.keys.load(active);
         let bytes = active.key.room() + more;
@@ -180,7 +186,8 @@ impl Driver {
         true
     }
 
-    /// A key that waits holds no room, or the keys could block each other.
+    /// Releases the key's memory, and then waits for as much as it needs. Keys that held memory while they
+    /// wait could block each other.
     async fn wait_for_room(&self) -> Result<(), Reason> {
         let bytes = self.give_way().await?;
         let share = self.shard().kind.room.take(Party::new(0, Sort::Call, bytes), bytes).await;
@@ -201,11 +208,11 @@ impl Driver {
 
     /// Waits until all submitted turns have ended.
     pub(super) async fn settle(&self) -> Result<(), Reason> {
-        self.shard().owner.confirm(&self.lineage).await.map_err(|_| self.why_not())
+        self.shard().owner.confirm(&self.lineage).await.map_err(|_| self.failure_reason())
     }
 
-    async fn ask(&self, work: &Work, questions: Vec<(Table, usize)>) -> Result<(), Reason> {
-        let answers = self.read(questions).await?;
+    async fn ask(&self, work: &Work, needed_reads: Vec<(Table, usize)>) -> Result<(), Reason> {
+        let answers = self.read(needed_reads).await?;
         self.update(|active| {
             active.key.learn(work.call(), answers.into_iter());
             active.fit_share();
@@ -213,13 +220,14 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns each table with its answer.
+    /// Reads rows of the key, and returns each table with its answer.
     pub(super) async fn read(
         &self,
-        questions: Vec<(Table, usize)>,
+        needed_reads: Vec<(Table, usize)>,
     ) -> Result<Vec<(Table, Option<Record>)>, Reason> {
-        let tables: Vec<_> = questions.iter().map(|(table, _)| table.clone()).collect();
-        let found = self.shard().owner.read(&self.lineage, questions).await.map_err(|_| self.why_not())?;
+        let tables: Vec<_> = needed_reads.iter().map(|(table, _)| table.clone()).collect();
+        let found =
+            self.shard().owner.read(&self.lineage, needed_reads).await.map_err(|_| self.failure_reason())?;
         let answers: Vec<_> = tables.into_iter().zip(found).collect();
         let is_load = |answer: &_| matches!(answer, (Table::State, None | Some(Record::State(_))));
         if answers.iter().any(is_load) {

@@ -1,4 +1,5 @@
-//! Ends the waits of a key: with its term, with a handoff, and for a call with its cancellation or its timeout.
+//! Load shedding. It ends a key's waits when the term ends or is handed over, and a call's wait when the call
+//! is cancelled or times out.
 
 use super::{Driver, Work, room::is_parked};
 use crate::{
@@ -24,21 +25,24 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
-/// A key that is held up looks for calls that are cancelled, or that it can no longer answer in time. It pauses at least so long
-/// between two looks, and before the first. Most waits are shorter, and so cost no look.
+/// A key that is held up checks for calls that are cancelled, or that it can no longer answer in time. This
+/// is the shortest pause before each check. Most waits are shorter, and so cost no check.
 const SHORTEST_SHED_PAUSE: Duration = Duration::from_millis(50);
 /// However many keys are held up, each notices a cancelled call within this time.
 const LONGEST_SHED_PAUSE: Duration = Duration::from_secs(1);
-/// A call that is about to be late brings the next look forward, but not to less than this, or the key would look without a pause.
+/// The shortest pause if a call that is about to be late brings the next check forward. Without it, the key
+/// would spin.
 const URGENT_SHED_PAUSE: Duration = Duration::from_millis(5);
-/// The pause grows by this with each key that is held up. Otherwise thousands of them would keep the threads busy.
+/// The pause grows by this with each key that is held up. Otherwise thousands of them would keep the threads
+/// busy.
 const SHED_SPACING: Duration = Duration::from_micros(500);
-/// How long a turn may hold up the handoff of its shard, for which all other keys of the shard wait. The turn is then dropped, and
-/// runs again at the successor.
+/// How long a turn may hold up the handoff of its shard, for which all other keys of the shard wait. The turn
+/// is then dropped, and runs again at the successor.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
 
 impl Driver {
-    /// Awaits `future` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
+    /// Awaits `future` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered
+    /// are refused.
     pub(super) async fn wait<T>(
         &self,
         mut future: Pin<&mut impl Future<Output = T>>,
@@ -61,9 +65,9 @@ impl Driver {
         if self.update(|active| active.key.is_settled() && active.is_share_wanted()) {
             self.update(|active| self.keys.unload(active));
         }
-        let (next_look, woken) = self.shed(time);
+        let (next_check, woken) = self.shed(time);
         if self.update(|active| active.ticket.is_none() && !active.has_ready_call()) {
-            let _ = timeout_at(next_look, woken).await;
+            let _ = timeout_at(next_check, woken).await;
         }
     }
 
@@ -74,27 +78,28 @@ impl Driver {
             let now = Instant::now();
             let held_up_keys = Arc::strong_count(&held_up) as u32;
             let pause = (SHED_SPACING * held_up_keys).clamp(SHORTEST_SHED_PAUSE, LONGEST_SHED_PAUSE);
-            let (next_look, woken) = self.shed(pause);
+            let (next_check, woken) = self.shed(pause);
             if let Some(reason) = give_up() {
                 return reason;
             }
-            let has_new_work = timeout_at(next_look, woken).await.is_ok();
+            let has_new_work = timeout_at(next_check, woken).await.is_ok();
             if has_new_work {
-                // A flood of calls must not cost a look for each.
-                sleep_until(next_look.min(now + SHORTEST_SHED_PAUSE)).await;
+                // A flood of calls must not cost a check for each.
+                sleep_until(next_check.min(now + SHORTEST_SHED_PAUSE)).await;
             }
         }
     }
 
-    /// Refuses the queued calls that are not to begin. Returns when to look again, and what tells of new work before that.
+    /// Refuses the queued calls that are not to begin. Returns when to check again, and a receiver that
+    /// signals new work before that.
     fn shed(&self, pause: Duration) -> (Instant, oneshot::Receiver<()>) {
         let now = Instant::now();
         let (wake, woken) = oneshot::channel();
         // The refusal of a call with a short timeout must not be late too.
-        let look_for = |timing| self.latest_start(timing, now).max(now + URGENT_SHED_PAUSE);
-        let mut next_look = now + pause;
+        let check_time_for = |timing| self.latest_start(timing, now).max(now + URGENT_SHED_PAUSE);
+        let mut next_check = now + pause;
         if let Some(timing) = self.preparing {
-            next_look = next_look.min(look_for(timing));
+            next_check = next_check.min(check_time_for(timing));
         }
         self.update(|active| {
             // In a shard that closes, the sender is dropped at once, so that the key does not sleep for long.
@@ -104,11 +109,11 @@ impl Driver {
                     call.inner.refuse(reason);
                     return None;
                 }
-                next_look = next_look.min(look_for(call.timing));
+                next_check = next_check.min(check_time_for(call.timing));
                 Some(call)
             });
         });
-        (next_look, woken)
+        (next_check, woken)
     }
 
     /// Why no turn may begin in this lineage.
@@ -116,8 +121,9 @@ impl Driver {
         self.shard().refusal().or_else(|| self.lineage.rejection.get().map(Rejection::reason))
     }
 
-    /// What to say after an error of a read or a commit. The owner or the lineage has ended with it.
-    pub(super) fn why_not(&self) -> Reason {
+    /// The reason to give callers after an error of a read or a commit. The owner or the lineage has ended
+    /// with it.
+    pub(super) fn failure_reason(&self) -> Reason {
         self.obstacle().unwrap_or(Reason::NotReady)
     }
 
@@ -140,7 +146,7 @@ impl Driver {
         None
     }
 
-    /// The function that this returns says why a turn that has begun is to be dropped.
+    /// Returns a function that says why a turn that has begun is to be dropped.
     pub(super) fn reason_to_drop(
         &self,
         work: &Work,
@@ -163,15 +169,15 @@ impl Driver {
             }
             // The last tenth of the timeout is left for the refusal to reach the caller.
             let is_late = call.timing.arrived.elapsed() > call.timing.timeout * 9 / 10;
-            if call.inner.is_cancelled() || is_late || self.is_in_the_way(work) {
+            if call.inner.is_cancelled() || is_late || self.blocks_others(work) {
                 return Some(self.cause_of_delay());
             }
             None
         }
     }
 
-    /// A caller that does not read its replies must not hold up the other callers of the key, or keep its room.
-    fn is_in_the_way(&self, work: &Work) -> bool {
+    /// Whether a parked call holds up the key's other callers, or keeps memory that others wait for.
+    fn blocks_others(&self, work: &Work) -> bool {
         is_parked(work) && self.update(|active| active.has_ready_call() || active.is_share_wanted())
     }
 

@@ -52,7 +52,8 @@ pub(in crate::key) struct Submission {
     pub(in crate::key) events: Vec<Bytes>,
     /// The answer to a call. An error may reveal uncommitted state, so it waits like a reply.
     pub(in crate::key) answer: Result<Bytes, Reason>,
-    /// Whether the row's mark of probation stays until the machine says otherwise. If not, it is cleared at once.
+    /// Whether the row's mark of probation stays until the machine says otherwise. If not, it is cleared at
+    /// once.
     pub(in crate::key) keeps_mark: bool,
 }
 
@@ -84,7 +85,8 @@ pub(super) fn of_call(
 }
 
 fn receipt_of(call: &impl Queued, outcome: &Outcome, keep_receipts: Duration) -> Option<Receipt> {
-    // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
+    // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have
+    // one.
     if !outcome.has_effect() && !may_have_receipt(call) {
         return None;
     }

@@ -1,11 +1,12 @@
-//! Drives the machine against a model of the database: by scripts, and at random. The model checks the invariants on each commit.
+//! Drives the machine against a model of the database: by scripts, and at random. The model checks the
+//! invariants on each commit.
 
 mod misuse;
 mod random;
 mod tables;
 mod world;
 
-use super::{Fate, SMALL_RECEIPT, Sequel};
+use super::{CommitResult, FollowUp, SMALL_RECEIPT};
 use crate::{
     database::{FaultKind, State, messages::ALARM_ERROR},
     key::{
@@ -22,7 +23,7 @@ use tables::ALARM;
 use tokio::time::Instant;
 use world::{Act, Call, SETTINGS, World};
 
-/// A suspect with so many interruptions needs a precaution.
+/// A suspect with this many interruptions needs a precaution.
 const OFTEN: i64 = 4;
 
 /// A world in which calls with these ids of a user wait.
@@ -315,7 +316,7 @@ fn after_a_rejection_the_queued_calls_wait_for_all_submitted_turns_and_begin_ane
 fn a_rejected_state_is_not_cached() {
     let mut world = with_calls(&["a"]);
     world.run(&Act::Add);
-    world.key.end(Fate::Rejected);
+    world.key.end(CommitResult::Rejected);
     assert!(world.key.unload().is_none());
 }
 
@@ -328,8 +329,8 @@ fn only_the_cause_of_a_rejection_counts_a_failure_and_only_for_what_it_has_writt
         world.reject(fault);
         world.commit();
         world.commit();
-        world.step_recovery(Fate::Committed);
-        world.step_recovery(Fate::Committed);
+        world.step_recovery(CommitResult::Committed);
+        world.step_recovery(CommitResult::Committed);
         let counted: Vec<_> = world.tables.rows.values().map(|row| row.failures).collect();
         assert_eq!(counted, [failures, 0, 0]);
         world.tables.end_pauses();
@@ -348,7 +349,7 @@ fn a_call_that_replaces_a_rejected_alarm_waits_for_its_recovery() {
     world.call(Call::new("a", Attempt::First));
     for _ in 0..2 {
         assert!(world.next().is_none());
-        world.step_recovery(Fate::Committed);
+        world.step_recovery(CommitResult::Committed);
     }
     world.run(&Act::SetAlarm);
     world.finish();
@@ -415,7 +416,7 @@ fn the_messages_behind_a_convict_come_at_once_and_its_mark_stays_if_the_commit_i
     world.mark(1, MAX_CRASHES, MAX_CRASHES);
     world.run(&Act::Add);
     assert!(world.next().is_none() && world.has_more_rows);
-    assert_eq!(world.key.end(Fate::Unknown), Sequel::Nothing, "I27");
+    assert_eq!(world.key.end(CommitResult::Unknown), FollowUp::Nothing, "I27");
 }
 
 #[test]

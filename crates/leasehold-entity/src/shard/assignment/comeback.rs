@@ -1,11 +1,13 @@
-//! When a new group takes its kind after its start. One that has lost it while it was unfit takes it again when it has recovered, because
-//! the former program may be unable to read what the new one has written.
+//! Decides when a new group takes its kind after its start. One that has lost it while it was unfit takes it
+//! again when it has recovered, because the former program may be unable to read what the new one has
+//! written.
 
 use super::start::Takeover;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the group must be fit at first. That doubles each time, because a group without work can seem fitter than it is.
+/// How long the group must be fit at first. That doubles each time, because a group without work can seem
+/// fitter than it is.
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
 const LONGEST_PAUSE: Duration = Duration::from_mins(16);
 /// A kind that is lost later than this after a fault was taken on purpose, by a rollback.
@@ -41,7 +43,8 @@ impl Comeback {
         self.state == State::LostByFault
     }
 
-    /// Takes the result of a check, and returns whether to take the kind now. `is_ready` says that the group is fit, and this replica was reached.
+    /// Takes the result of a check, and returns whether to take the kind now. `is_ready` says that the group
+    /// is fit, and this replica was reached.
     pub(super) fn is_due(&mut self, has_kind: bool, is_ready: bool) -> bool {
         let fit_for = self.last_unfit.map_or(Duration::MAX, |at| at.elapsed());
         if has_kind {

@@ -1,4 +1,5 @@
-//! Tells the callers of the groups that a host replaces where their kind is, also when those groups have no replica left.
+//! Tells the callers of the groups that a host replaces where their kind is, also when those groups have no
+//! replica left.
 
 use crate::{database::rename::kinds_of, shard::Kind};
 use leasehold::{RosterEntry, shards::Layout};
@@ -6,20 +7,21 @@ use leasehold_service::extension::successor;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub(super) struct Formers {
+pub(super) struct FormerGroups {
     /// For each former group, the successor that this replica has announced.
     announced: BTreeMap<String, (Layout, RosterEntry)>,
     /// The other groups that want the kind. They may be unable to send their callers on.
     rivals: BTreeMap<String, Layout>,
 }
 
-impl Formers {
+impl FormerGroups {
     /// Counts a group among the former ones for as long as it has members.
     pub(super) fn add_rival(&mut self, group: &Layout) {
         self.rivals.insert(group.name().as_str().to_owned(), group.clone());
     }
 
-    /// Only the leader of the first shard looks for new rivals, which spares the store a request from each replica.
+    /// Reads new rivals from the store. Only the leader of the first shard does so, which spares the store a
+    /// request from each replica.
     pub(super) async fn find_rivals(&mut self, kind: &Kind) {
         if kind.led_shards().iter().any(|shard| shard.index == 0) {
             for rival in successor::rivals(kind.node.store_handle(), &kind.layout).await.unwrap_or_default() {
@@ -32,7 +34,8 @@ impl Formers {
         self.rivals.values()
     }
 
-    /// `present` is the group that has the kind, if callers can use it. A step that fails is tried again by the next call.
+    /// Announces `present` as the successor of each former group. `present` is the group that has the kind,
+    /// if callers can use it. A step that fails is tried again by the next call.
     pub(super) async fn point_to(&mut self, present: Option<&Layout>, kind: &Kind) {
         self.announced.retain(|_, (announced, _)| Some(&*announced) == present);
         let Some(present) = present else { return };

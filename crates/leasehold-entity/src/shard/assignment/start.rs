@@ -12,9 +12,11 @@ use leasehold_service::extension::successor;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// How often a kind is assigned while the outcome is unknown. Giving up at once could leave the kind with no running group.
+/// How often a kind is assigned while the outcome is unknown. Giving up at once could leave the kind with no
+/// running group.
 const ASSIGN_TRIES: u32 = 5;
-/// How long a start waits to be reached. The former group makes two checks within this time, and the terms of the new one wait twice as long.
+/// How long a start waits to be reached. The former group makes two checks within this time, and the terms of
+/// the new one wait twice as long.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 const READY_CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -39,7 +41,8 @@ pub(crate) struct Applicant {
 }
 
 impl Applicant {
-    /// Fails if the group can neither get the kind nor send its callers on. `has_run` says whether the store knows the group.
+    /// Fails if the group can neither get the kind nor send its callers on. `has_run` says whether the store
+    /// knows the group.
     pub(crate) async fn check(
         backend: Arc<Backend>,
         store: &StoreHandle,
@@ -69,8 +72,9 @@ impl Applicant {
         successor::read(store, &self.layout).await.map_err(|error| StorageError::Database(error.to_string()))
     }
 
-    /// Notices a new kind whose former or later group has another kind, as when `KIND` changes together with the group. The name of a
-    /// former group may be used again on purpose, so only a strict program is refused.
+    /// Notices a new kind whose former or later group has another kind, as when `KIND` changes together with
+    /// the group. The name of a former group may be used again on purpose, so only a strict program is
+    /// refused.
     pub(crate) async fn check_related_groups(
         &self,
         store: &StoreHandle,
@@ -155,7 +159,8 @@ impl Applicant {
         if timeout(READY_WITHIN, ready).await.is_ok() {
             return true;
         }
-        // A group that tries to reach this one also names itself as its successor. One of release 0.1.7 does neither, so waiting is in vain.
+        // A group that tries to reach this one also names itself as its successor. One of release 0.1.7 does
+        // neither, so waiting is in vain.
         let is_tried = self.successor(store).await.is_ok_and(|named| named.as_ref() == Some(former));
         !is_tried && is_fit(store, &self.layout).await
     }
@@ -165,7 +170,7 @@ impl Applicant {
         let mut tries = 1;
         let (group, count) = loop {
             match self.backend.database.assign(self.kind, &self.layout, former).await {
-                // The former group may be retired already.
+                // Retry, because the request may have retired the former group already.
                 Err(fault) if fault.kind == FaultKind::Unknown && tries < ASSIGN_TRIES => tries += 1,
                 answer => break answer?,
             }

@@ -1,14 +1,15 @@
-//! Lets the callers, the driver and the committer step in a random order. Turns are dropped and rejected at every point.
+//! Lets the callers, the driver and the committer step in a random order. Turns are dropped and rejected at
+//! every point.
 
 use super::{
     OFTEN,
     world::{Act, Call, Turn, World},
 };
-use crate::{database::FaultKind, key::machine::Fate, shard::MAX_CRASHES};
+use crate::{database::FaultKind, key::machine::CommitResult, shard::MAX_CRASHES};
 use leasehold_service::extension::Attempt;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 
-/// Together, these keep the test at about a second in a debug build.
+/// `SEEDS` and `STEPS` keep the test at about a second in a debug build.
 const SEEDS: u64 = 200;
 const STEPS: usize = 600;
 
@@ -29,8 +30,9 @@ impl Run {
             10..14 => self.disturb(),
             14..30 => self.world.commit(),
             30..36 => {
-                let fate = if self.rng.random_bool(0.8) { Fate::Committed } else { Fate::Rejected };
-                self.world.step_recovery(fate);
+                let commit_result =
+                    if self.rng.random_bool(0.8) { CommitResult::Committed } else { CommitResult::Rejected };
+                self.world.step_recovery(commit_result);
             }
             _ => self.step_driver(),
         }
@@ -57,7 +59,7 @@ impl Run {
         }
     }
 
-    /// There are so few of them that most are repeated.
+    /// A random call id. There are so few ids that most are repeated.
     fn id_of_user(&mut self) -> String {
         self.rng.random_range(0..6).to_string()
     }

@@ -7,7 +7,7 @@ use crate::{
     database::{
         Record, State, Table,
         history::Head,
-        messages::{Mail, Message, Nature, Rows, Update},
+        messages::{Mail, Message, RowType, Rows, Update},
     },
 };
 use bytes::Bytes;
@@ -28,7 +28,8 @@ pub(super) struct Tables {
     /// The items of the dead letters.
     pub(super) dead: Vec<String>,
     entries: i64,
-    /// The number of the latest row. Each alarm has one too, so that it can be told from the one that it replaces.
+    /// The number of the latest row. Each alarm has one too, so that it can be told from the one that it
+    /// replaces.
     last_number: i64,
 }
 
@@ -51,10 +52,11 @@ pub(super) fn item_of_row(row: &Message) -> String {
 impl Row {
     fn message(&self, id: i64) -> Message {
         let task = self.is_task.then(String::new);
-        let nature = if id == ALARM { Nature::SetAlarm } else { Nature::of(self.name.clone(), task, None) };
+        let row_type =
+            if id == ALARM { RowType::SetAlarm } else { RowType::of(self.name.clone(), task, None) };
         Message {
             id,
-            nature,
+            row_type,
             body: self.number.to_string().into(),
             failures: self.failures,
             ..Message::default()
@@ -128,7 +130,7 @@ impl Tables {
         Some(if bytes > allowance { Record::TooLarge(bytes) } else { record })
     }
 
-    /// `item` is that of the turn, or of the row that is moved.
+    /// Applies a commit. `item` is that of the turn, or of the row that is moved.
     pub(super) fn commit(&mut self, item: &str, writes: Writes) {
         if let Some(state) = writes.state {
             let mut items = self.items();

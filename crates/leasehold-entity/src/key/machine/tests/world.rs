@@ -11,7 +11,7 @@ use crate::{
     key::{
         CallId,
         handler::{Outcome, Unreadable, Value},
-        machine::{Ending, Fate, Idle, Key, Next, Queued, Sequel, Work},
+        machine::{CommitResult, Ending, FollowUp, Idle, Key, Next, Queued, Work},
         receipt::KEEP_RECEIPT,
         repetitions::Repetitions,
         row::{Precaution, Verdict},
@@ -76,7 +76,8 @@ impl Queued for Call {
     }
 }
 
-/// What a handler does. Unless it reads or fails, it also adds its item to the state. It replies with the number of items.
+/// What a handler does. Unless it reads or fails, it also adds its item to the state. It replies with the
+/// number of items.
 #[derive(Clone)]
 pub(super) enum Act {
     Add,
@@ -194,7 +195,7 @@ impl World {
         }
     }
 
-    /// Only the tables and the marks outlast the process.
+    /// Simulates a crash. Only the tables and the marks outlast the process.
     pub(super) fn crash(&mut self) {
         let Self { tables, marks, promised, last_id, .. } = std::mem::replace(self, Self::new());
         *self = Self { tables, marks, promised, last_id, ..Self::new() };
@@ -245,7 +246,7 @@ impl World {
         }
     }
 
-    /// The turns of a page keep its ticket until they have ended.
+    /// Whether a new page may be read. The turns of a page keep its ticket until they have ended.
     fn is_ticket_free(&self) -> bool {
         !self.submitted.iter().any(|change| matches!(change.sender, Sender::Row { .. }))
     }
@@ -323,7 +324,7 @@ impl World {
             self.key.load(idle, value);
         }
         let mut answers = Vec::new();
-        for (table, allowance) in self.key.questions(work.call()) {
+        for (table, allowance) in self.key.needed_reads(work.call()) {
             let record = self.tables.read(&table, allowance);
             answers.push((table, record));
         }
@@ -440,7 +441,7 @@ impl World {
             } else if !self.submitted.is_empty() {
                 self.commit();
             } else if self.recovery.is_some() {
-                self.step_recovery(Fate::Committed);
+                self.step_recovery(CommitResult::Committed);
             } else if let Some(turn) = self.next() {
                 // The search has found what a closed page had left.
                 self.complete(turn);
@@ -472,7 +473,7 @@ impl World {
         if self.rejection.is_some() {
             return self.end_rejected(sender);
         }
-        let sequel = self.key.end(Fate::Committed);
+        let follow_up = self.key.end(CommitResult::Committed);
         let has_effect = writes.state.is_some();
         assert!(
             !has_effect || !self.promised.contains_key(&item),
@@ -480,13 +481,14 @@ impl World {
         );
         self.tables.commit(&item, writes);
         let is_set_aside = matches!(sender, Sender::Row { is_set_aside: true, .. });
-        assert_eq!(sequel, if is_set_aside { Sequel::ClearMark } else { Sequel::Nothing });
+        assert_eq!(follow_up, if is_set_aside { FollowUp::ClearMark } else { FollowUp::Nothing });
         if is_set_aside {
             assert!(self.tables.dead.contains(&item), "I27");
             self.marks.remove(&item);
         }
         if let Sender::Call { attempt, answer } = sender {
-            // A first attempt that has only read promises nothing: it has no later attempt if its reply arrives.
+            // A first attempt that has only read promises nothing: it has no later attempt if its reply
+            // arrives.
             if let Ok(reply) = &answer
                 && (has_effect || attempt != Attempt::First)
             {
@@ -497,20 +499,20 @@ impl World {
     }
 
     fn end_rejected(&mut self, sender: Sender) {
-        let sequel = self.key.end(Fate::Rejected);
+        let follow_up = self.key.end(CommitResult::Rejected);
         let is_cause = !self.has_found_cause;
         self.has_found_cause = true;
         match sender {
             Sender::Row { row, .. } if is_cause => {
-                assert_eq!(sequel, Sequel::Recover);
+                assert_eq!(follow_up, FollowUp::Recover);
                 self.recovery = Some(Recovery::Due(row));
             }
-            _ => assert_eq!(sequel, Sequel::Nothing, "only the row that is the cause is recovered"),
+            _ => assert_eq!(follow_up, FollowUp::Nothing, "only the row that is the cause is recovered"),
         }
     }
 
     /// Submits the recovery, or ends it with this fate.
-    pub(super) fn step_recovery(&mut self, fate: Fate) {
+    pub(super) fn step_recovery(&mut self, commit_result: CommitResult) {
         match self.recovery.take() {
             Some(Recovery::Due(row)) => {
                 let new_id = self.new_id();
@@ -519,7 +521,7 @@ impl World {
                 self.recovery = Some(Recovery::Submitted(item_of_row(&row), writes));
             }
             Some(Recovery::Submitted(item, writes)) => {
-                if fate == Fate::Committed
+                if commit_result == CommitResult::Committed
                     && let Some(writes) = writes
                 {
                     self.tables.commit(&item, writes);
