@@ -8,8 +8,8 @@ use std::time::Duration;
 #[error("no answer came within {0:?}, the time for which the lease was certainly held")]
 struct Late(Duration);
 
-/// Waits for the answer to a write, for as long as its writer's lease can be trusted, if that is known. The write may still be
-/// carried out later; then the fence decides.
+/// Waits for the answer to a write, for as long as its writer's lease can be trusted, if that is known. The
+/// write may still be carried out later; then the fence decides.
 pub(crate) async fn within<T, E: From<FencedError>>(
     trusted_for: Option<Duration>,
     write: impl Future<Output = Result<T, E>>,

@@ -16,23 +16,27 @@
 //! # }
 //! ```
 //!
-//! All functions block their thread. In the work of a term, call them with `Term::spawn_blocking`, so that the release of the lease waits
-//! for them: `term.spawn_blocking(move |_| ledger.append(&grant, line))`, with a clone of `term.grant()`, so that they wait for other
-//! writers no longer than the term lasts. Reads, and writes under a bare fence, wait for 30 s.
-//! Scripts use `leasehold fence check`.
+//! All functions block their thread. In the work of a term, call them with `Term::spawn_blocking`, so that
+//! the release of the lease waits for them: `term.spawn_blocking(move |_| ledger.append(&grant, line))`, with
+//! a clone of `term.grant()`, so that they wait for other writers no longer than the term lasts. Reads, and
+//! writes under a bare fence, wait for 30 s. Scripts use `leasehold fence check`.
 //!
 //! # What is guaranteed
-//! * After a write under one fence, no write under a lower fence is made, by any process on any host that shares the lock.
-//! * If a process is killed or the machine loses power, each write is either made or not made. An interrupted append is completed by the
-//!   next [`read`](Fenced::read) or write; a replaced file always has the old or the new content.
+//! * After a write under one fence, no write under a lower fence is made, by any process on any host that
+//!   shares the lock.
+//! * If a process is killed or the machine loses power, each write is either made or not made. An interrupted
+//!   append is completed by the next [`read`](Fenced::read) or write; a replaced file always has the old or
+//!   the new content.
 //! * `Ok` means that the content is on the disk.
 //!
 //! # What is not guaranteed
 //! * Writes by other means are not prevented. Later writes may then be refused, because the file has changed.
 //! * Reads by other means can see a partial append.
-//! * A network file system must support locks between hosts. NFS 4 does, unless its server is configured otherwise.
-//! * `NAME.fence` contains the mark, and `NAME.lock` is the lock file. If the first is deleted, the next write is accepted under any fence.
-//!   If the second is deleted during a write, two processes can write at once. Copy, move and restore all three files together.
+//! * A network file system must support locks between hosts. NFS 4 does, unless its server is configured
+//!   otherwise.
+//! * `NAME.fence` contains the mark, and `NAME.lock` is the lock file. If the first is deleted, the next
+//!   write is accepted under any fence. If the second is deleted during a write, two processes can write at
+//!   once. Copy, move and restore all three files together.
 
 mod folder;
 mod lock;
@@ -56,7 +60,8 @@ use tokio::sync::Mutex;
 pub struct Fenced {
     path: PathBuf,
     pub(crate) mark: Mark,
-    /// Held by an asynchronous caller's write until it has ended, also if the caller has gone: a later write must not be overtaken by it.
+    /// Orders the writes of asynchronous callers. A write holds it until it has ended, even if its caller has
+    /// gone, so that it cannot overwrite a later write.
     #[cfg_attr(
         not(feature = "idempotent"),
         expect(dead_code, reason = "only a journal calls asynchronously")
@@ -65,7 +70,8 @@ pub struct Fenced {
 }
 
 impl Fenced {
-    /// The file at `path`, which need not exist yet. Links are resolved now, so that all names of the file share one mark.
+    /// The file at `path`, which need not exist yet. Links are resolved now, so that all names of the file
+    /// share one mark.
     ///
     /// # Errors
     /// [`FencedError::Failed`] if there cannot be a file: `path` is a folder, or its folder does not exist.
@@ -87,7 +93,8 @@ impl Fenced {
         });
         prepared.map_err(FencedError::failed)?;
         lock.check_writer(writer)?;
-        // The mark is saved first: if the process is killed in between, nothing was written, and older writers are already refused.
+        // The mark is saved first: if the process is killed in between, nothing was written, and older
+        // writers are already refused.
         if !last.as_ref().is_some_and(|last| last.is_unchanged_for(fence)) {
             self.save(&Record::new(&self.mark, fence, None, last), &[])?;
         }
@@ -98,7 +105,8 @@ impl Fenced {
     /// Appends to the file, and creates it if it is missing.
     ///
     /// # Errors
-    /// [`FencedError`]. After `Unknown`, for example on a full disk, the next write or [`read`](Self::read) first completes this append.
+    /// [`FencedError`]. After `Unknown`, for example on a full disk, the next write or [`read`](Self::read)
+    /// first completes this append.
     pub fn append(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
         let (lock, fence, last) = self.admit(writer)?;
         let content = content.as_ref();
@@ -108,7 +116,8 @@ impl Fenced {
             Err(error) => return Err(FencedError::failed(error)),
         };
         lock.check_writer(writer)?;
-        // From here on, the append is accepted. Its content is stored with the mark, so the next process completes it if this one does not.
+        // From here on, the append is accepted. Its content is stored with the mark, so the next process
+        // completes it if this one does not.
         let record =
             Record::new(&self.mark, fence, Some(PendingAppend { at, bytes: content.len() as u64 }), last);
         self.save(&record, content)?;
@@ -146,31 +155,32 @@ impl Fenced {
     /// Reads the mark, and completes an interrupted append.
     fn recover(&self) -> Result<Option<Record>, FencedError> {
         let unreadable = |problem: String| FencedError::unreadable(&self.mark, problem);
-        let place = self.sibling_path(".fence");
-        let kept = match fs::read(&place) {
-            Ok(kept) => kept,
+        let mark_path = self.sibling_path(".fence");
+        let stored = match fs::read(&mark_path) {
+            Ok(stored) => stored,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(unreadable(format!("{}: {error}", place.display()))),
+            Err(error) => return Err(unreadable(format!("{}: {error}", mark_path.display()))),
         };
-        let (record, content) = Record::read(&kept, &self.mark)
-            .map_err(|problem| unreadable(format!("{}: {problem}", place.display())))?;
+        let (record, content) = Record::read(&stored, &self.mark)
+            .map_err(|problem| unreadable(format!("{}: {problem}", mark_path.display())))?;
         if let Some(content) = content {
-            record.complete(&self.path, &place, content).map_err(FencedError::failed)?;
+            record.complete(&self.path, &mark_path, content).map_err(FencedError::failed)?;
         }
         Ok(Some(record))
     }
 
     /// Replaces the record, and stores the content of an append with it.
     fn save(&self, record: &Record, content: &[u8]) -> Result<(), FencedError> {
-        let (place, new) = (self.sibling_path(".fence"), self.sibling_path(".fence.new"));
+        let mark_path = self.sibling_path(".fence");
+        let new = self.sibling_path(".fence.new");
         let saved = self.create(&new).and_then(|mut file| {
             file.write_all(&record.line())?;
             file.write_all(content)?;
             file.sync_all()?;
-            fs::rename(&new, &place)
+            fs::rename(&new, &mark_path)
         });
         saved.map_err(FencedError::failed)?;
-        sync_folder(&place).map_err(FencedError::unknown)
+        sync_folder(&mark_path).map_err(FencedError::unknown)
     }
 
     /// Creates an empty file with the permissions of the main file.

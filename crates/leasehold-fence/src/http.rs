@@ -1,7 +1,8 @@
-//! HTTP requests with fences: a `tower` layer for services, which compares tokens, and one for clients, which sends them.
+//! HTTP requests with fences: a `tower` layer for services, which compares tokens, and one for clients, which
+//! sends them.
 //!
-//! A request has the token in two headers: `Fence-Token`, a whole number, and `Fence-Lease`, the name of its lease in UTF-8, in which every
-//! character except letters, digits and `-._~/:` is percent-encoded.
+//! A request has the token in two headers: `Fence-Token`, a whole number, and `Fence-Lease`, the name of its
+//! lease in UTF-8, in which every character except letters, digits and `-._~/:` is percent-encoded.
 //!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -39,27 +40,33 @@
 //! | 400 | the token is not valid or belongs to another lease, or a header is repeated | `INVALID_ARGUMENT` |
 //! | 503 | the mark cannot be read or raised, or handlers under lower fences have not ended within 30 s | `UNAVAILABLE` |
 //!
-//! Each response has a problem document (RFC 9457), with `presented` and `highest` if they are known. If the handler had
-//! begun and was stopped, [`is_unknown`] is true. After all other refusals, it has not run.
+//! Each response has a problem document (RFC 9457), with `presented` and `highest` if they are known. If the
+//! handler had begun and was stopped, [`is_unknown`] is true. After all other refusals, it has not run.
 //!
 //! # What is guaranteed
-//! After a fence was accepted, no handler starts under a lower one. A handler under a higher fence starts only after all handlers under
-//! lower fences have ended. So the effects of handlers do not interleave, although comparing and handling are two steps. Requests with the
-//! same fence run concurrently, also on several replicas.
+//! After a fence was accepted, no handler starts under a lower one. A handler under a higher fence starts
+//! only after all handlers under lower fences have ended. So the effects of handlers do not interleave,
+//! although comparing and handling are two steps. Requests with the same fence run concurrently, also on
+//! several replicas.
 //!
-//! An admitted handler runs to its end, even if its client disconnects. If it waits for the body of its request while a higher fence waits,
-//! the body fails, and the response is 409; for servers other than axum and tonic, see [`interruptible`].
+//! An admitted handler runs to its end, even if its client disconnects. If it waits for the body of its
+//! request while a higher fence waits, the body fails, and the response is 409; for servers other than axum
+//! and tonic, see [`interruptible`].
 //!
 //! # What is not guaranteed
 //! * Tasks that a handler spawns, and the body of its response, are not waited for.
-//! * A handler that never ends makes all requests with higher fences fail. Limit its time where the effect is made, as with `statement_timeout`.
-//! * A timeout layer between this one and the handlers drops them, while their statements run on unguarded. Put it outside of this layer.
-//! * If the store of the marks is not reached for 8 s, or has lost the gate (noticed within 2 s), the handler is dropped, and the response
-//!   is 503. What it has sent by then may still take effect, as after a crash of the service. To exclude that, compare the token where the
-//!   data is stored.
-//! * [`InProcess`], the default, covers only one process, and is lost when that ends. For several replicas, or for lasting marks, pass a
-//!   leasehold store to [`FenceLayer::marks`], or compare again where the data is stored.
-//! * A token does not authenticate its sender. Every client that may send requests can also send a high token.
+//! * A handler that never ends makes all requests with higher fences fail. Limit its time where the effect is
+//!   made, as with `statement_timeout`.
+//! * A timeout layer between this one and the handlers drops them, while their statements run on unguarded.
+//!   Put it outside of this layer.
+//! * If the store of the marks is not reached for 8 s, or has lost the gate (noticed within 2 s), the handler
+//!   is dropped, and the response is 503. What it has sent by then may still take effect, as after a crash of
+//!   the service. To exclude that, compare the token where the data is stored.
+//! * [`InProcess`], the default, covers only one process, and is lost when that ends. For several replicas,
+//!   or for lasting marks, pass a leasehold store to [`FenceLayer::marks`], or compare again where the data
+//!   is stored.
+//! * A token does not authenticate its sender. Every client that may send requests can also send a high
+//!   token.
 //!
 //! # With several replicas, and under faults
 //! | when | then |
@@ -72,8 +79,9 @@
 //! | a replica of the service crashes | a higher token waits for up to 10 s |
 //!
 //! If the handler was stopped, the answer has the header `Fence-Outcome: unknown`, which `is_unknown` reads.
-//! A statement that a dropped or crashed handler has sent can still take effect. So put timeout layers outside of the fence layer. If
-//! the data is in a database, also compare the token there: handlers get it as `Extension<Fence>`.
+//! A statement that a dropped or crashed handler has sent can still take effect. So put timeout layers
+//! outside of the fence layer. If the data is in a database, also compare the token there: handlers get it as
+//! `Extension<Fence>`.
 
 mod fence_headers;
 mod in_process;

@@ -1,7 +1,8 @@
-//! Requests to a service that supports idempotency keys but no fences. Each request takes effect once, even if several holders send it.
+//! Requests to a service that supports idempotency keys but no fences. Each request takes effect once, even
+//! if several holders send it.
 //!
-//! Each request is first recorded in a [`Journal`], under a fence. If a holder ends before it knows the response, the request stays there,
-//! and the next holder sends it again, with the same [`Key`].
+//! Each request is first recorded in a [`Journal`], under a fence. If a holder ends before it knows the
+//! response, the request stays there, and the next holder sends it again, with the same [`Key`].
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -32,15 +33,18 @@
 //!
 //! # What is guaranteed
 //! * A recorded request is sent until a holder finishes it, always with the same key.
-//! * After the journal was opened under a higher fence, a former holder cannot record new requests. If it still sends an old one, its
-//!   successor uses the same key.
+//! * After the journal was opened under a higher fence, a former holder cannot record new requests. If it
+//!   still sends an old one, its successor uses the same key.
 //!
 //! # What is not guaranteed
-//! * A journal has one holder at a time. It refuses the term of a sharer, but cannot tell that a bare [`Fence`] is a sharer's.
-//! * Services forget keys, often after a day. A holder that takes over later than that would repeat the effect, so check the service first.
-//! * Requests of a former holder and of its successor may reach the service in any order. Finish a request before you send one that depends
-//!   on it.
-//! * Some services return an error while another request with the same key is in progress. Repeat the request in that case too.
+//! * A journal has one holder at a time. It refuses the term of a sharer, but cannot tell that a bare
+//!   [`Fence`] is a sharer's.
+//! * Services forget keys, often after a day. A holder that takes over later than that would repeat the
+//!   effect, so check the service first.
+//! * Requests of a former holder and of its successor may reach the service in any order. Finish a request
+//!   before you send one that depends on it.
+//! * Some services return an error while another request with the same key is in progress. Repeat the request
+//!   in that case too.
 
 mod key;
 mod storage;
@@ -64,7 +68,7 @@ pub struct Journal<S, T> {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Pages<T> {
-    /// Never reused, not even under another fence.
+    /// The sequence number of the next request. Numbers are never reused, not even under another fence.
     next: u64,
     unfinished: Vec<Entry<T>>,
     /// The fields of later versions.
@@ -111,8 +115,8 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// Records a request, and returns the key to send it with. Send nothing before this has succeeded.
     ///
     /// # Errors
-    /// [`FencedError`]. After `Unknown`, the request may be in the journal: the next change removes it, but a holder that opens the journal
-    /// earlier finds it.
+    /// [`FencedError`]. After `Unknown`, the request may be in the journal: the next change removes it, but a
+    /// holder that opens the journal earlier finds it.
     pub async fn note(&mut self, writer: &impl Writer, request: T) -> Result<Key, FencedError> {
         let fence = present_exclusive(&self.mark, writer)?;
         let entry = Entry { fence, sequence: self.pages.next, request, unknown: Map::new() };
@@ -120,7 +124,8 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
         self.pages.next += 1;
         self.pages.unfinished.push(entry);
         let content = self.content();
-        // The entry counts only after it was saved. If this future is dropped before that, the caller has no key.
+        // The entry counts only after it was saved. If this future is dropped before that, the caller has no
+        // key.
         let entry = self.pages.unfinished.pop();
         self.storage.replace(writer, content?).await?;
         self.pages.unfinished.extend(entry);
@@ -142,7 +147,8 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     }
 }
 
-/// Sharers have one fence, so they would give different requests the same key, and overwrite each other's entries.
+/// Returns the writer's fence, and refuses a shared term. Sharers have one fence, so they would give
+/// different requests the same key, and overwrite each other's entries.
 fn present_exclusive(mark: &Mark, writer: &impl Writer) -> Result<Fence, FencedError> {
     let (fence, _) = mark.present(writer)?;
     if writer.is_shared() {

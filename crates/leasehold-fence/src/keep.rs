@@ -4,10 +4,12 @@ use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The default. The tables have the same one, for programs that insert marks with their own statements.
+/// The default retention. The tables have the same default, for programs that insert marks with their own
+/// statements.
 pub(crate) const DEFAULT: Duration = DAY.saturating_mul(90);
 
-/// After less than a day, runs may still be repeated. More than a hundred years is certainly a mistake.
+/// Limits a retention to the supported range. After less than a day, runs may still be repeated. More than a
+/// hundred years is certainly a mistake.
 pub(crate) fn clamp(keep: Duration) -> Duration {
     keep.clamp(DAY, DAY.saturating_mul(36_525))
 }

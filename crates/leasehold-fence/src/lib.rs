@@ -1,12 +1,13 @@
 //! Writes that a resource itself accepts or refuses, wherever the leases are kept.
 //!
-//! * **Fences**: the resource remembers the highest fence of a lease that it has accepted, and refuses lower ones. So a holder whose
-//!   lease is over cannot change it, however late its write arrives.
-//! * **Exactly once**: a database remembers which slots of a schedule have taken effect. So a job that runs again changes nothing.
+//! * **Fences**: the resource remembers the highest fence of a lease that it has accepted, and refuses lower
+//!   ones. So a holder whose lease is over cannot change it, however late its write arrives.
+//! * **Exactly once**: a database remembers which slots of a schedule have taken effect. So a job that runs
+//!   again changes nothing.
 //!
-//! Fenced writes work in the same way for all resources. A [`Mark`] says what is compared: a resource, and the lease whose terms write
-//! to it. A [`Writer`] is a term, or a fence that was received from another process. The write is accepted, or the result is a
-//! [`FencedError`]:
+//! Fenced writes work in the same way for all resources. A [`Mark`] says what is compared: a resource, and
+//! the lease whose terms write to it. A [`Writer`] is a term, or a fence that was received from another
+//! process. The write is accepted, or the result is a [`FencedError`]:
 //!
 //! | error | meaning | what to do |
 //! |---|---|---|
@@ -16,8 +17,9 @@
 //! | `Failed` | the resource refused, or cannot be reached | nothing was written: try again |
 //! | `Unknown` | the answer was lost | write again, if the write may be repeated |
 //!
-//! Every error of a write has the method `is_unknown`. If it is false, nothing was written. The outcome of a dropped future is unknown.
-//! The exception is work on PostgreSQL that sends `COMMIT` itself and then loses its connection: that commit cannot be noticed.
+//! Every error of a write has the method `is_unknown`. If it is false, nothing was written. The outcome of a
+//! dropped future is unknown. The exception is work on PostgreSQL that sends `COMMIT` itself and then loses
+//! its connection: that commit cannot be noticed.
 //!
 //! Each kind of resource has its own module, and a feature of the same name.
 //!
@@ -34,12 +36,14 @@
 //!
 //! A term or a permit of another lease is refused (`OtherLease`); a bare token does not say where it is from.
 //!
-//! Marks in PostgreSQL, SQLite and Redis can be removed without letting a former holder write: see `Retirement`.
+//! Marks in PostgreSQL, SQLite and Redis can be removed without letting a former holder write: see
+//! `Retirement`.
 //!
 //! # If a lease is deleted by hand
-//! SQLite and etcd continue above the marks that the store has for it, or else at 1. The other stores continue by their clock. Consul,
-//! Kubernetes and S3 report whole seconds, so there a token can repeat if the last one is less than two seconds old and the hosts' clocks
-//! are not synchronised. `leasehold prune` has no such window.
+//! SQLite and etcd continue above the marks that the store has for it, or else at 1. The other stores
+//! continue by their clock. Consul, Kubernetes and S3 report whole seconds, so there a token can repeat if
+//! the last one is less than two seconds old and the hosts' clocks are not synchronised. `leasehold prune`
+//! has no such window.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

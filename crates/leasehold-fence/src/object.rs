@@ -1,4 +1,5 @@
-//! An object that checks fences: in S3, Google Cloud Storage, Azure, or any other store that the crate `object_store` supports.
+//! An object that checks fences: in S3, Google Cloud Storage, Azure, or any other store that the crate
+//! `object_store` supports.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -18,26 +19,33 @@
 //! # }
 //! ```
 //!
-//! The object begins with one line of JSON, which contains the fence and the ids of the last writes. The content follows; other programs
-//! can read it with `tail -n +2`. The line is not stored as metadata, because S3's ETag is a hash of the content alone: two writes of the
-//! same content under two fences would have the same ETag, and the condition of a late write would hold.
+//! The object begins with one line of JSON, which contains the fence and the ids of the last writes. The
+//! content follows; other programs can read it with `tail -n +2`. The line is not stored as metadata, because
+//! S3's ETag is a hash of the content alone: two writes of the same content under two fences would have the
+//! same ETag, and the condition of a late write would hold.
 //!
 //! # What is guaranteed
-//! * Each write replaces exactly the version that was compared, or fails (`If-Match`, `If-None-Match`). So no write is made under a lower
-//!   fence than an accepted one.
-//! * A write that was made is reported as made, even if the store refused its retry, or if other writes followed. Its id shows it.
-//!   The object remembers 16 ids: a refused write that 16 others overtook ends as [`FencedError::Unknown`].
+//! * Each write replaces exactly the version that was compared, or fails (`If-Match`, `If-None-Match`). So no
+//!   write is made under a lower fence than an accepted one.
+//! * A write that was made is reported as made, even if the store refused its retry, or if other writes
+//!   followed. Its id shows it. The object remembers 16 ids: a refused write that 16 others overtook ends as
+//!   [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
-//! * Two objects cannot be written in one step. Write one object last, and let it list which other objects are valid.
-//! * A service that checks a condition apart from its write is not detected. `leasehold doctor --store s3://…` tests for that.
-//! * Deleting the object deletes its mark. Write an empty content instead, and exclude the object from expiry rules of the bucket.
+//! * Two objects cannot be written in one step. Write one object last, and let it list which other objects
+//!   are valid.
+//! * A service that checks a condition apart from its write is not detected.
+//!   `leasehold doctor --store s3://…` tests for that.
+//! * Deleting the object deletes its mark. Write an empty content instead, and exclude the object from expiry
+//!   rules of the bucket.
 //! * Writes by other means are not compared. They remove the mark, and all later writes are refused.
 //!
-//! S3 reports a missing object only to clients that may list the bucket. So the writer also needs `s3:ListBucket`; otherwise its first
-//! write fails. If `ring` is your only cryptography provider, use `object_store` with the features `aws-base`, `reqwest` and `ring` and
-//! without the default ones, and `reqwest` with the feature `rustls-no-provider`; and call
-//! `rustls::crypto::ring::default_provider().install_default()` at the start of `main`, because `reqwest` panics without it.
+//! S3 reports a missing object only to clients that may list the bucket. So the writer also needs
+//! `s3:ListBucket`; otherwise its first write fails. If `ring` is your only cryptography provider, use
+//! `object_store` with the features `aws-base`, `reqwest` and `ring` and without the default ones, and
+//! `reqwest` with the feature `rustls-no-provider`; and call
+//! `rustls::crypto::ring::default_provider().install_default()` at the start of `main`, because `reqwest`
+//! panics without it.
 
 mod header;
 
@@ -69,12 +77,12 @@ struct Version {
 impl Fenced {
     /// The object at `path`, which need not exist yet.
     ///
-    /// Sends a write whose condition cannot hold, to `path` followed by `.probe`, because some servers ignore conditions, and fences
-    /// would have no effect there.
+    /// Sends a write whose condition cannot hold, to `path` followed by `.probe`, because some servers ignore
+    /// conditions, and fences would have no effect there.
     ///
     /// # Errors
-    /// [`FencedError::Failed`] if the store does not support conditional writes (such as `LocalFileSystem`), ignores them, or cannot be
-    /// reached.
+    /// [`FencedError::Failed`] if the store does not support conditional writes (such as `LocalFileSystem`),
+    /// ignores them, or cannot be reached.
     pub async fn open(
         store: Arc<dyn ObjectStore>,
         path: impl Into<Path>,
@@ -82,12 +90,13 @@ impl Fenced {
     ) -> Result<Self, FencedError> {
         let path = path.into();
         let probe = Path::from(format!("{path}.probe"));
-        // Each store uses the one of the two that it supports.
+        // No object has this ETag or this version. Each store compares the one that it supports.
         let never = UpdateVersion { e_tag: Some("\"0\"".to_owned()), version: Some("1".to_owned()) };
         let write = || store.put_opts(&probe, PutPayload::default(), PutMode::Update(never.clone()).into());
         let mut written = write().await;
         if written.is_ok() {
-            // MinIO ignores the condition only while the object is missing. The probe stays, or it could go missing under another caller.
+            // MinIO ignores the condition only while the object is missing. The probe stays, or it could go
+            // missing under another caller.
             written = write().await;
         }
         match written {
@@ -118,8 +127,9 @@ impl Fenced {
         self.write(writer, Some(header::MAX_LINE_BYTES), |_| content.clone()).await
     }
 
-    /// Replaces the content with the result of `change`, which receives the present content, or `None` before the first write. After a
-    /// conflict with another writer, `change` is called again, and its earlier result is discarded.
+    /// Replaces the content with the result of `change`, which receives the present content, or `None` before
+    /// the first write. After a conflict with another writer, `change` is called again, and its earlier
+    /// result is discarded.
     ///
     /// # Errors
     /// [`FencedError`].

@@ -5,23 +5,26 @@
 //!  new holder, fence 8               BEGIN ── accept(8) waits ─────┴─✓ ── UPDATE … ── COMMIT
 //!  old holder, fence 7                                                      BEGIN ── accept(7) ✗ stale, nothing is written
 //! ```
-//! [`write()`] runs a whole transaction, [`accept`] adds the check to your own transaction, and [`FenceTrigger`] makes a table check every
-//! write. The lease may be kept in any store.
+//! [`write()`] runs a whole transaction, [`accept`] adds the check to your own transaction, and
+//! [`FenceTrigger`] makes a table check every write. The lease may be kept in any store.
 //!
 //! # What is guaranteed
-//! * No transaction commits under a lower fence than an earlier committed one (I1), at every isolation level.
+//! * No transaction commits under a lower fence than an earlier committed one, at every isolation level.
 //! * A refusal is an error of the server: the transaction is aborted, and cannot be committed by mistake.
-//! * A transaction with a higher fence waits for those with lower fences; transactions with the same fence run concurrently. Later ones
-//!   queue behind a waiting one, so a former holder cannot keep the new one out.
-//! * After 5 s, the waiting transaction ends the sessions of those with lower fences, if its role may. After 30 s, or after its own
-//!   `lock_timeout`, it fails with SQLSTATE `55P03`, and names the sessions in its way.
-//! * The server ends the transaction of a paused writer when it has been idle for as long as the writer's lease could be trusted.
+//! * A transaction with a higher fence waits for those with lower fences; transactions with the same fence
+//!   run concurrently. Later ones queue behind a waiting one, so a former holder cannot keep the new one out.
+//! * After 5 s, the waiting transaction ends the sessions of those with lower fences, if its role may. After
+//!   30 s, or after its own `lock_timeout`, it fails with SQLSTATE `55P03`, and names the sessions in its
+//!   way.
+//! * The server ends the transaction of a paused writer when it has been idle for as long as the writer's
+//!   lease could be trusted.
 //!
 //! # What is not guaranteed
 //! * While no higher fence waits, statements have no time limit, because the lease is renewed while they run.
-//! * If the work between two statements takes longer than the lease can be trusted, the server also ends the transaction. Do such work
-//!   before the transaction.
-//! * If the mark is lost with the database, or restored to an earlier state, fences that were refused before are accepted again.
+//! * If the work between two statements takes longer than the lease can be trusted, the server also ends the
+//!   transaction. Do such work before the transaction.
+//! * If the mark is lost with the database, or restored to an earlier state, fences that were refused before
+//!   are accepted again.
 //!
 //! # If the old holder is in the way
 //! | after | the new holder |
@@ -29,21 +32,22 @@
 //! | 5 s | ends the sessions of those transactions, in whatever state they are. The role may end its own sessions, and with `pg_signal_backend` those of other roles. |
 //! | 30 s | fails with SQLSTATE `55P03`. The error names the process, user, application and state of each session in its way, or the prepared transaction. The state of another role's session needs `pg_read_all_stats`. |
 //!
-//! Your own `lock_timeout` replaces the 30 s, and so do nine tenths of a shorter `statement_timeout`. The 5 s are at most a
-//! third of that limit. Only a transaction that has presented a lower token to this mark is ended. Others are only named,
-//! such as that of an operator who has locked the mark's row.
+//! Your own `lock_timeout` replaces the 30 s, and so do nine tenths of a shorter `statement_timeout`. The 5 s
+//! are at most a third of that limit. Only a transaction that has presented a lower token to this mark is
+//! ended. Others are only named, such as that of an operator who has locked the mark's row.
 //!
-//! Without `::varchar`, and in triggers, sessions are ended with the rights of the functions' owner instead of the caller's.
-//! Schemas of release 0.1.3 and earlier wait without a limit until you run `--migrate` again.
+//! Without `::varchar`, and in triggers, sessions are ended with the rights of the functions' owner instead
+//! of the caller's. Schemas of release 0.1.3 and earlier wait without a limit until you run `--migrate`
+//! again.
 //!
 //! # Isolation, and other programs
-//! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its snapshot. Repeat it, and it
-//! is accepted or fails as stale. A process remembers for each `Mark` that it has raised it, so give the resources of different databases
-//! different names.
+//! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its
+//! snapshot. Repeat it, and it is accepted or fails as stale. A process remembers for each `Mark` that it has
+//! raised it, so give the resources of different databases different names.
 //!
-//! A table with a [`FenceTrigger`] also refuses stale tokens if a program sets `leasehold.fence` without calling `fenced` first. But its
-//! first write and the reads before it can then miss the old holder's last commit. If that write has to wait for the old holder, it fails
-//! with a serialization failure (`40001`).
+//! A table with a [`FenceTrigger`] also refuses stale tokens if a program sets `leasehold.fence` without
+//! calling `fenced` first. But its first write and the reads before it can then miss the old holder's last
+//! commit. If that write has to wait for the old holder, it fails with a serialization failure (`40001`).
 //!
 //! What `is_unknown` says about a transaction is described in [`leasehold_postgres_locks`].
 
@@ -70,17 +74,19 @@ pub use leasehold_postgres_locks::{CommitError, Identifier, IdentifierError, Tab
 /// The default schema of the marks, quoted.
 pub(crate) const SCHEMA: &str = "\"leasehold\"";
 
-/// The statements that create the marks of fences and slots, and the functions that check fences, in an existing schema, such as
-/// `leasehold`, which the lease store also uses. They keep the marks, and replace the functions of earlier releases. [`install_marks`] runs them, and so does
-/// `leasehold doctor --migrate`.
+/// The statements that create the marks of fences and slots, and the functions that check fences, in an
+/// existing schema, such as `leasehold`, which the lease store also uses. They keep the marks, and replace
+/// the functions of earlier releases. [`install_marks`] runs them, and so does `leasehold doctor --migrate`.
 ///
-/// Marks are raised with the rights of the role that creates the functions, so that other roles cannot lower a mark.
+/// Marks are raised with the rights of the role that creates the functions, so that other roles cannot lower
+/// a mark.
 #[must_use]
 pub fn marks_sql(schema: &Identifier) -> String {
     install::objects(&schema.to_string())
 }
 
-/// The statements that allow a role to write with fence checks, and to mark slots. The role may have any name.
+/// The statements that allow a role to write with fence checks, and to mark slots. The role may have any
+/// name.
 #[must_use]
 pub fn grants_sql(schema: &Identifier, role: &str) -> String {
     let role = format!("\"{}\"", role.replace('"', "\"\""));

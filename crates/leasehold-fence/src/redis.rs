@@ -12,12 +12,12 @@
 //! ```
 //!
 //! # What is guaranteed
-//! A write under a lower fence than an accepted one changes nothing, whatever the writer's clock says (I1). The mark is raised before the
-//! write, in the same step, so older writes are refused even if this write fails.
+//! A write under a lower fence than an accepted one changes nothing, whatever the writer's clock says. The
+//! mark is raised before the write, in the same step, so older writes are refused even if this write fails.
 //!
 //! # What is not guaranteed
-//! * Protection after the mark was lost: by `FLUSHALL`, by eviction, or by a failover to a replica without it. The next write is then
-//!   accepted under any fence, and sets the mark again.
+//! * Protection after the mark was lost: by `FLUSHALL`, by eviction, or by a failover to a replica without
+//!   it. The next write is then accepted under any fence, and sets the mark again.
 //! * Atomicity of your own scripts: if a script fails half-way, Redis does not roll it back.
 //!
 //! The lease may be kept in any store.
@@ -37,8 +37,8 @@ use std::time::Duration;
 
 /// Data in Redis that is written under one lease.
 ///
-/// `C` is your own connection: a `MultiplexedConnection`, a `ConnectionManager` or a `ClusterConnection`. Each method uses it for one
-/// command. Cloning is as cheap as cloning the connection.
+/// `C` is your own connection: a `MultiplexedConnection`, a `ConnectionManager` or a `ClusterConnection`.
+/// Each method uses it for one command. Cloning is as cheap as cloning the connection.
 #[derive(Debug, Clone)]
 pub struct Fenced<C> {
     connection: C,
@@ -47,15 +47,17 @@ pub struct Fenced<C> {
 }
 
 impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
-    /// Data that is protected by `mark`, which is stored at the key `{RESOURCE}:fence:LEASE`. In a Redis Cluster, the data must be in the
-    /// same slot: use the same hash tag in its keys, such as `{prices}:all` for the resource `prices`.
+    /// Data that is protected by `mark`, which is stored at the key `{RESOURCE}:fence:LEASE`. In a Redis
+    /// Cluster, the data must be in the same slot: use the same hash tag in its keys, such as `{prices}:all`
+    /// for the resource `prices`.
     #[must_use]
     pub fn new(connection: C, mark: Mark) -> Self {
         let key = floor_key(&mark.resource) + mark.lease.as_str();
         Self { connection, mark, key }
     }
 
-    /// Stores the mark at another key, for data with its own hash tag. All writers under the lease must use the same key.
+    /// Stores the mark at another key, for data with its own hash tag. All writers under the lease must use
+    /// the same key.
     #[must_use]
     pub fn with_key(self, key: impl Into<String>) -> Self {
         Self { key: key.into(), ..self }
@@ -64,7 +66,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// Sets a string.
     ///
     /// # Errors
-    /// [`FencedError`]. If the writer knows how long its lease can be trusted, this waits no longer than that for the answer.
+    /// [`FencedError`]. If the writer knows how long its lease can be trusted, this waits no longer than that
+    /// for the answer.
     pub async fn set(
         &self,
         writer: impl Writer,
@@ -156,7 +159,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// Runs your own script if the fence is accepted.
     ///
     /// # Errors
-    /// Like [`Self::set`]. If the script fails, the error is `Unknown`, because Redis does not roll back its earlier writes.
+    /// Like [`Self::set`]. If the script fails, the error is `Unknown`, because Redis does not roll back its
+    /// earlier writes.
     pub async fn run(
         &self,
         writer: impl Writer,
@@ -177,10 +181,10 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         writer: impl Writer,
         command: &str,
         key: impl ToRedisArgs,
-        words: impl FnOnce(&mut Cmd) -> &mut Cmd,
+        add_args: impl FnOnce(&mut Cmd) -> &mut Cmd,
     ) -> Result<Value, FencedError> {
         self.send(writer, script::one_command(), &[key], |call| {
-            words(call.arg(command));
+            add_args(call.arg(command));
         })
         .await
     }
@@ -203,8 +207,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     }
 }
 
-/// The key of a resource's floors, with which the default keys of its marks begin. The resource is the hash tag, which ends at the
-/// first closing brace.
+/// The key of a resource's floors, with which the default keys of its marks begin. The resource is the hash
+/// tag, which ends at the first closing brace.
 fn floor_key(resource: &ResourceName) -> String {
     format!("{{{}}}:fence:", resource.as_str().replace('%', "%25").replace('}', "%7D"))
 }

@@ -3,23 +3,28 @@
 use leasehold_core::{Fence, LeaseName, NameError, SystemWallClock, WallClock};
 use std::time::Duration;
 
-/// September 2001 in milliseconds since 1970. No counter gets this far, so a token from here on comes from a clock.
-const FIRST_TIME: u64 = 1_000_000_000_000;
+/// September 2001 in milliseconds since 1970. No counter gets this far, so a token from here on comes from a
+/// clock.
+const MIN_CLOCK_TOKEN: u64 = 1_000_000_000_000;
 
 /// Selects marks to remove, for leases whose names come and go, such as one for each order.
 ///
-/// A resource that has forgotten a mark would accept the token of a former holder. So it keeps one number for the prefix instead,
-/// its *floor*: the highest token of any mark that was removed. For a lease that begins with the prefix and has no mark, a lower
-/// token is refused as stale. This is safe whatever is selected, and whatever any clock says.
+/// A resource that has forgotten a mark would accept the token of a former holder. So it keeps one number for
+/// the prefix instead, its *floor*: the highest token of any mark that was removed. For a lease that begins
+/// with the prefix and has no mark, a lower token is refused as stale. This is safe whatever is selected, and
+/// whatever any clock says.
 ///
-/// A careless selection only costs progress. If the floor rises above the token of a current holder, that holder is refused, and
-/// continues after `Term::outranked`. So select by [age](Self::older_than), or by a prefix that is never used again.
+/// A careless selection only costs progress. If the floor rises above the token of a current holder, that
+/// holder is refused, and continues after `Term::outranked`. So select by [age](Self::older_than), or by a
+/// prefix that is never used again.
 ///
-/// A floor is never removed, and the first write under each name reads all floors. Use at most a few thousand different prefixes.
+/// A floor is never removed, and the first write under each name reads all floors. Use at most a few thousand
+/// different prefixes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retirement {
     pub(crate) prefix: LeaseName,
-    /// The lowest and the highest token of a selected mark. A damaged mark is outside of this range, and stays.
+    /// The lowest and the highest token of a selected mark. A damaged mark is outside of this range, and
+    /// stays.
     pub(crate) tokens: (i64, i64),
 }
 
@@ -32,14 +37,16 @@ impl Retirement {
         Ok(Self { prefix: LeaseName::new(prefix.as_ref())?, tokens: (1, Fence::MAX.into()) })
     }
 
-    /// Only marks whose token was issued longer ago than `age`, by this host's clock. Choose it longer than the longest term.
+    /// Selects only marks whose token was issued longer ago than `age`, by this host's clock. Choose it
+    /// longer than the longest term.
     ///
-    /// Tokens tell the time on stores on which `leasehold prune --unused-for` works. Memory, SQLite and etcd count them instead,
-    /// and this selects none of their marks: put a date into the names of such leases, and retire that prefix.
+    /// Tokens tell the time on stores on which `leasehold prune --unused-for` works. Memory, SQLite and etcd
+    /// count them instead, and this selects none of their marks: put a date into the names of such leases,
+    /// and retire that prefix.
     #[must_use]
     pub fn older_than(self, age: Duration) -> Self {
         let now = SystemWallClock.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let then = i64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(i64::MAX);
-        Self { tokens: (FIRST_TIME.cast_signed(), self.tokens.1.min(then - 1)), ..self }
+        Self { tokens: (MIN_CLOCK_TOKEN.cast_signed(), self.tokens.1.min(then - 1)), ..self }
     }
 }

@@ -1,7 +1,7 @@
 //! Fenced, exactly-once and locked transactions on PostgreSQL, through a pool of sqlx.
 //!
-//! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and their limits. Programs
-//! with either client can share one database.
+//! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and
+//! their limits. Programs with either client can share one database.
 //!
 //! | for | use |
 //! |---|---|
@@ -12,9 +12,11 @@
 //!
 //! - `write` fails with `FencedError`, the other two with `TransactionError<E>`.
 //! - The check of the work's transaction costs one round trip before the commit.
-//! - A dropped call closes its connection, so no open transaction returns to the pool. Its wait for the lock of `exclusive`
-//!   is cancelled, through one more connection. Another statement is not: it counts against the pool until it ends, for at most a minute.
-//! - The calls work behind PgBouncer in transaction mode. sqlx itself needs `ignore_startup_parameters = extra_float_digits` there.
+//! - A dropped call closes its connection, so no open transaction returns to the pool. Its wait for the lock
+//!   of `exclusive` is cancelled, through one more connection. Another statement is not: it counts against
+//!   the pool until it ends, for at most a minute.
+//! - The calls work behind PgBouncer in transaction mode. sqlx itself needs
+//!   `ignore_startup_parameters = extra_float_digits` there.
 //! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
 
 mod error;
@@ -37,18 +39,19 @@ use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
 
 /// The database of your data. Clones share the pool.
 ///
-/// Each transaction takes a connection from the pool, and `Ok` means committed. If its future is dropped, as by the loss of a lease,
-/// the connection is closed. That rolls the transaction back, unless the commit was already sent.
+/// Each transaction takes a connection from the pool, and `Ok` means committed. If its future is dropped, as
+/// by the loss of a lease, the connection is closed. That rolls the transaction back, unless the commit was
+/// already sent.
 #[derive(Clone)]
 pub struct Database {
     pool: PgPool,
-    /// Quoted.
+    /// The quoted name of the schema.
     schema: String,
     keep: Duration,
 }
 
 impl Database {
-    /// With the marks in the schema `leasehold`.
+    /// Wraps a pool, and uses the marks in the schema `leasehold`.
     #[must_use]
     pub fn new(pool: PgPool) -> Self {
         Self { pool, schema: SCHEMA.to_owned(), keep: keep::DEFAULT }
@@ -61,40 +64,44 @@ impl Database {
         self
     }
 
-    /// Creates the schema, and the marks of fences and slots, unless they are there. Any number of processes may call this at once.
+    /// Creates the schema, and the marks of fences and slots, unless they are there. Any number of processes
+    /// may call this at once.
     ///
-    /// If all is there, the rights of [`grants_sql`](crate::postgres::grants_sql) are enough. With them, the functions of release 0.1.3
-    /// stay as they are.
+    /// If all is there, the rights of [`grants_sql`](crate::postgres::grants_sql) are enough. With them, the
+    /// functions of release 0.1.3 stay as they are.
     ///
     /// # Errors
     /// [`FencedError`] with what the server said. The call can be repeated.
     pub async fn install(&self) -> Result<(), FencedError> {
-        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
-        let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
+        let mut guard = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
+        let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
         let installed =
             self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
         let done = finish(tx, installed).await;
-        lent.give_back();
+        guard.give_back();
         done.map_err(TransactionError::into_fenced)
     }
 
-    /// Removes the selected marks, and returns how many. It needs the same rights as [`Marks::retire`](crate::postgres::Marks::retire).
+    /// Removes the selected marks, and returns how many. It needs the same rights as
+    /// [`Marks::retire`](crate::postgres::Marks::retire).
     ///
     /// # Errors
     /// [`FencedError`] with what the server said. The call can be repeated.
     pub async fn retire(&self, marks: &Retirement) -> Result<u64, FencedError> {
-        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
-        let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
-        let (prefix, (lowest, highest)) = (marks.prefix.as_str(), marks.tokens);
+        let mut guard = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
+        let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
+        let prefix = marks.prefix.as_str();
+        let (lowest, highest) = marks.tokens;
         let call = statement(AssertSqlSafe(retire_sql(&self.schema))).bind(prefix).bind(lowest).bind(highest);
         let removed = tx.fetch_one(call).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
         let done = finish(tx, removed.map_err(|error| TransactionError::Work(refused(error)))).await;
-        lent.give_back();
+        guard.give_back();
         done.map_err(TransactionError::into_fenced)
     }
 
     async fn install_in(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
-        let (schema, sql) = (&self.schema, install::objects(&self.schema));
+        let schema = &self.schema;
+        let sql = install::objects(&self.schema);
         tx.execute(install::LOCK).await?;
         // IF NOT EXISTS would need the right to create schemas, even if this one is there.
         let is_missing = statement("SELECT pg_catalog.to_regnamespace($1) IS NULL").bind(schema);
@@ -113,20 +120,22 @@ impl Database {
 
     /// Begins a transaction, [accepts](Self::accept) the writer's fence, runs `work`, and commits.
     ///
-    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower fences. The first write
-    /// under a new fence commits the raised mark before `work` begins, so it keeps no other write waiting.
+    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower
+    /// fences. The first write under a new fence commits the raised mark before `work` begins, so it keeps no
+    /// other write waiting.
     ///
     /// # Errors
-    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have been committed.
+    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have
+    /// been committed.
     pub async fn write<T, E, F>(&self, mark: &Mark, writer: impl Writer, work: F) -> Result<T, FencedError>
     where
         E: Into<Box<dyn Error + Send + Sync>>,
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        // Checked before anything is sent.
+        // A term that is over fails here, before anything is sent.
         mark.present(&writer)?;
-        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
-        let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
+        let mut guard = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
+        let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
         let mut accepted = self.check(&mut tx, mark, &writer).await;
         if matches!(accepted, Ok(true)) {
             tx.execute(AssertSqlSafe(format!("COMMIT AND CHAIN; {SAVEPOINT}"))).await.map_err(refused)?;
@@ -137,14 +146,16 @@ impl Database {
             Err(refusal) => Err(refusal),
         };
         let done = finish(tx, worked.map_err(TransactionError::Work)).await;
-        lent.give_back();
+        guard.give_back();
         done.map_err(TransactionError::into_fenced)
     }
 
-    /// Accepts and remembers the writer's fence, or fails. Call this first in your own transaction. That may then also write to the
-    /// tables that have a [`FenceTrigger`](crate::postgres::FenceTrigger) of this lease.
+    /// Accepts and remembers the writer's fence, or fails. Call this first in your own transaction. That may
+    /// then also write to the tables that have a [`FenceTrigger`](crate::postgres::FenceTrigger) of this
+    /// lease.
     ///
-    /// At the start of a term, call it before the transaction too; [`Marks::accept`](crate::postgres::Marks::accept) says why.
+    /// At the start of a term, call it before the transaction too;
+    /// [`Marks::accept`](crate::postgres::Marks::accept) says why.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction can then only be rolled back.
@@ -157,7 +168,7 @@ impl Database {
         self.check(tx, mark, writer).await.map(drop)
     }
 
-    /// In a transaction that has done nothing else, returns whether it raised the mark.
+    /// Accepts the fence. In a transaction that has done nothing else, returns whether it raised the mark.
     async fn check(
         &self,
         tx: &mut PgConnection,

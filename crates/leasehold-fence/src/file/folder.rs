@@ -19,7 +19,7 @@ pub(super) fn canonicalize(path: &Path) -> io::Result<PathBuf> {
     if path.is_dir() { Err(is_a_folder()) } else { Ok(path) }
 }
 
-/// A new name survives a power loss only if its folder is synced too.
+/// Syncs the folder of `path`. Without that, a new name may not survive a power loss.
 pub(super) fn sync_folder(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),

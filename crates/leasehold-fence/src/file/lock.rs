@@ -15,10 +15,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a caller without a term waits. The lock's holder may be paused.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
-/// Held until it is dropped, or until its process ends.
+/// An exclusive file lock. It is held until it is dropped, or until its process ends.
 #[derive(Debug)]
 pub(super) struct Lock {
-    /// Never written to and never replaced, because a lock belongs to a file, not to its name.
+    /// The lock file. It is never written to and never replaced, because a lock belongs to a file, not to its
+    /// name.
     #[expect(dead_code, reason = "the lock ends when it is closed")]
     file: File,
     until: Option<Moment>,
@@ -59,7 +60,8 @@ impl Lock {
     }
 }
 
-/// Nothing was written yet, so the write certainly failed.
+/// Fails if the time for the write is over. Nothing was written yet, so the error is `Failed` and not
+/// `Unknown`.
 fn check(until: Moment) -> Result<(), FencedError> {
     if BootClock.now() < until {
         return Ok(());

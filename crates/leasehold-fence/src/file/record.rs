@@ -40,8 +40,8 @@ impl Record {
         Self { lease: mark.lease.clone(), fence, appending, unknown }
     }
 
-    /// Whether the record need not be saved again. A completed append may reappear after a power loss, and must not be applied to a
-    /// replaced file.
+    /// Whether the record need not be saved again. A completed append may reappear after a power loss, and
+    /// must not be applied to a replaced file.
     pub(super) fn is_unchanged_for(&self, fence: Fence) -> bool {
         self.fence == fence && self.appending.is_none()
     }
@@ -53,10 +53,11 @@ impl Record {
     }
 
     /// Parses the record, and the content that must still be appended. The error says what is wrong.
-    pub(super) fn read<'a>(kept: &'a [u8], mark: &Mark) -> Result<(Self, Option<&'a [u8]>), String> {
-        format::check(kept)?;
-        let end = kept.iter().position(|byte| *byte == b'\n').ok_or("its first line is incomplete")?;
-        let (line, content) = (&kept[..end], &kept[end + 1..]);
+    pub(super) fn read<'a>(stored: &'a [u8], mark: &Mark) -> Result<(Self, Option<&'a [u8]>), String> {
+        format::check(stored)?;
+        let end = stored.iter().position(|byte| *byte == b'\n').ok_or("its first line is incomplete")?;
+        let line = &stored[..end];
+        let content = &stored[end + 1..];
         let record: Self = serde_json::from_slice(line).map_err(|error| error.to_string())?;
         if record.lease != mark.lease {
             return Err(format!(
@@ -73,8 +74,9 @@ impl Record {
         }
     }
 
-    /// Appends the content, or its missing part, and then removes it from the mark's file. This can be repeated after any interruption.
-    pub(super) fn complete(&self, path: &Path, place: &Path, content: &[u8]) -> io::Result<()> {
+    /// Appends the content, or its missing part, and then removes it from the mark's file. This can be
+    /// repeated after any interruption.
+    pub(super) fn complete(&self, path: &Path, mark_path: &Path, content: &[u8]) -> io::Result<()> {
         let Some(PendingAppend { at, bytes }) = self.appending else { return Ok(()) };
         let mut file = File::options().create(true).truncate(false).write(true).open(path)?;
         let length = file.metadata()?.len();
@@ -83,7 +85,7 @@ impl Record {
                 "{} has {length} bytes, which does not fit the interrupted append of {bytes} bytes at {at}, so another \
                  program has changed it: save the data after the first line of {}, then remove that data there",
                 path.display(),
-                place.display()
+                mark_path.display()
             )));
         }
         file.set_len(at)?;
@@ -91,8 +93,9 @@ impl Record {
         file.write_all(content)?;
         file.sync_all()?;
         sync_folder(path)?;
-        // A single step if the process is killed. A power loss may undo it, and then the same bytes are written again.
-        let record = File::options().write(true).open(place)?;
+        // Truncating is atomic if the process is killed. A power loss may undo it, and then the same bytes
+        // are written again.
+        let record = File::options().write(true).open(mark_path)?;
         record.set_len(record.metadata()?.len().saturating_sub(bytes))
     }
 }

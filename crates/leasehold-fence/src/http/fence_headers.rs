@@ -5,7 +5,8 @@ use ::http::{HeaderMap, HeaderName, HeaderValue};
 use leasehold_core::{Fence, LeaseName};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
-/// Commas and spaces are encoded too, because proxies join repeated headers with commas, and trim spaces.
+/// The characters that are percent-encoded in the name of a lease. Commas and spaces are encoded too, because
+/// proxies join repeated headers with commas, and trim spaces.
 const ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':');
 
@@ -33,7 +34,7 @@ fn single_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<
     }
 }
 
-/// Only digits: no sign, space or fraction.
+/// Parses a token, which must have only digits: no sign, space or fraction.
 pub(super) fn fence_of(value: &HeaderValue) -> Result<Fence, String> {
     let digits = value.to_str().ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
     let fence = digits.and_then(|digits| Fence::new(digits.parse().ok()?).ok());

@@ -43,8 +43,8 @@ impl Shared {
 }
 
 impl Gate {
-    /// The mark to follow, if a request with this fence may start now. Lower fences are refused from now on, even if this
-    /// request has to wait.
+    /// Lets a request start, and returns a watch of the mark. Returns `None` while requests with lower fences
+    /// run. Lower fences are refused from now on, even if this request has to wait.
     fn enter(&mut self, fence: Fence) -> Result<Option<watch::Receiver<Fence>>, FencedError> {
         let highest = self.highest.get_or_insert_with(|| watch::Sender::new(fence));
         compare(Some(*highest.borrow()), fence)?;
@@ -70,7 +70,8 @@ impl Marks for InProcess {
     fn admit<'a>(&'a self, mark: &'a Mark, fence: Fence) -> BoxFuture<'a, Result<GateGuard, FencedError>> {
         Box::pin(async move {
             loop {
-                // Registered before the gate is checked, so that no notification in between is missed.
+                // The wait is registered before the gate is checked, so that no notification in between is
+                // missed.
                 let mut ended = std::pin::pin!(self.0.ended.notified());
                 ended.as_mut().enable();
                 let entered = self.0.with(mark, |gate| gate.enter(fence)).inspect_err(|refusal| {

@@ -9,10 +9,11 @@ use std::sync::Arc;
 ///
 /// A leasehold store implements this. All replicas of a service then share the marks.
 pub trait Marks: Send + Sync + 'static {
-    /// Accepts and remembers `presented`, or refuses it. Requests with a higher fence wait until the guard is dropped.
+    /// Accepts and remembers `presented`, or refuses it. Requests with a higher fence wait until the guard is
+    /// dropped.
     ///
-    /// Fails with [`FencedError`] if the fence is refused, or if the mark cannot be read or raised. Implementations log refusals with
-    /// [`Stale::logged`](leasehold_core::Stale::logged).
+    /// Fails with [`FencedError`] if the fence is refused, or if the mark cannot be read or raised.
+    /// Implementations log refusals with [`Stale::logged`](leasehold_core::Stale::logged).
     fn admit<'a>(&'a self, mark: &'a Mark, presented: Fence)
     -> BoxFuture<'a, Result<GateGuard, FencedError>>;
 }

@@ -14,10 +14,11 @@ use tower_service::Service;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Adds the token of a writer to each request, and limits the request to the time for which the writer's lease can be trusted.
+/// Adds the token of a writer to each request, and limits the request to the time for which the writer's
+/// lease can be trusted.
 ///
-/// Errors are those of the client, or [`FencedError`]: `Lost` or `OtherLease` if nothing was sent, `Unknown` if no response arrived in
-/// time. The body of a response has no time limit.
+/// Errors are those of the client, or [`FencedError`]: `Lost` or `OtherLease` if nothing was sent, `Unknown`
+/// if no response arrived in time. The body of a response has no time limit.
 #[derive(Debug, Clone)]
 pub struct PresentLayer<W> {
     lease: LeaseName,
@@ -31,9 +32,10 @@ pub struct Present<W, S> {
     inner: S,
 }
 
-/// The headers for a request, and its timeout, if that is known. For clients without `tower` layers, such as `reqwest`.
+/// The headers for a request, and its timeout, if that is known. For clients without `tower` layers, such as
+/// `reqwest`.
 ///
-/// A term of another lease sends the name of its own, so that the service refuses it.
+/// A term of another lease sends the name of that lease, so that the service refuses it.
 ///
 /// # Errors
 /// [`Lost`] if the term is over: do not send the request.
@@ -49,24 +51,28 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
     Ok((headers, time))
 }
 
-/// Returns the refusal if the service refused the token as stale. A later term has then written: call `Term::outranked`.
+/// Returns the refusal if the service refused the token as stale. A later term has then written: call
+/// `Term::outranked`.
 #[must_use]
 pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     // gRPC responses always have the status 200.
     let fence = |name| headers.get(name).and_then(|value| fence_headers::fence_of(value).ok());
-    let (presented, highest) = (fence(TOKEN)?, fence(HIGHEST)?);
+    let presented = fence(TOKEN)?;
+    let highest = fence(HIGHEST)?;
     (presented < highest && status != StatusCode::BAD_REQUEST).then_some(Stale { presented, highest })
 }
 
-/// Whether the service stopped the handler of this request, which may have been carried out in part. Such a response has the header
-/// `Fence-Outcome: unknown`, and may also be [`stale`]. Services of release 0.1.3 do not send it.
+/// Whether the service stopped the handler of this request, which may have been carried out in part. Such a
+/// response has the header `Fence-Outcome: unknown`, and may also be [`stale`]. Services of release 0.1.3 do
+/// not send it.
 #[must_use]
 pub fn is_unknown(headers: &HeaderMap) -> bool {
     headers.contains_key(OUTCOME)
 }
 
 impl<W: Writer> PresentLayer<W> {
-    /// Sends the tokens of `writer`, which holds `lease`. For a term: `PresentLayer::new(term.name().clone(), term.grant().clone())`.
+    /// Sends the tokens of `writer`, which holds `lease`. For a term:
+    /// `PresentLayer::new(term.name().clone(), term.grant().clone())`.
     #[must_use]
     pub const fn new(lease: LeaseName, writer: W) -> Self {
         Self { lease, writer }

@@ -37,11 +37,13 @@ impl Refusal {
     }
 
     pub(super) fn bad_request(detail: impl Into<String>) -> Self {
-        let (status, grpc, detail) = (StatusCode::BAD_REQUEST, INVALID_ARGUMENT, detail.into());
+        let status = StatusCode::BAD_REQUEST;
+        let grpc = INVALID_ARGUMENT;
+        let detail = detail.into();
         Self { status, grpc, detail, presented: None, highest: None, is_unknown: false }
     }
 
-    /// The request was being handled, and is given up.
+    /// The response to a request whose handler was stopped, because its gate can no longer be trusted.
     pub(super) fn gate_lost(guard: &GateGuard) -> Self {
         let cause = if guard.is_removed() { "has lost the gate" } else { "was not reached in time" };
         let detail = format!(
@@ -56,7 +58,7 @@ impl Refusal {
         }
     }
 
-    /// The request's body was cut off, because a newer holder waits.
+    /// The response to a request whose body was cut off, because a newer holder waits.
     pub(super) fn interrupted(stale: Stale) -> Self {
         let detail =
             format!("{stale}; the upload was interrupted, and the handler has seen only its beginning");

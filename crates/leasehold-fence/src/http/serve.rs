@@ -22,9 +22,11 @@ use tower_service::Service;
 /// How long a request waits for the handlers under lower fences, which cannot be stopped safely.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
-/// Adds fence checks to a service whose data is written under one lease. See [the module](super) for the responses.
+/// Adds fence checks to a service whose data is written under one lease. See [the module](super) for the
+/// responses.
 ///
-/// Handlers find the [`Fence`] in the extensions of their request. GET, HEAD, OPTIONS and TRACE need no token.
+/// Handlers find the [`Fence`] in the extensions of their request. GET, HEAD, OPTIONS and TRACE need no
+/// token.
 #[derive(Clone)]
 pub struct FenceLayer {
     mark: Mark,
@@ -46,14 +48,15 @@ impl FenceLayer {
         Self { mark, marks: Arc::new(InProcess::default()), is_optional: false }
     }
 
-    /// Stores the mark elsewhere: in a leasehold store, so that it is durable and shared by all replicas, or in an [`InProcess`] that
-    /// several layers share.
+    /// Stores the mark elsewhere: in a leasehold store, so that it is durable and shared by all replicas, or
+    /// in an [`InProcess`] that several layers share.
     #[must_use]
     pub fn marks(self, marks: impl Marks) -> Self {
         Self { marks: Arc::new(marks), ..self }
     }
 
-    /// Also handles requests without a token, without a comparison. Use this while some clients do not send tokens yet.
+    /// Also handles requests without a token, without a comparison. Use this while some clients do not send
+    /// tokens yet.
     #[must_use]
     pub fn optional(self) -> Self {
         Self { is_optional: true, ..self }
@@ -134,9 +137,11 @@ where
     }
 }
 
-/// Runs a handler while its guard keeps others out. The clock is read before each step, because timers fire late after a pause.
+/// Runs a handler while its guard keeps others out. The clock is read before each step, because timers fire
+/// late after a pause.
 async fn while_trusted<F: Future>(guard: &GateGuard, handler: F) -> Option<F::Output> {
-    let (mut handler, mut lost) = (pin!(handler), pin!(guard.lost()));
+    let mut handler = pin!(handler);
+    let mut lost = pin!(guard.lost());
     poll_fn(|cx| match guard.is_trusted() && lost.as_mut().poll(cx).is_pending() {
         true => handler.as_mut().poll(cx).map(Some),
         false => Poll::Ready(None),

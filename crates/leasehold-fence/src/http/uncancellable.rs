@@ -19,7 +19,7 @@ impl<F: Future + Send + 'static> Future for Uncancellable<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        // Taken out, so that a future that panics is not continued.
+        // The future is taken out during the poll, so that `drop` does not continue one that has panicked.
         let mut future = self.0.take().expect("not polled after its end");
         let polled = future.as_mut().poll(cx);
         self.0 = polled.is_pending().then_some(future);

@@ -1,4 +1,5 @@
-//! Fails the unfinished body of a request when a higher fence waits. Otherwise a paused client would block its successor.
+//! Fails the unfinished body of a request when a higher fence waits. Otherwise a paused client would block
+//! its successor.
 
 use ::http::Request;
 use http_body::{Body, Frame, SizeHint};
@@ -19,8 +20,9 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Makes the body of an admitted request fail when its client stalls while a higher fence waits.
 ///
-/// [`FenceLayer`](super::FenceLayer) does this by itself for the bodies of axum and tonic. It cannot replace a body of another type, such as
-/// hyper's `Incoming`. There, call this between the layer and the handler: `ServiceBuilder::new().layer(fence).map_request(interruptible)`.
+/// [`FenceLayer`](super::FenceLayer) does this by itself for the bodies of axum and tonic. It cannot replace
+/// a body of another type, such as hyper's `Incoming`. There, call this between the layer and the handler:
+/// `ServiceBuilder::new().layer(fence).map_request(interruptible)`.
 pub fn interruptible<B>(request: Request<B>) -> Request<UnsyncBoxBody<B::Data, BoxError>>
 where
     B: Body<Error: Into<BoxError>> + Send + 'static,
@@ -47,7 +49,8 @@ impl Upload {
         highest: watch::Receiver<Fence>,
     ) -> Self {
         let upload = Self { presented, highest, interrupted: Arc::default() };
-        // The inner service takes the same type of body, so only types that can contain another body are replaced.
+        // The inner service takes the same type of body, so only types that can contain another body are
+        // replaced.
         let body: &mut dyn Any = request.body_mut();
         if let Some(body) = body.downcast_mut::<axum_core::body::Body>() {
             *body = axum_core::body::Body::new(upload.wrap(take(body)));
@@ -79,7 +82,7 @@ impl Upload {
 struct Interruptible<B> {
     body: B,
     upload: Upload,
-    /// Made when the body first has to wait.
+    /// Resolves when a higher fence waits. It is created when the body first has to wait.
     outranked: Option<BoxFuture<'static, Stale>>,
 }
 

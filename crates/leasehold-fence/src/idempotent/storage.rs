@@ -4,7 +4,8 @@ use leasehold_core::{FencedError, Writer};
 
 /// One value that checks fences, and that the next holder can read. A database row can be one too.
 pub trait Storage: Send + Sync {
-    /// Raises the mark to the writer's fence, and then reads the value. So the value contains all writes under lower fences.
+    /// Raises the mark to the writer's fence, and then reads the value. So the value contains all writes
+    /// under lower fences.
     ///
     /// Fails with [`FencedError`] if the fence is refused, or if the value cannot be read.
     fn take_over(

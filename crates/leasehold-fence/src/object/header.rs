@@ -7,14 +7,15 @@ use serde_json::{Map, Value};
 
 /// An upper limit for the length of the line, in bytes.
 pub(super) const MAX_LINE_BYTES: u64 = 2048;
-/// How many writes are remembered. A writer finds its own write unless this many others followed before it checks.
+/// How many writes are remembered. A writer finds its own write unless this many others followed before it
+/// checks.
 const MAX_WRITE_IDS: usize = 16;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Header {
     lease: LeaseName,
     pub(super) fence: Fence,
-    /// The latest first.
+    /// The ids of the latest writes, the newest first.
     writes: Vec<AttemptId>,
     /// The fields of later versions.
     #[serde(flatten)]
@@ -68,7 +69,8 @@ impl Header {
 
     /// The outcome of the write with this header, according to the present header.
     pub(super) fn outcome(&self, now: Option<&Self>) -> WriteOutcome {
-        let (id, before) = (&self.writes[0], self.writes.get(1));
+        let id = &self.writes[0];
+        let before = self.writes.get(1);
         let now = now.map_or(&[][..], |now| &now.writes);
         match before {
             _ if now.contains(id) => WriteOutcome::Made,

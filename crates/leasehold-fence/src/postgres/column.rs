@@ -2,7 +2,7 @@
 
 use super::{
     holders::{RESTORE_WAIT, UNNAMED, holders, limit_wait},
-    idle::{IDLE, idle, keep_lower},
+    idle::{IDLE, idle, restore_lower_limit},
     refused::{refused, refused_with},
 };
 use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::MAX_JUMP};
@@ -15,9 +15,9 @@ use tokio_postgres::{
 
 /// A column in the user's own table that contains, for each row, the highest fence that wrote it.
 ///
-/// For rows that belong to different leases (one per tenant or shard), in a database where the schema of the marks is not wanted. Each row
-/// belongs to one lease.
-/// The column is a `bigint`. It is NULL until a fence was accepted:
+/// For rows that belong to different leases (one per tenant or shard), in a database where the schema of the
+/// marks is not wanted. Each row belongs to one lease. The column is a `bigint`. It is NULL until a fence was
+/// accepted:
 ///
 /// ```sql
 /// ALTER TABLE shard ADD COLUMN fence bigint CHECK (fence BETWEEN 1 AND 9007199254740991);
@@ -25,7 +25,7 @@ use tokio_postgres::{
 #[derive(Debug, Clone)]
 pub struct FenceColumn {
     table: String,
-    /// Passes over a row that is locked.
+    /// The statement that raises the fence without waiting. It skips a row that is locked.
     try_raise: String,
     raise: String,
     holder: String,
@@ -41,7 +41,8 @@ impl FenceColumn {
             "UPDATE {table} SET {fence} = $3 WHERE {key} = $2 \
              AND ({fence} IS NULL OR {fence} BETWEEN greatest(1, $3 - {MAX_JUMP}) AND $3)"
         );
-        // The row itself would tell who has locked it, but only in a table, and only to a role that may read all its columns.
+        // The row itself would tell who has locked it, but only in a table, and only to a role that may read
+        // all its columns.
         let locker = format!(
             "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' AND coalesce(a.datname, p.database) = current_database()"
         );
@@ -56,14 +57,17 @@ impl FenceColumn {
         }
     }
 
-    /// Accepts and remembers the writer's fence for one row, or fails. Call this in your own transaction, before its writes. Until the
-    /// transaction ends, no other fence is accepted for this row. If another transaction has locked the row, this waits for 30 s, or for
-    /// the session's own `lock_timeout`, and then fails and names the table's oldest writers.
+    /// Accepts and remembers the writer's fence for one row, or fails. Call this in your own transaction,
+    /// before its writes. Until the transaction ends, no other fence is accepted for this row. If another
+    /// transaction has locked the row, this waits for 30 s, or for the session's own `lock_timeout`, and then
+    /// fails and names the table's oldest writers.
     ///
-    /// `mark` names the row and its lease in errors and logs. `key_type` is the type of the key column, such as [`Type::INT8`].
+    /// `mark` names the row and its lease in errors and logs. `key_type` is the type of the key column, such
+    /// as [`Type::INT8`].
     ///
     /// # Errors
-    /// [`FencedError`]. Unlike with [`accept`](super::accept), the server does not abort the transaction: roll it back.
+    /// [`FencedError`]. Unlike with [`accept`](super::accept), the server does not abort the transaction:
+    /// roll it back.
     pub async fn accept<C, K>(
         &self,
         tx: &C,
@@ -84,7 +88,7 @@ impl FenceColumn {
             raised = self.wait_and_raise(tx, &params).await?;
         }
         if !raised.is_empty() {
-            return keep_lower(tx, &raised, trusted_for).await;
+            return restore_lower_limit(tx, &raised, trusted_for).await;
         }
         let found = tx.query_typed(&self.select, &[(key, key_type)]).await.map_err(refused)?;
         let Some(row) = found.first() else {
@@ -93,7 +97,7 @@ impl FenceColumn {
                 self.table
             )));
         };
-        // It is NULL here only if another program has reset it since the UPDATE.
+        // The fence is NULL here only if another program has reset it since the UPDATE.
         let highest = row.try_get::<_, Option<i64>>(0).map_err(refused)?.unwrap_or_default();
         let Ok(highest) = Fence::try_from(highest) else {
             return Err(FencedError::unreadable(
@@ -110,7 +114,7 @@ impl FenceColumn {
         tx: &C,
         params: &[(&(dyn ToSql + Sync), Type); 3],
     ) -> Result<Vec<Row>, FencedError> {
-        // Asked first, because a wait that fails aborts the transaction.
+        // The holders of the lock are looked up first, because a wait that fails aborts the transaction.
         let holder = tx.query_typed(&self.holder, &[]).await.map_err(refused)?;
         tx.query_typed(&self.raise, params).await.map_err(|error| match error.code() {
             Some(&SqlState::LOCK_NOT_AVAILABLE) => {

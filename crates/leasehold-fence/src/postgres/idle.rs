@@ -1,14 +1,17 @@
-//! Ends the transactions of paused writers. Otherwise the next holder would wait for their locks as long as the pause lasts.
+//! Ends the transactions of paused writers. Otherwise the next holder would wait for their locks as long as
+//! the pause lasts.
 //!
-//! The server ends the transaction when it has been idle for as long as the lease could be trusted when the fence was accepted. Statements
-//! may take longer, because the lease is renewed meanwhile, and a writer that waits for the server is not idle.
+//! The server ends the transaction when it has been idle for as long as the lease could be trusted when the
+//! fence was accepted. Statements may take longer, because the lease is renewed meanwhile, and a writer that
+//! waits for the server is not idle.
 
 use super::refused;
 use leasehold_core::FencedError;
 use std::time::Duration;
 use tokio_postgres::{GenericClient, Row, types::Type};
 
-/// The last columns of an answer that [`keep_lower`] reads: the transaction's previous limit, and the new one, `$1`, if there is one.
+/// The last columns of an answer that [`restore_lower_limit`] reads: the transaction's previous limit, and the new
+/// one, `$1`, if there is one.
 pub(super) const IDLE: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout'),
     CASE WHEN $1 IS NOT NULL THEN pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true) END";
 
@@ -25,9 +28,9 @@ pub(crate) fn idle(trusted_for: Option<Duration>) -> Option<String> {
     trusted_for.map(|left| format!("{}ms", left.as_millis().clamp(1, i32::MAX as u128)))
 }
 
-/// Restores the transaction's own limit if that was lower. Compared here, because the server would need longer for this than for the fence
-/// check.
-pub(super) async fn keep_lower<C: GenericClient + Sync>(
+/// Restores the transaction's own limit if that was lower. The limits are compared in the client, because the
+/// server would need longer for this than for the fence check.
+pub(super) async fn restore_lower_limit<C: GenericClient + Sync>(
     tx: &C,
     answer: &[Row],
     trusted_for: Option<Duration>,

@@ -9,8 +9,8 @@ use tokio_postgres::{
 
 /// Makes the marks of fences and of slots in a schema that is there, unless they are there already.
 ///
-/// Any number of processes may call this at once, at each start for example. The role must own the schema, or the marks must be there. Another
-/// role leaves the functions of releases 0.1.3 and 0.1.4 as they are.
+/// Any number of processes may call this at once, at each start for example. The role must own the schema, or
+/// the marks must be there. Another role leaves the functions of releases 0.1.3 and 0.1.4 as they are.
 ///
 /// # Errors
 /// [`FencedError`] with what the server said. The call can be repeated.
@@ -33,12 +33,14 @@ pub async fn install_marks(client: &mut Client, schema: &Identifier) -> Result<(
     commit(tx).await
 }
 
-/// PostgreSQL fails if two sessions replace one function at the same time.
+/// The lock that serialises installations. PostgreSQL fails if two sessions replace one function at the same
+/// time.
 pub(crate) const LOCK: &str =
     "SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
 
-/// Whether the schema `$1` has the table of slots, and functions with all the [`bodies`] `$2`. For a role that may not replace
-/// them, the [`released_bodies`] `$3` will do. Release 0.1.4 has the same bodies, so it leaves ours alone, but lacks a setting.
+/// Whether the schema `$1` has the table of slots, and functions with all the [`bodies`] `$2`. For a role
+/// that may not replace them, the [`released_bodies`] `$3` will do. Release 0.1.4 has the same bodies, so it
+/// leaves ours alone, but lacks a setting.
 pub(crate) const ARE_CURRENT: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.slot_mark') IS NOT NULL
       AND (pg_catalog.array_agg(p.prosrc) FILTER (WHERE NOT p.prosecdef OR p.proconfig OPERATOR(pg_catalog.@>) '{row_security=off}')
@@ -62,7 +64,7 @@ pub(crate) fn objects(quoted_schema: &str) -> String {
     .replace("@schema@", quoted_schema)
 }
 
-/// Those of release 0.1.3, which come last.
+/// The bodies of the functions of release 0.1.3, which come last in `sql`.
 pub(crate) fn released_bodies(sql: &str) -> Vec<&str> {
     bodies(sql).into_iter().rev().take(bodies(COMPAT).len()).collect()
 }

@@ -1,6 +1,8 @@
-//! Remembers which fences this process has seen in their marks, so that later writes need not wait for that answer.
+//! Remembers which fences this process has seen in their marks, so that later writes need not wait for that
+//! answer.
 //!
-//! It is only a hint. The server checks every write, and a wrong hint merely raises the mark in the transaction of the work.
+//! It is only a hint. The server checks every write, and a wrong hint merely raises the mark in the
+//! transaction of the work.
 
 use leasehold_core::{Fence, Mark};
 use std::{
@@ -8,14 +10,14 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// A mark that shares its slot with another costs a round trip now and then.
+/// The size of the cache. A mark that shares its slot with another costs a round trip now and then.
 const CACHE_SLOTS: u16 = 4096;
 
 static SEEN: [AtomicU64; CACHE_SLOTS as usize] = [const { AtomicU64::new(0) }; CACHE_SLOTS as usize];
 
 /// The fact that a mark has reached a fence.
 pub(super) struct KnownFence {
-    place: &'static AtomicU64,
+    entry: &'static AtomicU64,
     hash: u64,
 }
 
@@ -23,16 +25,16 @@ impl KnownFence {
     pub(super) fn to(fence: Fence, schema: &str, mark: &Mark) -> Self {
         let mut hasher = DefaultHasher::new();
         (schema, mark).hash(&mut hasher);
-        let place = &SEEN[usize::try_from(hasher.finish() % u64::from(CACHE_SLOTS)).unwrap_or_default()];
+        let entry = &SEEN[usize::try_from(hasher.finish() % u64::from(CACHE_SLOTS)).unwrap_or_default()];
         fence.get().hash(&mut hasher);
-        Self { place, hash: hasher.finish() }
+        Self { entry, hash: hasher.finish() }
     }
 
     pub(super) fn is_known(&self) -> bool {
-        self.place.load(Ordering::Relaxed) == self.hash
+        self.entry.load(Ordering::Relaxed) == self.hash
     }
 
     pub(super) fn remember(&self) {
-        self.place.store(self.hash, Ordering::Relaxed);
+        self.entry.store(self.hash, Ordering::Relaxed);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Identifier, SCHEMA,
-    idle::{IDLE, idle, keep_lower},
+    idle::{IDLE, idle, restore_lower_limit},
     known_fence::KnownFence,
     refused::{commit, not_committed, refused, refused_with, retire_advice},
     retire_sql,
@@ -13,11 +13,12 @@ use leasehold_postgres_locks::work::{self, SAVEPOINT};
 use std::{error::Error, pin::pin};
 use tokio_postgres::{Client, GenericClient, IsolationLevel, Transaction, types::Type};
 
-/// In a transaction that has only accepted a fence: whether that raised the mark.
+/// An SQL expression for whether the mark was raised. It is valid only in a transaction that has done nothing
+/// but accept a fence.
 pub(super) const HAS_RAISED_SQL: &str = "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL";
 
-/// Runs `work` in a new transaction, and commits it if the writer's fence is accepted and `work` succeeds. Short for [`Marks::write`] with
-/// the schema `leasehold`.
+/// Runs `work` in a new transaction, and commits it if the writer's fence is accepted and `work` succeeds.
+/// Short for [`Marks::write`] with the schema `leasehold`.
 ///
 /// ```no_run
 /// # async fn example(client: &mut tokio_postgres::Client, term: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
@@ -47,8 +48,8 @@ where
     Marks::default().write(client, mark, writer, work).await
 }
 
-/// Accepts and remembers the writer's fence, or fails. Call this in your own transaction, before its writes. Short for [`Marks::accept`]
-/// with the schema `leasehold`.
+/// Accepts and remembers the writer's fence, or fails. Call this in your own transaction, before its writes.
+/// Short for [`Marks::accept`] with the schema `leasehold`.
 ///
 /// # Errors
 /// Like [`Marks::accept`].
@@ -70,7 +71,7 @@ pub async fn retire(client: &mut Client, marks: &Retirement) -> Result<u64, Fenc
 /// The fence marks in one schema, in the same database as the data.
 #[derive(Debug, Clone)]
 pub struct Marks {
-    /// Quoted.
+    /// The quoted name of the schema.
     schema: String,
 }
 
@@ -90,20 +91,21 @@ impl Marks {
 
     /// Begins a transaction, accepts the writer's fence, runs `work`, and commits. `Ok` means committed.
     ///
-    /// The first write under a new fence commits the raised mark before `work` begins. So it keeps no other write waiting, and lower
-    /// fences are refused from then on, even if `work` fails.
+    /// The first write under a new fence commits the raised mark before `work` begins. So it keeps no other
+    /// write waiting, and lower fences are refused from then on, even if `work` fails.
     ///
-    /// Later writes of a term send the fence together with the first statement of `work`, so it costs no extra round trip. The server
-    /// compares it first: if it is refused, no statement of `work` changes anything, and the future of `work` is dropped. Other effects of
-    /// `work` may have begun by then.
+    /// Later writes of a term send the fence together with the first statement of `work`, so it costs no
+    /// extra round trip. The server compares it first: if it is refused, no statement of `work` changes
+    /// anything, and the future of `work` is dropped. Other effects of `work` may have begun by then.
     ///
-    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower fences. For another isolation
-    /// level, call [`accept`](Self::accept) in your own transaction.
+    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower
+    /// fences. For another isolation level, call [`accept`](Self::accept) in your own transaction.
     ///
     /// # Errors
-    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have been committed. That
-    /// includes work that ends the transaction itself, unless it then loses its connection: such a commit cannot be noticed. If this
-    /// future is dropped, the transaction is rolled back, unless the commit was already sent.
+    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have
+    /// been committed. That includes work that ends the transaction itself, unless it then loses its
+    /// connection: such a commit cannot be noticed. If this future is dropped, the transaction is rolled
+    /// back, unless the commit was already sent.
     pub async fn write<T, E, F>(
         &self,
         client: &mut Client,
@@ -115,16 +117,17 @@ impl Marks {
         E: Into<Box<dyn Error + Send + Sync>>,
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        // Checked before anything is sent.
+        // A term that is over fails here, before anything is sent.
         let (fence, trusted_for) = mark.present(&writer)?;
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
         let tx = begin.await.map_err(refused)?;
         let raised = KnownFence::to(fence, &self.schema, mark);
-        // Unlike the fence of a term, a bare one may be a small number that is used for many databases.
+        // Only the fence of a term may use the cache. A bare fence may be a small number that is used for
+        // many databases.
         let worked = if trusted_for.is_some() && raised.is_known() {
             work::begin(&tx, pin!(self.accept_and(&tx, mark, writer, work))).await
         } else if let Err(refusal) = self.raise_and_accept(&tx, mark, writer).await {
-            // Awaited, so that the client is ready again when the caller gets the error.
+            // The rollback is awaited, so that the client is ready again when the caller gets the error.
             let _ = tx.rollback().await;
             return Err(refusal);
         } else {
@@ -134,8 +137,9 @@ impl Marks {
         work::finish(tx, worked).await.map_err(not_committed)?
     }
 
-    /// Accepts the fence. If that raised the mark, it commits, and accepts the fence again in a new transaction. No work may be sent
-    /// meanwhile: if that commit failed, the work would run outside of any transaction.
+    /// Accepts the fence. If that raised the mark, it commits, and accepts the fence again in a new
+    /// transaction. No work may be sent meanwhile: if that commit failed, the work would run outside of any
+    /// transaction.
     async fn raise_and_accept(
         &self,
         tx: &Transaction<'_>,
@@ -149,7 +153,8 @@ impl Marks {
         Ok(())
     }
 
-    /// Runs `work` without waiting for the answer to the fence. The server handles statements in the order in which they are first polled.
+    /// Runs `work` without waiting for the answer to the fence. The server handles statements in the order in
+    /// which they are first polled.
     async fn accept_and<T, E, F>(
         &self,
         tx: &Transaction<'_>,
@@ -161,7 +166,8 @@ impl Marks {
         E: Into<Box<dyn Error + Send + Sync>>,
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        let (mut accepted, mut worked) = (pin!(self.accept(tx, mark, writer)), pin!(work(tx)));
+        let mut accepted = pin!(self.accept(tx, mark, writer));
+        let mut worked = pin!(work(tx));
         let worked = tokio::select! {
             biased;
             accepted = &mut accepted => {
@@ -169,7 +175,8 @@ impl Marks {
                 worked.await
             }
             worked = &mut worked => {
-                // A refused fence also makes the statements of `work` fail, so the refusal is the error to return.
+                // A refused fence also makes the statements of `work` fail, so the refusal is the error to
+                // return.
                 accepted.await?;
                 worked
             }
@@ -177,13 +184,14 @@ impl Marks {
         worked.map_err(refused)
     }
 
-    /// Accepts and remembers the writer's fence, or fails. Call this in your own transaction, before its writes.
+    /// Accepts and remembers the writer's fence, or fails. Call this in your own transaction, before its
+    /// writes.
     ///
     /// Earlier writes in the same transaction are covered too, but are rolled back if this fails.
     ///
-    /// At the start of a term, first call this on the client, outside of a transaction. That raises the mark at once. Otherwise, the
-    /// transaction that raises it keeps all others waiting until it ends. At REPEATABLE READ and above, it also would not see what a
-    /// former holder commits while this call waits.
+    /// At the start of a term, first call this on the client, outside of a transaction. That raises the mark
+    /// at once. Otherwise, the transaction that raises it keeps all others waiting until it ends. At
+    /// REPEATABLE READ and above, it also would not see what a former holder commits while this call waits.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction can then only be rolled back.
@@ -194,22 +202,25 @@ impl Marks {
         self.check(tx, mark, writer).await.map(drop)
     }
 
-    /// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says how former holders
-    /// stay refused. The server checks that, so it also holds for programs of earlier releases.
+    /// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`]
+    /// says how former holders stay refused. The server checks that, so it also holds for programs of earlier
+    /// releases.
     ///
-    /// The marks must have been [installed](super::install_marks) by release 0.1.4 or later. A role that does not own them needs
-    /// `GRANT EXECUTE ON FUNCTION leasehold.retire_marks`. Above `READ COMMITTED`, the first write under a new name fails with a
-    /// serialization failure if marks were removed since its snapshot.
+    /// The marks must have been [installed](super::install_marks) by release 0.1.4 or later. A role that does
+    /// not own them needs `GRANT EXECUTE ON FUNCTION leasehold.retire_marks`. Above `READ COMMITTED`, the
+    /// first write under a new name fails with a serialization failure if marks were removed since its
+    /// snapshot.
     ///
-    /// The first call adds a trigger to the table of the marks. It waits up to 5 s for transactions that are raising a mark, and
-    /// keeps further ones waiting until it ends.
+    /// The first call adds a trigger to the table of the marks. It waits up to 5 s for transactions that are
+    /// raising a mark, and keeps further ones waiting until it ends.
     ///
     /// # Errors
     /// [`FencedError`] with what the server said. The call can be repeated.
     pub async fn retire(&self, client: &mut Client, marks: &Retirement) -> Result<u64, FencedError> {
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
         let tx = begin.await.map_err(refused)?;
-        let (prefix, (lowest, highest)) = (marks.prefix.as_str(), marks.tokens);
+        let prefix = marks.prefix.as_str();
+        let (lowest, highest) = marks.tokens;
         let rows = tx
             .query_typed(
                 &retire_sql(&self.schema),
@@ -224,20 +235,20 @@ impl Marks {
         commit(tx).await.map(|()| removed.unsigned_abs())
     }
 
-    /// Returns whether that raised the mark ([`HAS_RAISED_SQL`]).
+    /// Accepts the fence, and returns whether that raised the mark ([`HAS_RAISED_SQL`]).
     async fn check<C>(&self, tx: &C, mark: &Mark, writer: impl Writer) -> Result<bool, FencedError>
     where
         C: GenericClient + Sync,
     {
         let (fence, trusted_for) = mark.present(&writer)?;
-        // With explicit types, no statement is prepared. This matters behind a pooler, which may send the next statement to another
-        // session.
+        // With explicit types, no statement is prepared. This matters behind a pooler, which may send the
+        // next statement to another session.
         let answer = tx
             .query_typed(
                 &format!("SELECT {}.fenced($2, $3, $4), {HAS_RAISED_SQL}, {IDLE}", self.schema),
                 &[
                     (&idle(trusted_for), Type::TEXT),
-                    // Selects the function that waits with the rights of this role.
+                    // The type `varchar` selects the function that waits with the rights of this role.
                     (&mark.resource.as_str(), Type::VARCHAR),
                     (&mark.lease.as_str(), Type::TEXT),
                     (&i64::from(fence), Type::INT8),
@@ -245,7 +256,7 @@ impl Marks {
             )
             .await
             .map_err(refused)?;
-        keep_lower(tx, &answer, trusted_for).await?;
+        restore_lower_limit(tx, &answer, trusted_for).await?;
         answer.first().map_or(Ok(false), |row| row.try_get(1)).map_err(refused)
     }
 }

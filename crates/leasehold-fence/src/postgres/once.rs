@@ -4,7 +4,8 @@
 //!  first run     BEGIN ── mark of the slot ✓ ── INSERT INTO invoice … ── COMMIT
 //!  second run          BEGIN ── mark of the slot waits ────────────────────┴─ it exists: nothing is done
 //! ```
-//! The mark is a row in the user's own database. If the first run does not commit, its mark disappears, and the second run continues.
+//! The mark is a row in the user's own database. If the first run does not commit, its mark disappears, and
+//! the second run continues.
 
 mod error;
 
@@ -24,7 +25,8 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-/// Runs the effect of a slot, unless it was committed before. Short for [`SlotTransaction::new`]`(id).run(client, effect)`.
+/// Runs the effect of a slot, unless it was committed before. Short for
+/// [`SlotTransaction::new`]`(id).run(client, effect)`.
 ///
 /// ```no_run
 /// # async fn job(client: &mut tokio_postgres::Client, id: leasehold_core::schedule::SlotId) -> Result<(), Box<dyn std::error::Error>> {
@@ -39,17 +41,18 @@ use tokio_postgres::{
 /// ```
 ///
 /// # With another client
-/// Insert the mark first, in the transaction of the effect. If no row is inserted, the effect was committed before: change
-/// nothing, and return `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the commit.
+/// Insert the mark first, in the transaction of the effect. If no row is inserted, the effect was committed
+/// before: change nothing, and return `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after
+/// the commit.
 ///
 /// ```sql
 /// INSERT INTO leasehold.slot_mark (schedule, slot) VALUES ('invoices', '2026-03-01T02:00:00Z') ON CONFLICT DO NOTHING;
 /// ```
 ///
-/// - Return the error if a statement fails. PostgreSQL then answers the commit with a rollback, and most drivers report
-///   that as success.
-/// - Above `READ COMMITTED`, a mark that was committed since the snapshot causes an error, SQLSTATE `40001`. Repeat the
-///   transaction.
+/// - Return the error if a statement fails. PostgreSQL then answers the commit with a rollback, and most
+///   drivers report that as success.
+/// - Above `READ COMMITTED`, a mark that was committed since the snapshot causes an error, SQLSTATE `40001`.
+///   Repeat the transaction.
 /// - Remove old marks now and then, outside of that transaction:
 ///   `DELETE FROM leasehold.slot_mark WHERE expires_at < now()`.
 ///
@@ -74,12 +77,12 @@ pub struct SlotTransaction {
     /// The quoted schema.
     schema: String,
     keep: Duration,
-    // `None`: the session's default.
+    // The isolation level, or `None` for the session's default.
     level: Option<IsolationLevel>,
 }
 
 impl SlotTransaction {
-    /// For one slot, with its mark in the schema `leasehold`.
+    /// Creates the settings for one slot, with its mark in the schema `leasehold`.
     pub fn new(id: &SlotId) -> Self {
         Self { id: id.clone(), schema: SCHEMA.to_owned(), keep: keep::DEFAULT, level: None }
     }
@@ -92,7 +95,8 @@ impl SlotTransaction {
 
     /// How long to keep the mark: one day to a hundred years; other values are clamped. Default: 90 days.
     ///
-    /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can be caught up.
+    /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can
+    /// be caught up.
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.keep = keep::clamp(keep);
         self
@@ -104,25 +108,32 @@ impl SlotTransaction {
         self
     }
 
-    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already, it changes nothing.
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already,
+    /// it changes nothing.
     ///
     /// # What is guaranteed
-    /// * `effect` is committed once per slot, however often and wherever this is called, at every isolation level.
-    /// * Of two concurrent calls, the later one waits until the earlier one's transaction has ended. Then it finds the mark, or does the
-    ///   work. After six minutes, or after the session's own `lock_timeout`, it fails with [`OnceError::Busy`].
+    /// * `effect` is committed once per slot, however often and wherever this is called, at every isolation
+    ///   level.
+    /// * Of two concurrent calls, the later one waits until the earlier one's transaction has ended. Then it
+    ///   finds the mark, or does the work. After six minutes, or after the session's own `lock_timeout`, it
+    ///   fails with [`OnceError::Busy`].
     /// * `Ok` means committed.
-    /// * If this future is dropped or this process is killed, the transaction is rolled back, unless the commit was already sent.
+    /// * If this future is dropped or this process is killed, the transaction is rolled back, unless the
+    ///   commit was already sent.
     ///
     /// # What is not guaranteed
     /// * Effects outside of this transaction are neither rolled back nor prevented from happening twice.
-    /// * If the process is paused within the transaction, the server ends the transaction after it was idle for five minutes, or for the
-    ///   session's own `idle_in_transaction_session_timeout`. So keep long work other than SQL out of `effect`.
+    /// * If the process is paused within the transaction, the server ends the transaction after it was idle
+    ///   for five minutes, or for the session's own `idle_in_transaction_session_timeout`. So keep long work
+    ///   other than SQL out of `effect`.
     ///
-    /// The client must not be in a transaction. This works behind poolers in session mode and in transaction mode.
+    /// The client must not be in a transaction. This works behind poolers in session mode and in transaction
+    /// mode.
     ///
     /// # Errors
-    /// [`OnceError`]. After every error, the call can be repeated, on this client or, if its connection is lost, on another one. This
-    /// includes a commit whose answer was lost: the repetition waits for that commit, and finds the mark.
+    /// [`OnceError`]. After every error, the call can be repeated, on this client or, if its connection is
+    /// lost, on another one. This includes a commit whose answer was lost: the repetition waits for that
+    /// commit, and finds the mark.
     pub async fn run<T, E, F>(self, client: &mut Client, effect: F) -> Result<Committed, OnceError<E>>
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
@@ -137,7 +148,7 @@ impl SlotTransaction {
         match marked {
             Ok(true) => {}
             Ok(false) => {
-                // Awaited, so that the client is ready again when the caller gets the result.
+                // The rollback is awaited, so that the client is ready again when the caller gets the result.
                 let _ = tx.rollback().await;
                 return Ok(Committed::earlier(self.id));
             }
@@ -161,17 +172,19 @@ impl SlotTransaction {
         rows.ok().and_then(|rows| rows.first()?.try_get(0).ok()).unwrap_or_else(|| UNNAMED.to_owned())
     }
 
-    /// Runs in its own transaction, so that it holds no locks for long, and its conflicts do not affect the job.
+    /// Deletes expired marks in a separate transaction, so that it holds no locks for long, and its conflicts
+    /// do not affect the job.
     async fn remove_expired(&self, client: &Client) {
         // If this fails, the next run tries again. A role without the right to delete leaves it to others.
         let _ = client.execute_typed(&expire_sql(&self.schema), &[]).await;
     }
 
-    /// Whether this transaction has marked the slot. False if an earlier one did.
+    /// Marks the slot. Returns false if an earlier transaction has marked it.
     async fn mark(&self, tx: &Transaction<'_>) -> Result<bool, Error> {
         let marked = self.insert(tx).await;
         match marked.as_ref().err().and_then(Error::code) {
-            // At REPEATABLE READ and above, a mark that was committed after the snapshot causes an error. A new snapshot contains it.
+            // At REPEATABLE READ and above, a mark that was committed after the snapshot causes an error. A
+            // new snapshot contains it.
             Some(code) if *code == SqlState::T_R_SERIALIZATION_FAILURE => {
                 tx.batch_execute(&format!("ROLLBACK AND CHAIN; {SAVEPOINT}")).await?;
                 self.insert(tx).await
@@ -182,8 +195,8 @@ impl SlotTransaction {
 
     async fn insert(&self, tx: &Transaction<'_>) -> Result<bool, Error> {
         let Self { id, schema, keep, .. } = self;
-        // With explicit types, no statement is prepared. This matters behind a pooler, which may send the next statement to another
-        // session.
+        // With explicit types, no statement is prepared. This matters behind a pooler, which may send the
+        // next statement to another session.
         let marked = tx
             .query_typed(
                 &mark_sql(schema),
@@ -202,12 +215,13 @@ pub(crate) fn expire_sql(schema: &str) -> String {
     format!("DELETE FROM {schema}.slot_mark WHERE expires_at OPERATOR(pg_catalog.<) pg_catalog.now()")
 }
 
-/// The key of the advisory lock by which a run of the schedule `$1` at the Unix time `$2` can be found. Nobody waits for it.
+/// The key of the advisory lock by which a run of the schedule `$1` at the Unix time `$2` can be found.
+/// Nobody waits for it.
 const RUN: &str = "pg_catalog.hashtextextended($1, $2)";
 
 /// Marks the slot of schedule `$1` at the Unix time `$2`, for `$3` seconds. Returns a row if the mark is new.
 pub(crate) fn mark_sql(schema: &str) -> String {
-    // Longer than a paused run may be idle.
+    // The wait outlasts the five minutes for which a paused run may be idle.
     let limited = limit_wait("6min");
     format!(
         "INSERT INTO {schema}.slot_mark (schedule, slot, expires_at)

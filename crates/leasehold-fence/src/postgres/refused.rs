@@ -5,27 +5,29 @@ use leasehold_postgres_locks::{CommitError, said};
 use std::error::Error;
 use tokio_postgres::{Transaction, error::SqlState};
 
-/// How the mark of a slot fails if its table is missing, or closed to the role.
+/// The errors with which marking a slot fails if the table is missing, or the role may not use it.
 pub(crate) const NO_MARKS: [SqlState; 3] =
     [SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_TABLE, SqlState::INSUFFICIENT_PRIVILEGE];
 
-/// The server's error, and what to do. The client's error is not a `source()`, because it would repeat the same text.
+/// The server's error, and what to do. The client's error is not a `source()`, because it would repeat the
+/// same text.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", said(.0), .1)]
 struct Refused(tokio_postgres::Error, String);
 
-/// The SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a transaction after a serialization failure.
+/// The SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a transaction
+/// after a serialization failure.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
     let FencedError::Failed(error) = error else { return None };
     error.downcast_ref::<Refused>()?.0.code()
 }
 
-/// Converts the error of a statement in a transaction that is now rolled back. For statements on a table with a
-/// [`FenceTrigger`](super::FenceTrigger), where the write itself is refused.
+/// Converts the error of a statement in a transaction that is now rolled back. For statements on a table with
+/// a [`FenceTrigger`](super::FenceTrigger), where the write itself is refused.
 ///
-/// Errors that are not from the server become [`FencedError::Failed`]. So do not pass it the error of a commit, which may have
-/// succeeded: use [`commit`].
+/// Errors that are not from the server become [`FencedError::Failed`]. So do not pass it the error of a
+/// commit, which may have succeeded: use [`commit`].
 pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     let error = match error.into().downcast::<tokio_postgres::Error>() {
         Ok(error) => *error,
@@ -42,8 +44,9 @@ pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> Fenc
     FencedError::failed(Refused(error, advice))
 }
 
-/// Commits your own transaction. Unlike [`Transaction::commit`], it fails if a statement has failed before, and it tells a refusal from a
-/// lost answer. Do not pass it a nested transaction (a savepoint), because it would commit the outer one.
+/// Commits your own transaction. Unlike [`Transaction::commit`], it fails if a statement has failed before,
+/// and it tells a refusal from a lost answer. Do not pass it a nested transaction (a savepoint), because it
+/// would commit the outer one.
 ///
 /// # Errors
 /// [`FencedError::Failed`] if everything was rolled back, and otherwise [`FencedError::Unknown`].
@@ -59,13 +62,15 @@ pub(super) fn not_committed(error: CommitError) -> FencedError {
     }
 }
 
-/// Recognizes refusals by the functions of the marks. Their detail has one line each for the resource, the lease, and the two numbers.
+/// Recognizes refusals by the functions of the marks. Their detail has one line each for the resource, the
+/// lease, and the two numbers.
 pub(crate) fn parse_fence_refusal(code: &str, detail: &str) -> Option<FencedError> {
     let mut detail = detail.split('\n');
     let resource = ResourceName::from_stored(detail.next()?).ok()?;
     let mark = Mark { resource, lease: LeaseName::from_stored(detail.next()?).ok()? };
     let mut number = || detail.next()?.parse::<i64>().ok();
-    let (presented, found) = (Fence::try_from(number()?).ok()?, number()?);
+    let presented = Fence::try_from(number()?).ok()?;
+    let found = number()?;
     let Ok(highest) = Fence::try_from(found) else {
         return Some(FencedError::unreadable(&mark, format!("{found} is not a fence token")));
     };
@@ -95,7 +100,7 @@ pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
     }
 }
 
-/// The usual grants do not include the function that removes marks.
+/// The advice for an error of `retire`. The usual grants do not include the function that removes marks.
 pub(super) fn retire_advice(code: Option<&SqlState>) -> &'static str {
     if code == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
         "; the owner of the marks can allow this with GRANT EXECUTE ON FUNCTION leasehold.retire_marks TO this role"

@@ -2,7 +2,7 @@
 
 use super::{
     SCHEMA,
-    idle::{IDLE, idle, keep_lower},
+    idle::{IDLE, idle, restore_lower_limit},
     marks::HAS_RAISED_SQL,
     refused,
 };
@@ -18,20 +18,22 @@ use tokio_postgres::{
 const SET: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog.text, true),
     pg_catalog.set_config('leasehold.issued', $3, true)";
 
-/// Accepts the fence for the resource `$4` and the lease `$5`, tells whether that raised the mark ([`HAS_RAISED_SQL`]), and
-/// does [`SET`] and [`IDLE`].
+/// Accepts the fence for the resource `$4` and the lease `$5`, tells whether that raised the mark
+/// ([`HAS_RAISED_SQL`]), and does [`SET`] and [`IDLE`].
 pub(crate) fn present_sql(schema: &str) -> String {
     format!("SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET}, {IDLE}")
 }
 
-/// Triggers that make a table check the fence of every write: for tables that are written by an ORM, by another service, or manually.
+/// Triggers that make a table check the fence of every write: for tables that are written by an ORM, by
+/// another service, or manually.
 ///
-/// Each INSERT, UPDATE, DELETE and TRUNCATE then needs a fence that its transaction has [presented](Self::present). Otherwise it fails with an
-/// error that [`refused`] converts. This also applies to the table's partitions and to tables that inherit from it, even if they are
-/// written directly.
+/// Each INSERT, UPDATE, DELETE and TRUNCATE then needs a fence that its transaction has
+/// [presented](Self::present). Otherwise it fails with an error that [`refused`] converts. This also applies
+/// to the table's partitions and to tables that inherit from it, even if they are written directly.
 ///
-/// For a partition that is created later, only row changes are checked. Create the triggers again to check its TRUNCATE too. The table's
-/// owner and superusers can disable the triggers, and they do not fire in sessions with `session_replication_role = replica`.
+/// For a partition that is created later, only row changes are checked. Create the triggers again to check
+/// its TRUNCATE too. The table's owner and superusers can disable the triggers, and they do not fire in
+/// sessions with `session_replication_role = replica`.
 ///
 /// ```
 /// use leasehold_fence::{Mark, postgres::FenceTrigger};
@@ -63,13 +65,16 @@ impl FenceTrigger {
         self
     }
 
-    /// Accepts the writer's fence, and lets this transaction write to the guarded tables of its lease. Call it first in the transaction:
-    /// it waits for the transactions of former holders, so at `READ COMMITTED` the next statement sees all that they wrote.
+    /// Accepts the writer's fence, and lets this transaction write to the guarded tables of its lease. Call
+    /// it first in the transaction: it waits for the transactions of former holders, so at `READ COMMITTED`
+    /// the next statement sees all that they wrote.
     ///
-    /// In SQL: `SELECT leasehold.fenced('invoices'::varchar, 'invoice-run', 7), set_config('leasehold.fence', '7', true)`.
+    /// In SQL:
+    /// `SELECT leasehold.fenced('invoices'::varchar, 'invoice-run', 7), set_config('leasehold.fence', '7', true)`.
     ///
     /// # Errors
-    /// Like [`Marks::accept`](super::Marks::accept). The role needs the rights of [`grants_sql`](super::grants_sql).
+    /// Like [`Marks::accept`](super::Marks::accept). The role needs the rights of
+    /// [`grants_sql`](super::grants_sql).
     pub async fn present<C: GenericClient + Sync>(
         &self,
         tx: &C,
@@ -86,13 +91,14 @@ impl FenceTrigger {
         ];
         let present = present_sql(&self.schema);
         let answer = tx.query_typed(&present, &params).await.map_err(refused)?;
-        keep_lower(tx, &answer, trusted_for).await
+        restore_lower_limit(tx, &answer, trusted_for).await
     }
 
     /// Creates or replaces the triggers.
     ///
     /// # Errors
-    /// [`FencedError`] with the server's error. This needs the TRIGGER right on the tables, and the schema of the marks.
+    /// [`FencedError`] with the server's error. This needs the TRIGGER right on the tables, and the schema of
+    /// the marks.
     pub async fn install<C: GenericClient + Sync>(&self, client: &C) -> Result<(), FencedError> {
         let installed = client.batch_execute(&self.to_string()).await;
         installed.map_err(|error| {
@@ -110,18 +116,21 @@ impl fmt::Display for FenceTrigger {
     }
 }
 
-/// Quotes a string for statements that people copy. An escape string has the same meaning under every server setting.
+/// Quotes a string for statements that people copy. An escape string has the same meaning under every server
+/// setting.
 fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 
-/// Sets the writer's fence for the guarded tables that this transaction will write. It is valid until the transaction ends.
+/// Sets the writer's fence for the guarded tables that this transaction will write. It is valid until the
+/// transaction ends.
 ///
-/// The mark is only raised by the first write, so what is read until then may lack the last commits of a former holder. If that write has
-/// to wait for a former holder, it fails with a serialization failure.
+/// The mark is only raised by the first write, so what is read until then may lack the last commits of a
+/// former holder. If that write has to wait for a former holder, it fails with a serialization failure.
 ///
 /// # Errors
-/// [`FencedError::Lost`] if the writer's term is over; or the server's error. The fence is compared at the first write.
+/// [`FencedError::Lost`] if the writer's term is over; or the server's error. The fence is compared at the
+/// first write.
 #[deprecated(
     since = "0.1.1",
     note = "use `FenceTrigger::present`, which raises the mark before anything is read"
@@ -132,7 +141,7 @@ pub async fn present<C: GenericClient + Sync>(tx: &C, writer: impl Writer) -> Re
     let params: [(&(dyn ToSql + Sync), Type); 3] =
         [(&idle(trusted_for), Type::TEXT), (&i64::from(fence), Type::INT8), (&issued, Type::TEXT)];
     let answer = tx.query_typed(&format!("SELECT {SET}, {IDLE}"), &params).await.map_err(refused)?;
-    keep_lower(tx, &answer, trusted_for).await
+    restore_lower_limit(tx, &answer, trusted_for).await
 }
 
 #[cfg(test)]

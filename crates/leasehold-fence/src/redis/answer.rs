@@ -4,27 +4,27 @@ use super::error::Refused;
 use ::redis::Value;
 use leasehold_core::{Fence, FencedError, Mark, Stale};
 
-/// Converts an answer to the result of the write, or to an error. `is_whole` says that a failed script cannot have written
-/// anything.
+/// Converts an answer to the result of the write, or to an error. `is_atomic` says that a failed script cannot
+/// have written anything.
 pub(super) fn read(
     answer: Value,
     presented: Fence,
     mark: &Mark,
     key: &str,
-    is_whole: bool,
+    is_atomic: bool,
 ) -> Result<Value, FencedError> {
     let unexpected = || FencedError::unknown("the script around the write returned an unexpected answer");
     let Value::Array(fields) = answer else { return Err(unexpected()) };
     let mut fields = fields.into_iter();
-    let word = fields.next().and_then(text).ok_or_else(unexpected)?;
+    let status = fields.next().and_then(text).ok_or_else(unexpected)?;
     let rest = fields.next();
-    if word == "done" {
+    if status == "done" {
         return Ok(rest.unwrap_or(Value::Nil));
     }
-    let told = rest.and_then(text).unwrap_or_default();
-    let highest = || told.parse().ok().and_then(|number| Fence::new(number).ok()).ok_or_else(unexpected);
-    let refused = Refused::new(&told);
-    Err(match &*word {
+    let detail = rest.and_then(text).unwrap_or_default();
+    let highest = || detail.parse().ok().and_then(|number| Fence::new(number).ok()).ok_or_else(unexpected);
+    let refused = Refused::new(&detail);
+    Err(match &*status {
         "stale" => Stale { presented, highest: highest()? }.logged(&mark.resource).into(),
         "stray" => FencedError::Stray { presented, highest: highest()? },
         "unreadable" => FencedError::unreadable(mark, format!("the value of key {key} is not a fence token")),
@@ -36,7 +36,7 @@ pub(super) fn read(
             FencedError::unreadable(mark, format!("key {key} has another type of value"))
         }
         "mark" => FencedError::failed(refused),
-        "work" if is_whole => FencedError::failed(refused),
+        "work" if is_atomic => FencedError::failed(refused),
         "work" => FencedError::unknown(refused),
         _ => unexpected(),
     })

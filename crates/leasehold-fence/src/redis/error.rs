@@ -1,5 +1,5 @@
-//! Interprets the server's errors. They arrive in two forms: as the error of a whole script, with a code; and as the
-//! error of a command in a script, which Redis 6.2 prefixes with `@user_script: 1: -`.
+//! Interprets the server's errors. They arrive in two forms: as the error of a whole script, with a code; and
+//! as the error of a command in a script, which Redis 6.2 prefixes with `@user_script: 1: -`.
 
 use ::redis::{ErrorKind, RedisError};
 use leasehold_core::FencedError;
@@ -12,8 +12,8 @@ pub(super) struct Refused {
     advice: &'static str,
 }
 
-/// Missing permissions inside a script have no error code. These are the texts of Redis up to 7.0, and of later versions
-/// and Valkey.
+/// Missing permissions inside a script have no error code. These are the texts of Redis up to 7.0, and of
+/// later versions and Valkey.
 const DENIED_IN_SCRIPT: [&str; 2] = ["The user executing the script", "ACL failure in script"];
 const DENIED: &str = "; grant the user +eval +evalsha +get +set, the command of the write, and access to the keys of \
                       the mark and of the data";
@@ -29,8 +29,9 @@ const NEVER_SENT: [ErrorKind; 7] = [
     ErrorKind::RESP3NotSupported,
 ];
 
-/// How the server refuses a script before it runs. Proxies report their own trouble in the same form as the server, also when the script
-/// has run, so all other errors leave its outcome unknown. The last one is Envoy's.
+/// How the server refuses a script before it runs. Proxies report their own trouble in the same form as the
+/// server, also when the script has run, so all other errors leave its outcome unknown. The last one is
+/// Envoy's.
 const NEVER_RUN: [&str; 24] = [
     "ASK ",
     "BUSY ",

@@ -5,14 +5,16 @@ use crate::Retirement;
 use ::redis::{FromRedisValue, Value, aio::ConnectionLike};
 use leasehold_core::{FencedError, ResourceName};
 
-/// Removes the selected marks of a resource, and returns how many. [`Retirement`] says how former holders stay refused.
+/// Removes the selected marks of a resource, and returns how many. [`Retirement`] says how former holders
+/// stay refused.
 ///
-/// **Call this only when every program that writes under these leases is of release 0.1.4 or later**, and may read the key
-/// `{RESOURCE}:fence:`, which has the floors. In Redis the writer brings the check along, so an earlier one would take a removed
-/// mark for a new name, and accept any token.
+/// **Call this only when every program that writes under these leases is of release 0.1.4 or later**, and may
+/// read the key `{RESOURCE}:fence:`, which has the floors. In Redis the writer brings the check along, so an
+/// earlier one would take a removed mark for a new name, and accept any token.
 ///
-/// It scans the server's keys in steps of 1,000, and needs `+eval +scan +get +set +del`. In a Cluster, it scans the server of the
-/// resource's slot, which should not be moved meanwhile. Marks that [`with_key`](super::Fenced::with_key) has put elsewhere stay.
+/// It scans the server's keys in steps of 1,000, and needs `+eval +scan +get +set +del`. In a Cluster, it
+/// scans the server of the resource's slot, which should not be moved meanwhile. Marks that
+/// [`with_key`](super::Fenced::with_key) has put elsewhere stay.
 ///
 /// # Errors
 /// [`FencedError`] with what the server said. Some marks may have been removed, and the call can be repeated.
@@ -21,10 +23,12 @@ pub async fn retire(
     resource: &ResourceName,
     marks: &Retirement,
 ) -> Result<u64, FencedError> {
-    let (floors, prefix) = (floor_key(resource), marks.prefix.as_str());
+    let floors = floor_key(resource);
+    let prefix = marks.prefix.as_str();
     let escaped = |c| ['\\'].into_iter().filter(move |_| "*?[]\\".contains(c)).chain([c]);
     let pattern: String = floors.chars().chain(prefix.chars()).flat_map(escaped).chain(['*']).collect();
-    let (mut cursor, mut removed) = ("0".to_owned(), 0);
+    let mut cursor = "0".to_owned();
+    let mut removed: u64 = 0;
     loop {
         let mut step = redis::cmd("EVAL");
         step.arg(include_str!("retire.lua")).arg(1).arg(&floors);
@@ -35,7 +39,8 @@ pub async fn retire(
             _ => FencedError::unknown(error),
         })?;
         let (next, count) = <(String, u64)>::from_redis_value(answer).map_err(FencedError::unknown)?;
-        (cursor, removed) = (next, removed + count);
+        cursor = next;
+        removed += count;
         if cursor == "0" {
             return Ok(removed);
         }

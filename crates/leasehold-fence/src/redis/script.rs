@@ -42,8 +42,8 @@ return {'done', answer}
 /// A Lua script that runs only if its fence is accepted.
 ///
 /// The text is the body of a function. `KEYS[1]` and `ARGV[1]` are the first values that are passed to
-/// [`Fenced::run`](super::Fenced::run), and the return value is the answer. Pass values as arguments, never as part
-/// of the text.
+/// [`Fenced::run`](super::Fenced::run), and the return value is the answer. Pass values as arguments, never
+/// as part of the text.
 ///
 /// ```
 /// # use leasehold_fence::redis::FencedScript;

@@ -17,11 +17,12 @@ struct Refused {
     advice: &'static str,
 }
 
-/// Begins a transaction, accepts the writer's fence, runs `work`, and commits. `Ok` means committed, as durably as the connection's
-/// `synchronous` setting allows.
+/// Begins a transaction, accepts the writer's fence, runs `work`, and commits. `Ok` means committed, as
+/// durably as the connection's `synchronous` setting allows.
 ///
 /// # Errors
-/// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have been committed.
+/// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have been
+/// committed.
 pub fn write<T, E, F>(
     db: &mut Connection,
     mark: &Mark,
@@ -32,7 +33,7 @@ where
     E: Into<Box<dyn Error + Send + Sync>>,
     F: FnOnce(&Transaction<'_>) -> Result<T, E>,
 {
-    // Checked before waiting for the write lock.
+    // A term that is over fails here, without waiting for the write lock.
     mark.present(&writer)?;
     let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(map_sqlite_error)?;
     accept(&tx, mark, writer)?;
@@ -54,11 +55,12 @@ fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
     })
 }
 
-/// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says how former holders stay
-/// refused.
+/// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says
+/// how former holders stay refused.
 ///
-/// It adds the table `leasehold_fence_floor` and a trigger to the file. The trigger also refuses programs of earlier releases, which
-/// report that as [`FencedError::Failed`]. A connection that has turned triggers off is not refused.
+/// It adds the table `leasehold_fence_floor` and a trigger to the file. The trigger also refuses programs of
+/// earlier releases, which report that as [`FencedError::Failed`]. A connection that has turned triggers off
+/// is not refused.
 ///
 /// # Errors
 /// [`FencedError`] with what SQLite said. The call can be repeated.
@@ -94,8 +96,8 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
     let found = select.query_row(names, |row| row.get(0)).optional().map_err(map_sqlite_error)?;
     let highest = found.map(|found| read(mark, &found)).transpose()?;
     mark.admit(highest, presented)?;
-    // Written even if it is unchanged, so that a transaction that began as a reader fails now if it cannot write, not after its
-    // work.
+    // The mark is written even if it is unchanged, so that a transaction that began as a reader fails now if
+    // it cannot write, not after its work.
     let raise = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET fence = excluded.fence";
     let mut raise = tx.prepare_cached(raise).map_err(map_sqlite_error)?;
     let Err(error) = raise.execute((names.0, names.1, i64::from(presented))) else { return Ok(()) };
@@ -108,7 +110,7 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
     Err(map_sqlite_error(error))
 }
 
-/// A SQLite column can contain a value of any type.
+/// Converts a stored mark to a fence. A SQLite column can contain a value of any type.
 fn read(mark: &Mark, found: &Value) -> Result<Fence, FencedError> {
     let fence = match found {
         Value::Integer(number) => Fence::try_from(*number).ok(),

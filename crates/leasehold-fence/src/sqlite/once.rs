@@ -12,7 +12,8 @@ use leasehold_core::schedule::{Committed, SlotId};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use std::time::Duration;
 
-/// Runs the effect of a slot, unless it was committed before. Short for [`SlotTransaction::new`]`(id).run(db, effect)`.
+/// Runs the effect of a slot, unless it was committed before. Short for
+/// [`SlotTransaction::new`]`(id).run(db, effect)`.
 ///
 /// rusqlite blocks its thread. In async code, use a blocking task:
 ///
@@ -30,9 +31,9 @@ use std::time::Duration;
 /// ```
 ///
 /// # With another client
-/// Create the table yourself, begin the transaction of the effect with `BEGIN IMMEDIATE`, and insert the mark first. If no row is inserted,
-/// the effect was committed before: change nothing, and return `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the
-/// commit.
+/// Create the table yourself, begin the transaction of the effect with `BEGIN IMMEDIATE`, and insert the mark
+/// first. If no row is inserted, the effect was committed before: change nothing, and return
+/// `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the commit.
 ///
 /// ```sql
 /// CREATE TABLE IF NOT EXISTS leasehold_slot_mark (
@@ -64,20 +65,23 @@ pub struct SlotTransaction {
 }
 
 impl SlotTransaction {
-    /// For one slot, with its mark in the table `leasehold_slot_mark`, which is created if it is missing.
+    /// Creates the settings for one slot, with its mark in the table `leasehold_slot_mark`, which is created
+    /// if it is missing.
     pub fn new(id: &SlotId) -> Self {
         Self { id: id.clone(), keep: keep::DEFAULT }
     }
 
     /// How long to keep the mark: one day to a hundred years; other values are clamped. Default: 90 days.
     ///
-    /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can be caught up.
+    /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can
+    /// be caught up.
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.keep = keep::clamp(keep);
         self
     }
 
-    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already, it changes nothing.
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already,
+    /// it changes nothing.
     ///
     /// # What is guaranteed
     /// * `effect` is committed once per slot, however often and by whichever process this is called.
@@ -85,10 +89,11 @@ impl SlotTransaction {
     ///
     /// # What is not guaranteed
     /// * Effects outside of this transaction are neither rolled back nor prevented from happening twice.
-    /// * SQLite has one writer at a time. Others wait for their `busy_timeout` (5 s by default), and a process that is paused within the
-    ///   transaction blocks them until it continues or ends.
-    /// * After some errors, such as a full disk, SQLite itself rolls the transaction back. If `effect` ignores such an error and continues,
-    ///   its later writes are outside of the transaction. The result is then [`OnceError::Ended`].
+    /// * SQLite has one writer at a time. Others wait for their `busy_timeout` (5 s by default), and a
+    ///   process that is paused within the transaction blocks them until it continues or ends.
+    /// * After some errors, such as a full disk, SQLite itself rolls the transaction back. If `effect`
+    ///   ignores such an error and continues, its later writes are outside of the transaction. The result is
+    ///   then [`OnceError::Ended`].
     ///
     /// # Errors
     /// [`OnceError`]. The call can be repeated after every error but `Ended`.
@@ -96,8 +101,8 @@ impl SlotTransaction {
     where
         F: FnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        // Acquires the write lock at once, and waits for it. A transaction that begins as a reader could be refused the lock without
-        // waiting.
+        // Acquires the write lock at once, and waits for it. A transaction that begins as a reader could be
+        // refused the lock without waiting.
         let tx =
             db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(OnceError::not_begun)?;
         if !self.mark(&tx).map_err(OnceError::not_begun)? {
@@ -112,7 +117,7 @@ impl SlotTransaction {
         Ok(Committed::new(self.id))
     }
 
-    /// Whether this transaction has marked the slot. False if an earlier one did.
+    /// Marks the slot. Returns false if an earlier transaction has marked it.
     fn mark(&self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
         tx.execute_batch(include_str!("slot_mark.sql"))?;
         let marked = tx.execute(

@@ -1,6 +1,7 @@
 //! A transaction around the user's work, which must still be the same transaction at its end.
 //!
-//! The work may send `COMMIT; BEGIN`, and after some errors SQLite itself rolls back. A savepoint ends with its transaction.
+//! The work may send `COMMIT; BEGIN`, and after some errors SQLite itself rolls back. A savepoint ends with
+//! its transaction.
 
 use rusqlite::{Error, ErrorCode, Transaction};
 
@@ -14,7 +15,8 @@ pub(super) fn run<T>(
 ) -> Result<(T, bool), Error> {
     tx.prepare_cached("SAVEPOINT leasehold_transaction")?.execute([])?;
     let worked = work(tx);
-    // Other errors, such as that about a statement in progress, leave the transaction open, and its commit decides.
+    // Other errors, such as that about a statement in progress, leave the transaction open, and its commit
+    // decides.
     let released =
         tx.prepare_cached("RELEASE leasehold_transaction").and_then(|mut release| release.execute([]));
     let is_gone = released.is_err_and(|error| error.sqlite_error_code() == Some(ErrorCode::Unknown));

@@ -7,7 +7,8 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use std::{error::Error, time::Duration};
 use tokio_postgres::error::SqlState;
 
-/// An exactly-once or locked transaction is not known to be committed. Only after `Unknown` and `Ended` may anything have been written.
+/// An exactly-once or locked transaction is not known to be committed. Only after `Unknown` and `Ended` may
+/// anything have been written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError<E> {
@@ -27,7 +28,8 @@ pub enum TransactionError<E> {
     /// The work returned `Ok`, but ignored the error of a statement.
     #[error("{}", CommitError::Aborted)]
     Aborted,
-    /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran without the fence, the mark or the lock.
+    /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran without the fence, the mark or
+    /// the lock.
     #[error("{}", CommitError::Ended)]
     Ended,
     /// The table of the slots' marks is missing, or this role may not use it.
@@ -40,10 +42,12 @@ pub enum TransactionError<E> {
     /// The server refused the transaction or its commit, or cannot be reached.
     #[error("the transaction failed ({}); nothing was written", describe_error(.0))]
     Postgres(sqlx::Error),
-    /// The connection was lost during the commit. The transaction was committed, may still be, or was rolled back.
+    /// The connection was lost during the commit. The transaction was committed, may still be, or was rolled
+    /// back.
     #[error("the connection was lost during the commit ({}); it is unknown whether the transaction was committed", describe_error(.0))]
     Unknown(sqlx::Error),
-    /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote nothing.
+    /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote
+    /// nothing.
     #[error(
         "the slot is still being run by {by}; nothing was written: run it again later, or end that transaction"
     )]
@@ -57,7 +61,8 @@ pub enum TransactionError<E> {
 impl<E> TransactionError<E> {
     /// Whether the work may have written something. If not, it certainly has not.
     ///
-    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be noticed.
+    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
+    /// noticed.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Ended)
@@ -79,15 +84,17 @@ impl TransactionError<FencedError> {
 #[error("{}{}", describe_error(.0), advice(code(.0).as_ref()))]
 struct Refused(sqlx::Error);
 
-/// The SQLSTATE of a [`FencedError::Failed`] that came from the server, such as `40001` for a transaction that can be repeated.
+/// The SQLSTATE of a [`FencedError::Failed`] that came from the server, such as `40001` for a transaction
+/// that can be repeated.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&str> {
     let FencedError::Failed(error) = error else { return None };
     server_error(&error.downcast_ref::<Refused>()?.0).map(PgDatabaseError::code)
 }
 
-/// Converts the error of a statement in your own transaction, like [`postgres::refused`](crate::postgres::refused()). Do not pass it the
-/// error of a commit, which may have succeeded.
+/// Converts the error of a statement in your own transaction, like
+/// [`postgres::refused`](crate::postgres::refused()). Do not pass it the error of a commit, which may have
+/// succeeded.
 pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     match error.into().downcast::<sqlx::Error>() {
         Ok(error) => {

@@ -12,8 +12,8 @@ use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::error::SqlState;
 
 impl Database {
-    /// Runs `work` in a transaction that holds the exclusive lock of `key`, for which it waits up to 30 s. It is the lock of
-    /// [`leasehold_postgres_locks::exclusive()`], and needs no marks.
+    /// Runs `work` in a transaction that holds the exclusive lock of `key`, for which it waits up to 30 s. It
+    /// is the lock of [`leasehold_postgres_locks::exclusive()`], and needs no marks.
     ///
     /// # Errors
     /// Like [`locked`](Self::locked).
@@ -24,11 +24,11 @@ impl Database {
         self.locked(&TransactionLock::exclusive(key), work).await
     }
 
-    /// Like [`exclusive`](Self::exclusive), for a shared lock or another wait. The transaction is always `READ COMMITTED`, so `work`
-    /// sees all that earlier holders committed.
+    /// Like [`exclusive`](Self::exclusive), for a shared lock or another wait. The transaction is always
+    /// `READ COMMITTED`, so `work` sees all that earlier holders committed.
     ///
-    /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: one of `work` runs to its end.
-    /// The wait of a dropped future is cancelled, through one more connection.
+    /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: one of `work` runs
+    /// to its end. The wait of a dropped future is cancelled, through one more connection.
     ///
     /// # Errors
     /// [`TransactionError`]. After `Unknown`, check before you repeat the work.
@@ -36,14 +36,14 @@ impl Database {
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(TransactionError::Postgres)?;
-        let mut tx = lent.begin(READ_COMMITTED).await.map_err(TransactionError::Postgres)?;
+        let mut guard = ConnectionGuard::from(&self.pool).await.map_err(TransactionError::Postgres)?;
+        let mut tx = guard.begin(READ_COMMITTED).await.map_err(TransactionError::Postgres)?;
         let worked = match take(&self.pool, &mut tx, lock).await {
             Ok(()) => work(&mut tx).await.map_err(TransactionError::Work),
             Err(error) => Err(error),
         };
         let done = finish(tx, worked).await;
-        lent.give_back();
+        guard.give_back();
         done
     }
 }
@@ -69,12 +69,14 @@ async fn take<E>(
     })
 }
 
-/// Returns the statement that cancels what this transaction runs. It spares later ones of the session, which a pooler may lend on.
+/// Returns the statement that cancels what this transaction runs. It spares later ones of the session, which
+/// a pooler may lend on.
 const CANCEL: &str = "SELECT format('SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
     WHERE pid = %s AND extract(epoch FROM xact_start) = %L', pg_backend_pid(), extract(epoch FROM now()))";
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Cancels a wait that is dropped. Otherwise a few callers that have given up would fill the pool until the lock is free.
+/// Cancels a wait that is dropped. Otherwise a few callers that have given up would fill the pool until the
+/// lock is free.
 struct CancelOnDrop<'a> {
     pool: &'a PgPool,
     cancel: Option<String>,
@@ -85,7 +87,7 @@ impl Drop for CancelOnDrop<'_> {
         let (Some(cancel), Ok(runtime)) = (self.cancel.take(), Handle::try_current()) else { return };
         let options = self.pool.connect_options();
         runtime.spawn(timeout(CANCEL_TIMEOUT, async move {
-            // Not from the pool, which may be full of such waits.
+            // Open a new connection, because the pool may be full of such waits.
             let mut connection = options.connect().await?;
             connection.execute(AssertSqlSafe(cancel)).await?;
             connection.close().await

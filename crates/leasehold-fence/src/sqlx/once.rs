@@ -20,17 +20,19 @@ use std::time::Duration;
 use tokio_postgres::error::SqlState;
 
 impl Database {
-    /// How long to keep the mark of a slot: one day to a hundred years; other values are clamped. Default: 90 days. A run that is
-    /// repeated later than this repeats the effect.
+    /// How long to keep the mark of a slot: one day to a hundred years; other values are clamped. Default: 90
+    /// days. A run that is repeated later than this repeats the effect.
     #[must_use]
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.keep = keep::clamp(keep);
         self
     }
 
-    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already, it changes nothing.
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already,
+    /// it changes nothing.
     ///
-    /// The isolation level is the session's. [`SlotTransaction::run`](crate::postgres::SlotTransaction::run) lists the guarantees.
+    /// The isolation level is the session's. [`SlotTransaction::run`](crate::postgres::SlotTransaction::run)
+    /// lists the guarantees.
     ///
     /// # Errors
     /// [`TransactionError`]. The call can be repeated after every error but `Ended`, also after `Unknown`.
@@ -42,10 +44,10 @@ impl Database {
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(TransactionError::Postgres)?;
-        // If this fails, a later run does it.
-        let _ = lent.connection().execute(AssertSqlSafe(expire_sql(&self.schema))).await;
-        let mut tx = lent.begin("BEGIN").await.map_err(TransactionError::Postgres)?;
+        let mut guard = ConnectionGuard::from(&self.pool).await.map_err(TransactionError::Postgres)?;
+        // If this fails, a later run deletes the expired marks.
+        let _ = guard.connection().execute(AssertSqlSafe(expire_sql(&self.schema))).await;
+        let mut tx = guard.begin("BEGIN").await.map_err(TransactionError::Postgres)?;
         let worked = match self.mark(&mut tx, id).await {
             Ok(true) => {
                 effect(&mut tx).await.map(|_| Committed::new(id.clone())).map_err(TransactionError::Work)
@@ -63,15 +65,15 @@ impl Database {
         if let Err(TransactionError::SlotBusy { by }) = &mut done {
             let holder =
                 statement(AssertSqlSafe(holder_sql())).bind(id.schedule.as_str()).bind(id.slot.unix());
-            if let Ok(holder) = lent.connection().fetch_one(holder).await.and_then(|row| row.try_get(0)) {
+            if let Ok(holder) = guard.connection().fetch_one(holder).await.and_then(|row| row.try_get(0)) {
                 *by = holder;
             }
         }
-        lent.give_back();
+        guard.give_back();
         done
     }
 
-    /// Whether this transaction has marked the slot. False if an earlier one did.
+    /// Marks the slot. Returns false if an earlier transaction has marked it.
     async fn mark(&self, tx: &mut PgConnection, id: &SlotId) -> sqlx::Result<bool> {
         let insert = || {
             let insert = statement(AssertSqlSafe(mark_sql(&self.schema)));

@@ -12,16 +12,16 @@ use tokio_postgres::error::SqlState;
 
 pub(super) const READ_COMMITTED: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
-/// It stays unnamed, because a pooler may give the next transaction another session.
+/// Builds an unnamed statement, because a pooler may give the next transaction another session.
 pub(super) fn statement(sql: impl SqlSafeStr) -> Query<'static, Postgres, PgArguments> {
     sqlx::query(sql).persistent(false)
 }
 
-/// A connection that is closed unless it is given back. sqlx does not roll back a `BEGIN` whose future was dropped, so the pool's next
-/// user would write in a transaction that nobody commits.
+/// A connection that is closed unless it is given back. sqlx does not roll back a `BEGIN` whose future was
+/// dropped, so the pool's next user would write in a transaction that nobody commits.
 pub(super) struct ConnectionGuard(Option<PoolConnection<Postgres>>);
 
-/// How long a dropped call keeps its room in the pool, if its server does not answer.
+/// How long a dropped call keeps its connection of the pool, if its server does not answer.
 const LONGEST_STATEMENT: Duration = Duration::from_secs(60);
 
 impl ConnectionGuard {
@@ -46,8 +46,8 @@ impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let Some(mut connection) = self.0.take() else { return };
         connection.close_on_drop();
-        // A session that waits for a lock does not notice a closed socket. If the pool replaced it at once, cancelled calls would
-        // use up the server's connections.
+        // A session that waits for a lock does not notice a closed socket. If the pool replaced it at once,
+        // cancelled calls would use up the server's connections.
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move { drop(timeout(LONGEST_STATEMENT, connection.ping()).await) });
         }
@@ -61,7 +61,8 @@ pub(super) async fn finish<T, E>(
 ) -> Result<T, TransactionError<E>> {
     let error = match worked {
         Err(error) => error,
-        // This fails after a failed statement and outside of our transaction, where a COMMIT would report success.
+        // This fails after a failed statement and outside of our transaction, where a COMMIT would report
+        // success.
         Ok(output) => match tx.execute(RELEASE).await {
             Ok(_) => {
                 return tx.commit().await.map(|()| output).map_err(|error| match is_refusal(&error) {

@@ -4,7 +4,8 @@ use crate::postgres::refused::NO_MARKS;
 use leasehold_postgres_locks::{CommitError, said};
 use tokio_postgres::Error;
 
-/// The effect of a slot is not known to be committed. The call can be repeated after every error but [`CommitError::Ended`].
+/// The effect of a slot is not known to be committed. The call can be repeated after every error but
+/// [`CommitError::Ended`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OnceError<E> {
@@ -24,7 +25,8 @@ pub enum OnceError<E> {
     /// The server refused, or cannot be reached. Nothing was written.
     #[error("the slot could not be marked ({said}); nothing was written", said = said(.0))]
     Postgres(#[source] Error),
-    /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote nothing.
+    /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote
+    /// nothing.
     #[error(
         "the slot is still being run by {by}; nothing was written: run it again later, or end that transaction"
     )]
@@ -37,7 +39,7 @@ pub enum OnceError<E> {
 
 const fn advice(error: &CommitError) -> &'static str {
     match error {
-        // What it wrote after that has no mark.
+        // A repetition is not safe: what the effect wrote after it ended the transaction has no mark.
         CommitError::Ended => "",
         _ => "; run the slot again: it takes effect only if it has not done so yet",
     }
@@ -46,7 +48,8 @@ const fn advice(error: &CommitError) -> &'static str {
 impl<E> OnceError<E> {
     /// Whether this run may have written something. If not, it certainly has not.
     ///
-    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be noticed.
+    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
+    /// noticed.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Commit(error) if error.is_unknown())

@@ -22,8 +22,8 @@ pub enum OnceError<E> {
     /// The mark could not be written, for example because the file is read-only. Nothing was written.
     #[error("the slot could not be marked ({0}); nothing was written")]
     Sqlite(#[source] Error),
-    /// The effect sent `COMMIT` or `ROLLBACK`, or SQLite rolled back after an error. Later statements of the effect ran without the
-    /// mark. It contains the effect's error, if there was one.
+    /// The effect sent `COMMIT` or `ROLLBACK`, or SQLite rolled back after an error. Later statements of the
+    /// effect ran without the mark. It contains the effect's error, if there was one.
     #[error("{ENDED_MESSAGE}, so it is unknown what was written")]
     Ended(Option<E>),
 }
