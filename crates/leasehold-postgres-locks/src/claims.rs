@@ -31,13 +31,15 @@ pub const MAX_CLAIM_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "a claimed row stays claimed until it is finished, given back, or expires"]
 pub struct RowClaim<K> {
-    /// The row.
+    /// The key of the row.
     pub key: K,
     /// The fence of this claim: one higher than that of the row's previous claim.
     pub fence: Fence,
-    /// Whether the previous claim expired. Its worker was killed or is paused, and may have done part of the work.
+    /// Whether the previous claim expired. Its worker was killed or is paused, and may have done part of the
+    /// work.
     pub reclaimed: bool,
-    /// Until when the claim can be trusted, on [`BootClock`]. Counted from when the claim, or its last renewal, was sent.
+    /// Until when the claim can be trusted, on [`BootClock`]. Counted from when the claim, or its last
+    /// renewal, was sent.
     pub trusted_until: Moment,
 }
 
@@ -55,15 +57,17 @@ impl<K> RowClaim<K> {
 pub struct Renewed<K> {
     /// These claims are still held, and trusted for the new ttl.
     pub kept: Vec<RowClaim<K>>,
-    /// These were taken over by other workers, finished, given back, or deleted. Stop working on them.
+    /// These claims were taken over by other workers, finished, given back, or deleted. Stop working on them.
     pub lost: Vec<RowClaim<K>>,
 }
 
 impl<K: RowKey> ClaimTable<K> {
-    /// Claims up to `at_most` rows that are ready, and whose claim is free or has expired, for `ttl` of the server's clock.
+    /// Claims up to `at_most` rows that are ready, and whose claim is free or has expired, for `ttl` of the
+    /// server's clock.
     ///
-    /// Skips rows that other workers are claiming at this moment, and does not wait for them. If the connection is lost or the
-    /// future is dropped, rows may stay claimed without a worker until their ttl has passed.
+    /// Skips rows that other workers are claiming at this moment, and does not wait for them. If the
+    /// connection is lost or the future is dropped, rows may stay claimed without a worker until their ttl
+    /// has passed.
     ///
     /// # Errors
     /// [`ClaimError`] if the ttl is out of range, or if the server failed.
@@ -106,8 +110,8 @@ impl<K: RowKey> ClaimTable<K> {
     /// This includes expired claims that were not taken over, because no other worker has touched their rows.
     ///
     /// # Errors
-    /// [`ClaimError`] if the ttl is out of range, or if the server failed. It is then unknown which claims were renewed, so none
-    /// counts as renewed.
+    /// [`ClaimError`] if the ttl is out of range, or if the server failed. It is then unknown which claims
+    /// were renewed, so none counts as renewed.
     pub async fn renew<C>(
         &self,
         client: &C,
@@ -144,16 +148,18 @@ impl<K: RowKey> ClaimTable<K> {
     /// Ends a claim because its work is done, in the transaction that writes the result.
     ///
     /// # What is guaranteed
-    /// Only one claim of a row is ever finished. If this claim was taken over, it is refused here, and its result is rolled back
-    /// with the transaction. An expired claim that was not taken over can still be finished. If this process is paused before its commit,
-    /// the server ends the transaction after five minutes, or after the session's own `idle_in_transaction_session_timeout`.
+    /// Only one claim of a row is ever finished. If this claim was taken over, it is refused here, and its
+    /// result is rolled back with the transaction. An expired claim that was not taken over can still be
+    /// finished. If this process is paused before its commit, the server ends the transaction after five
+    /// minutes, or after the session's own `idle_in_transaction_session_timeout`.
     ///
     /// # What is not guaranteed
-    /// Effects outside of this transaction are not rolled back. Make them idempotent, with a key made of the row and the fence.
+    /// Effects outside of this transaction are not rolled back. Make them idempotent, with a key made of the
+    /// row and the fence.
     ///
     /// # Errors
-    /// [`ClaimError`] if the claim was taken over, if the row is no longer claimed, or if the server failed. Roll the transaction
-    /// back.
+    /// [`ClaimError`] if the claim was taken over, if the row is no longer claimed, or if the server failed.
+    /// Roll the transaction back.
     pub async fn finish<C>(&self, tx: &C, claim: &RowClaim<K>) -> Result<(), ClaimError>
     where
         C: GenericClient + Sync,
@@ -176,8 +182,8 @@ impl<K: RowKey> ClaimTable<K> {
         }
     }
 
-    /// Gives claims back without a result, so that other workers can claim the rows at once. Claims that are no longer held are
-    /// ignored. Returns how many were given back.
+    /// Gives claims back without a result, so that other workers can claim the rows at once. Claims that are
+    /// no longer held are ignored. Returns how many were given back.
     ///
     /// # Errors
     /// [`ClaimError`] if the server failed. The claims then expire.

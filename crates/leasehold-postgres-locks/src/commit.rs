@@ -18,10 +18,12 @@ pub enum CommitError {
     /// The server refused: a deferred constraint, a serialization failure. Everything was rolled back.
     #[error("the commit was refused ({said}); everything was rolled back", said = crate::said(.0))]
     Refused(Error),
-    /// The connection was lost during the commit, or a pooler failed. The transaction was committed, may still be, or was rolled back.
+    /// The connection was lost during the commit, or a pooler failed. The transaction was committed, may
+    /// still be, or was rolled back.
     #[error("the connection was lost during the commit ({said}); it is unknown whether the transaction was committed", said = crate::said(.0))]
     Unknown(Error),
-    /// The work itself sent `COMMIT` or `ROLLBACK`, with or without `AND CHAIN`. Its later statements ran outside of the transaction.
+    /// The work itself sent `COMMIT` or `ROLLBACK`, with or without `AND CHAIN`. Its later statements ran
+    /// outside of the transaction.
     #[error(
         "the work ended the transaction itself, so it is unknown what was written; return an error to roll back"
     )]
@@ -49,23 +51,26 @@ pub(crate) fn not_committed(error: Error) -> CommitError {
 
 /// Commits, unless a statement of the transaction has failed.
 ///
-/// PostgreSQL answers a `COMMIT` after a failed statement with a rollback, which drivers report as success. This function returns
-/// an error instead. Do not pass it a nested transaction (a savepoint), because it would commit the outer one.
+/// PostgreSQL answers a `COMMIT` after a failed statement with a rollback, which drivers report as success.
+/// This function returns an error instead. Do not pass it a nested transaction (a savepoint), because it
+/// would commit the outer one.
 ///
-/// If an operator cancels the wait for a synchronous standby, the transaction is committed on the primary alone, and this returns `Ok`.
-/// The server says so only in a warning, which goes to whoever polls the `Connection`.
+/// If an operator cancels the wait for a synchronous standby, the transaction is committed on the primary
+/// alone, and this returns `Ok`. The server says so only in a warning, which goes to whoever polls the
+/// `Connection`.
 ///
 /// # Errors
 /// [`CommitError`] says what is known of the outcome.
 pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
-    // The savepoint fails after a failed statement and outside of a transaction, while a COMMIT alone would not.
+    // The savepoint fails after a failed statement and outside of a transaction, while a COMMIT alone would
+    // not.
     tx.batch_execute("SAVEPOINT leasehold; COMMIT").await.map_err(not_committed)?;
     forget(tx);
     Ok(())
 }
 
-/// Whether the server itself refused a statement, which then had no effect. A `FATAL` error, the error of a pooler and a lost
-/// connection may come before or after a commit.
+/// Whether the server itself refused a statement, which then had no effect. A `FATAL` error, the error of a
+/// pooler and a lost connection may come before or after a commit.
 #[doc(hidden)]
 #[must_use]
 pub fn is_refusal(error: &Error) -> bool {
@@ -94,8 +99,9 @@ pub fn is_gone(code: &SqlState) -> bool {
     [SqlState::NO_ACTIVE_SQL_TRANSACTION, SqlState::S_E_INVALID_SPECIFICATION].contains(code)
 }
 
-/// For a transaction that a statement has ended. Dropping it would send a ROLLBACK, and the server would log a warning that there is no
-/// transaction. Forgetting it leaks nothing: it only borrows the client, and owns a name only if it is nested.
+/// Forgets a transaction that a statement has ended. Dropping it would send a ROLLBACK, and the server would
+/// log a warning that there is no transaction. Forgetting it leaks nothing: it only borrows the client, and
+/// owns a name only if it is nested.
 pub(crate) const fn forget(tx: Transaction<'_>) {
     std::mem::forget(tx);
 }
@@ -104,6 +110,6 @@ pub(crate) const fn forget(tx: Transaction<'_>) {
 #[doc(hidden)]
 #[must_use]
 pub fn warns_of_no_standby(notice: &DbError) -> bool {
-    // By its origin, because the server translates its messages.
+    // The notice is recognised by the routine that raised it, because the server translates its messages.
     notice.routine() == Some("SyncRepWaitForLSN")
 }

@@ -1,4 +1,5 @@
-//! A lock for one transaction: acquired at its beginning, and released by its commit or rollback, whatever happens in between.
+//! A lock for one transaction: acquired at its beginning, and released by its commit or rollback, whatever
+//! happens in between.
 //!
 //! ```text
 //!  BEGIN ISOLATION LEVEL READ COMMITTED
@@ -7,8 +8,8 @@
 //!  … the user's statements, each with a snapshot younger than the lock …
 //!  RELEASE · COMMIT                           one round trip; fails if a statement failed, or ended the transaction
 //! ```
-//! It needs no lease, no table and no clock. The lock and the writes belong to one transaction, so neither can exist without the
-//! other.
+//! It needs no lease, no table and no clock. The lock and the writes belong to one transaction, so neither
+//! can exist without the other.
 
 mod error;
 mod interrupt;
@@ -69,7 +70,7 @@ where
 pub struct TransactionLock {
     key: Key,
     shared: bool,
-    // `None`: ask once.
+    // How long to wait for the lock, or `None` to try it once.
     wait: Option<Duration>,
     interrupt: Option<Interrupt>,
 }
@@ -85,7 +86,8 @@ impl TransactionLock {
         Self { shared: true, ..Self::exclusive(key) }
     }
 
-    /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`]; other values are clamped. Default: [`DEFAULT_WAIT`].
+    /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`]; other values are clamped.
+    /// Default: [`DEFAULT_WAIT`].
     pub fn within(mut self, wait: Duration) -> Self {
         self.wait = Some(wait.clamp(Duration::from_millis(1), MAX_WAIT));
         self
@@ -106,24 +108,26 @@ impl TransactionLock {
     /// Runs `work` in a transaction that holds the lock, and commits it if the work returns `Ok`.
     ///
     /// # What is guaranteed
-    /// * No other session holds the lock from before the first statement of the work until after its commit or rollback, even if
-    ///   the work fails, panics or is dropped, or if this process is killed. The server releases the lock at the latest when it
-    ///   notices that the connection is closed.
-    /// * The work sees everything that earlier holders committed. The transaction is always `READ COMMITTED`, so each statement
-    ///   reads what was committed before it began.
-    /// * `Ok` means committed. If the work ignores the error of a statement, the result is [`LockError::Aborted`]; a plain
-    ///   `COMMIT` would silently roll back.
-    /// * If this future is dropped, the rollback is already queued, and the client can be used again at once: its next statement
-    ///   waits for the rollback. A statement in progress runs to its end first, unless an [`Interrupt`] cancels it. If the commit
-    ///   was already sent, the outcome is unknown.
+    /// * No other session holds the lock from before the first statement of the work until after its commit
+    ///   or rollback, even if the work fails, panics or is dropped, or if this process is killed. The server
+    ///   releases the lock at the latest when it notices that the connection is closed.
+    /// * The work sees everything that earlier holders committed. The transaction is always `READ COMMITTED`,
+    ///   so each statement reads what was committed before it began.
+    /// * `Ok` means committed. If the work ignores the error of a statement, the result is
+    ///   [`LockError::Aborted`]; a plain `COMMIT` would silently roll back.
+    /// * If this future is dropped, the rollback is already queued, and the client can be used again at once:
+    ///   its next statement waits for the rollback. A statement in progress runs to its end first, unless an
+    ///   [`Interrupt`] cancels it. If the commit was already sent, the outcome is unknown.
     ///
     /// # What is not guaranteed
-    /// * `REPEATABLE READ` and `SERIALIZABLE` are not supported. There, the request for the lock would itself take the snapshot,
-    ///   *before* the lock is granted, and the work would not see its predecessor's commit. Use `SERIALIZABLE` without a lock, and
-    ///   retry failures; or use a [`SessionLock`](crate::SessionLock) around a transaction that begins after it.
+    /// * `REPEATABLE READ` and `SERIALIZABLE` are not supported. There, the request for the lock would itself
+    ///   take the snapshot, *before* the lock is granted, and the work would not see its predecessor's
+    ///   commit. Use `SERIALIZABLE` without a lock, and retry failures; or use a
+    ///   [`SessionLock`](crate::SessionLock) around a transaction that begins after it.
     /// * Effects outside of this transaction are not rolled back.
     ///
-    /// The client must not be in a transaction. This works behind poolers in session mode and in transaction mode.
+    /// The client must not be in a transaction. This works behind poolers in session mode and in transaction
+    /// mode.
     ///
     /// # Errors
     /// [`LockError`] says whether the lock was held, and what is known of the work.
@@ -132,12 +136,12 @@ impl TransactionLock {
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
         let mut interrupting = InterruptGuard::begin(self.interrupt.as_ref(), client);
-        let done = self.run_through(client, work).await;
+        let done = self.run_transaction(client, work).await;
         interrupting.disarm();
         done
     }
 
-    async fn run_through<T, E, F>(&self, client: &mut Client, work: F) -> Result<T, LockError<E>>
+    async fn run_transaction<T, E, F>(&self, client: &mut Client, work: F) -> Result<T, LockError<E>>
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
@@ -145,7 +149,7 @@ impl TransactionLock {
         let tx = begin.await.map_err(LockError::Postgres)?;
         let taken = work::begin(&tx, pin!(self.take(&tx))).await;
         if let Err(error) = taken {
-            // Awaited, so that the client is ready again when the caller gets the error.
+            // The rollback is awaited, so that the client is ready again when the caller gets the error.
             let _ = tx.rollback().await;
             return Err(error.into_any());
         }
@@ -153,13 +157,14 @@ impl TransactionLock {
         work::finish(tx, worked).await?.map_err(LockError::Work)
     }
 
-    /// Acquires the lock in a transaction that the caller has begun, until that transaction ends. Call this before any other
-    /// statement.
+    /// Acquires the lock in a transaction that the caller has begun, until that transaction ends. Call this
+    /// before any other statement.
     ///
     /// # Errors
-    /// [`LockError::Busy`] if the lock was not free in time; [`LockError::Snapshot`] if the transaction is not `READ COMMITTED`,
-    /// and so would read a state from before the lock was granted; or an error of the server. After `Busy` or an error of the
-    /// server, the transaction can only be rolled back, unless the lock was only [tried](Self::try_once).
+    /// [`LockError::Busy`] if the lock was not free in time; [`LockError::Snapshot`] if the transaction is
+    /// not `READ COMMITTED`, and so would read a state from before the lock was granted; or an error of the
+    /// server. After `Busy` or an error of the server, the transaction can only be rolled back, unless the
+    /// lock was only [tried](Self::try_once).
     pub async fn lock(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
         let level = tx.query_typed("SELECT current_setting('transaction_isolation')", &[]).await;
         let level = level.map_err(LockError::Postgres)?;

@@ -67,14 +67,14 @@ impl TableName {
     }
 }
 
-/// Quoted, for use in a statement.
+/// Writes the quoted name, for use in a statement.
 impl fmt::Display for Identifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\"", self.0)
     }
 }
 
-/// Quoted, for use in a statement.
+/// Writes the quoted name, for use in a statement.
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.schema {

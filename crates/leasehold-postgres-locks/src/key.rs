@@ -9,13 +9,14 @@ const DOMAIN: &[u8] = b"leasehold advisory key 1\0";
 
 /// The key of an advisory lock.
 ///
-/// PostgreSQL identifies an advisory lock by one 64-bit number or by two 32-bit numbers; the two kinds never collide. Locks
-/// belong to one database, and all programs that use it share them.
+/// PostgreSQL identifies an advisory lock by one 64-bit number or by two 32-bit numbers; the two kinds never
+/// collide. Locks belong to one database, and all programs that use it share them.
 ///
 /// # From names
-/// A name becomes the first eight bytes, big-endian, of the SHA-256 of `leasehold advisory key 1`, a zero byte, and the name in
-/// UTF-8. Two names with the same key would exclude each other, which costs time but is safe. The probability that any two of
-/// 1,000 names collide is one in 37 million million; of a million names, one in 37 million.
+/// A name becomes the first eight bytes, big-endian, of the SHA-256 of `leasehold advisory key 1`, a zero
+/// byte, and the name in UTF-8. Two names with the same key would exclude each other, which costs time but is
+/// safe. The probability that any two of 1,000 names collide is one in 37 million million; of a million
+/// names, one in 37 million.
 ///
 /// A collision with a small number that a program has chosen itself (1, 2, 42) is just as unlikely.
 ///
@@ -50,7 +51,7 @@ impl Key {
         Self { number: Number::One(i64::from_be_bytes(first)), name: Some(name.into()) }
     }
 
-    /// The name that it was made from, if there is one.
+    /// The name that the key was made from, if there is one.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
@@ -65,7 +66,8 @@ impl Key {
         }
     }
 
-    /// The arguments of a lock function, as SQL. They are only numbers, so no user input gets into a statement.
+    /// The arguments of a lock function, as SQL. They are only numbers, so no user input gets into a
+    /// statement.
     pub(crate) fn args(&self) -> String {
         match self.number {
             Number::One(key) => format!("({key})::bigint"),
@@ -163,7 +165,8 @@ mod tests {
 
     #[test]
     fn what_a_key_is_does_not_change_between_versions() {
-        // Two versions of a program must not lock past each other. As `printf 'leasehold advisory key 1\0a' | sha256sum`.
+        // Two versions of a program must derive the same key, or they would not exclude each other. The value
+        // is from `printf 'leasehold advisory key 1\0a' | sha256sum`.
         assert_eq!(Key::named("a"), Key::from(0x2f4c_e660_e015_273d));
     }
 

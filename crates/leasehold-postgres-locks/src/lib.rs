@@ -1,8 +1,10 @@
 //! Locks and claims in the user's own PostgreSQL database, on the user's own connections.
 //!
 //! They protect writes to PostgreSQL in the transaction that writes. None of them needs a store for leases.
-//! [`docs/guide/postgres.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/guide/postgres.md) explains each, and
-//! [`docs/choosing.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/choosing.md) compares them.
+//! [`docs/guide/postgres.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/guide/postgres.md)
+//! explains each, and
+//! [`docs/choosing.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/choosing.md)
+//! compares them.
 //!
 //! # Map
 //! ```text
@@ -16,8 +18,9 @@
 //!
 //! # What an error says
 //!
-//! `Ok` means committed. Every error of a transaction has the method `is_unknown()`. If it is false, nothing was written.
-//! The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be noticed.
+//! `Ok` means committed. Every error of a transaction has the method `is_unknown()`. If it is false, nothing
+//! was written. The exception is work that sends `COMMIT` itself and then loses its connection: that commit
+//! cannot be noticed.
 //!
 //! | what happened | `is_unknown()` |
 //! |---|---|
@@ -26,12 +29,13 @@
 //! | The connection or a pooler failed during the commit (`Unknown`). | true |
 //! | The work sent `COMMIT` or `ROLLBACK` itself (`Ended`). A transaction that it then began, as with `AND CHAIN`, is rolled back. Statements outside of a transaction cannot be. | true |
 //!
-//! To notice the last case, the work runs after a savepoint. A dropped future, as after a timeout, is rolled back unless its
-//! commit was already sent, so treat it as unknown. For your own transaction, `leasehold_fence::postgres::commit(tx)` tells
-//! the first three cases apart.
+//! To notice the last case, the work runs after a savepoint. A dropped future, as after a timeout, is rolled
+//! back unless its commit was already sent, so treat it as unknown. For your own transaction,
+//! `leasehold_fence::postgres::commit(tx)` tells the first three cases apart.
 //!
-//! If an operator cancels a commit's wait for a synchronous standby, the result is `Ok`, although only the primary has the
-//! transaction. PostgreSQL reports this only in a warning to the task that drives your connection.
+//! If an operator cancels a commit's wait for a synchronous standby, the result is `Ok`, although only the
+//! primary has the transaction. PostgreSQL reports this only in a warning to the task that drives your
+//! connection.
 
 mod claims;
 mod commit;

@@ -4,16 +4,20 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_postgres::{Client, Error, error::SqlState};
 
-/// How often this is checked. One check is enough if no other client uses the pooler, but others may interfere.
+/// How often the sessions are compared. One check is enough if no other client uses the pooler, but others
+/// may interfere.
 const CHECKS: usize = 3;
 
-/// Whether every statement of `ours` reaches the session that answered its first one, as session locks need it.
+/// Whether every statement of `ours` reaches the session that answered its first one, as session locks need
+/// it.
 ///
-/// A pooler in transaction mode reassigns a session as soon as its transaction ends. So `other` begins a transaction
-/// just after a statement of ours. Either it gets our session, or it occupies another one while our next statement
-/// needs one. Both can be seen. If each connection has its own session, the two never affect each other.
+/// A pooler in transaction mode reassigns a session as soon as its transaction ends. So `other` begins a
+/// transaction just after a statement of ours. Either it gets our session, or it occupies another one while
+/// our next statement needs one. Both can be seen. If each connection has its own session, the two never
+/// affect each other.
 ///
-/// `first` is the process that answered its first statement: see [`backend`]. `within` limits each wait for a session.
+/// `first` is the process that answered the first statement of `ours`: see [`backend`]. `within` limits each
+/// wait for a session.
 ///
 /// # Errors
 /// The server's error, or the end of a connection.
@@ -23,7 +27,8 @@ pub async fn is_one_session(
     other: &Client,
     within: Duration,
 ) -> Result<bool, Error> {
-    // A pooler without a free session keeps us waiting every time. One late answer may be a busy server or a paused process.
+    // A pooler without a free session keeps us waiting every time. One late answer may be a busy server or a
+    // paused process.
     for _ in 0..2 {
         if let Some(is_one) = check(ours, first, other, within).await? {
             return Ok(is_one);
@@ -32,7 +37,7 @@ pub async fn is_one_session(
     Ok(false)
 }
 
-/// `None` if an answer was late.
+/// One attempt of [`is_one_session`]. Returns `None` if an answer was late.
 async fn check(ours: &Client, first: i32, other: &Client, within: Duration) -> Result<Option<bool>, Error> {
     for _ in 0..CHECKS {
         if backend(ours).await? != first {

@@ -24,7 +24,8 @@ use std::{
 use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
-/// Longer than any server needs to unlock and to close the session. It also releases the lock when the connection is closed.
+/// The timeout of an unlock, which is longer than any server needs. The server also releases the lock when
+/// the connection is closed.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns which session answers, and whether it holds the lock.
@@ -36,36 +37,38 @@ const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
 
 /// An advisory lock that is held by its own session.
 ///
-/// It has no ttl: it is held until [`release`](Self::release), until this value is dropped, or until the connection or the
-/// process ends. If the process is killed, the lock is free within milliseconds. If the process is paused, the lock stays held.
+/// It has no ttl: it is held until [`release`](Self::release), until this value is dropped, or until the
+/// connection or the process ends. If the process is killed, the lock is free within milliseconds. If the
+/// process is paused, the lock stays held.
 ///
 /// # What is guaranteed
-/// * There is one holder, according to the server. The connection is not pooled, never in a transaction, and used for nothing
-///   else. So the same session cannot acquire the lock twice.
-/// * The holder notices a loss: at once if the connection ends, otherwise by the proofs that [`lost`](Self::lost) or
-///   [`prove`](Self::prove) requests. [`check`](Self::check) compares the clock at the moment of the call, like a grant.
-/// * The server gives up on an unreachable host after [`silence`](WantedLock::silence), and not earlier. By then, that host has
-///   stopped trusting the lock. (This uses TCP settings. A server that does not support them, such as one on Windows, waits for
-///   the system's default of two hours.)
+/// * There is one holder, according to the server. The connection is not pooled, never in a transaction, and
+///   used for nothing else. So the same session cannot acquire the lock twice.
+/// * The holder notices a loss: at once if the connection ends, otherwise by the proofs that
+///   [`lost`](Self::lost) or [`prove`](Self::prove) requests. [`check`](Self::check) compares the clock at
+///   the moment of the call, like a grant.
+/// * The server gives up on an unreachable host after [`silence`](WantedLock::silence), and not earlier. By
+///   then, that host has stopped trusting the lock. (This uses TCP settings. A server that does not support
+///   them, such as one on Windows, waits for the system's default of two hours.)
 /// * [`fence`](Self::fence) is higher than that of every earlier session that held the lock.
 /// * The connection is never reopened: a lost lock stays lost.
 ///
 /// # What is not guaranteed
-/// * If the server ends the session (a restart, `pg_terminate_backend`), the old holder and a new one may both run until the
-///   old one notices: for the time of one packet or, if the network fails at the same moment, for `silence`. Send the fence
-///   with each write.
+/// * If the server ends the session (a restart, `pg_terminate_backend`), the old holder and a new one may
+///   both run until the old one notices: for the time of one packet or, if the network fails at the same
+///   moment, for `silence`. Send the fence with each write.
 /// * After a failover, the new primary does not know the old one's locks.
 ///
 /// # Where it works
-/// It needs PostgreSQL 14 or later. Standbys are refused, because their advisory locks have no effect on the primary. So are poolers
-/// in transaction or statement mode, which are detected when the lock is taken. A pooler in session mode works, if it resets its
-/// sessions between clients, as PgBouncer does by default.
+/// It needs PostgreSQL 14 or later. Standbys are refused, because their advisory locks have no effect on the
+/// primary. So are poolers in transaction or statement mode, which are detected when the lock is taken. A
+/// pooler in session mode works, if it resets its sessions between clients, as PgBouncer does by default.
 pub struct SessionLock {
     opened: OpenSession,
     key: Key,
     fence: Fence,
     silence: Duration,
-    // Nanoseconds on the boot clock.
+    // The end of trust, in nanoseconds on the boot clock.
     trusted_until: AtomicU64,
 }
 
@@ -76,8 +79,8 @@ impl SessionLock {
         &self.key
     }
 
-    /// The fence of this lock: the server's transaction id at its beginning. It only grows, and is forced to disk before the
-    /// lock is used. After a restore into a *new* cluster, it may be lower than before.
+    /// The fence of this lock: the server's transaction id at its beginning. It only grows, and is forced to
+    /// disk before the lock is used. After a restore into a *new* cluster, it may be lower than before.
     #[must_use]
     pub const fn fence(&self) -> Fence {
         self.fence
@@ -112,8 +115,8 @@ impl SessionLock {
         if BootClock.now() < self.trusted_until() { Ok(()) } else { Err(self.silence_error()) }
     }
 
-    /// Asks the server whether this session still holds the lock, for as long as the lock can be trusted. On success, trust is
-    /// extended, counted from when the request was sent.
+    /// Asks the server whether this session still holds the lock, for as long as the lock can be trusted. On
+    /// success, trust is extended, counted from when the request was sent.
     ///
     /// # Errors
     /// [`SessionLost`]. The lock must not be used any more: drop it.
@@ -121,7 +124,8 @@ impl SessionLock {
         let sent = BootClock.now();
         let left = self.trusted_until().since(sent);
         tokio::select! {
-            // Checked first, because a request on a closed connection also fails, but with a less useful error.
+            // The end of the connection is checked first, because a request on a closed connection also
+            // fails, but with a less useful error.
             biased;
             why = self.opened.end() => Err(SessionLost::Ended { key: self.key.clone(), why }),
             proof = timeout(left, self.ask()) => {
@@ -177,8 +181,8 @@ impl SessionLock {
     /// Unlocks, and closes the connection. After `Ok`, the lock is free, or another session already holds it.
     ///
     /// # Errors
-    /// [`SessionLost`] if the lock was no longer held, or if the server did not confirm. It then releases the lock when it
-    /// notices that the connection is closed.
+    /// [`SessionLost`] if the lock was no longer held, or if the server did not confirm. It then releases the
+    /// lock when it notices that the connection is closed.
     pub async fn release(self) -> Result<(), SessionLost> {
         let unlock = format!("SELECT pg_advisory_unlock({})", self.key.args());
         let asked = timeout(RELEASE_TIMEOUT, self.opened.client.query_typed(&unlock, &[])).await;
@@ -193,8 +197,8 @@ impl SessionLock {
     }
 }
 
-/// Until when the lock can be trusted. The server waits for `silence` after the last packet from this host, which it received after `sent`. A
-/// tenth is reserved for clocks of different rates.
+/// Until when the lock can be trusted. The server waits for `silence` after the last packet from this host,
+/// which it received after `sent`. A tenth is reserved for clocks of different rates.
 fn trust_deadline(sent: Moment, silence: Duration) -> Moment {
     sent.after(silence - silence / 10)
 }

@@ -1,7 +1,8 @@
 //! A transaction around the user's work, which must still be the same transaction at its end.
 //!
-//! The work may send `COMMIT AND CHAIN`, or `ROLLBACK; BEGIN`. The transaction after that has neither our locks nor our fence. It is
-//! told from ours by a savepoint, which can be tested even after a statement has failed.
+//! The work may send `COMMIT AND CHAIN`, or `ROLLBACK; BEGIN`. The transaction after that has neither our
+//! locks nor our fence. It is told from ours by a savepoint, which can be tested even after a statement has
+//! failed.
 
 pub use crate::commit::is_gone;
 use crate::commit::{CommitError, forget, not_committed};
@@ -15,8 +16,8 @@ pub const RELEASE: &str = "RELEASE SAVEPOINT leasehold_transaction";
 /// The statement before its rollback.
 pub const ROLLBACK_TO: &str = "ROLLBACK TO SAVEPOINT leasehold_transaction";
 
-/// An expression that makes the server end this transaction after five idle minutes, unless the session has its own limit. Otherwise a
-/// paused process would keep its locks for as long as the pause lasts.
+/// An expression that makes the server end this transaction after five idle minutes, unless the session has
+/// its own limit. Otherwise a paused process would keep its locks for as long as the pause lasts.
 pub const LIMIT_IDLE: &str = "pg_catalog.set_config('idle_in_transaction_session_timeout',
     CASE WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') OPERATOR(pg_catalog.=) '0' THEN '5min'
     ELSE pg_catalog.current_setting('idle_in_transaction_session_timeout') END, true)";
@@ -45,7 +46,7 @@ pub async fn finish<T, E>(tx: Transaction<'_>, worked: Result<T, E>) -> Result<R
     }
 }
 
-/// Awaited, so that the client is ready again when the caller gets the error.
+/// Rolls back and waits for that, so that the client is ready again when the caller gets the error.
 async fn roll_back(tx: Transaction<'_>) -> Result<(), CommitError> {
     let Err(error) = tx.batch_execute(&format!("{ROLLBACK_TO}; ROLLBACK")).await else {
         forget(tx);

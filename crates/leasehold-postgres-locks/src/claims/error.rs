@@ -19,8 +19,8 @@ pub enum ClaimError {
         "the row no longer exists; it was finished, or deleted by another program, unless row security hides it"
     )]
     NoRow,
-    /// The row's fence is out of range, or is the highest possible one. The row was claimed, and is free again
-    /// after the ttl.
+    /// The row's fence is out of range, or is the highest possible one. The row was claimed, and is free
+    /// again after the ttl.
     #[error(
         "a row of {table} has an invalid fence token; the rows of this call stay claimed until their ttl has passed: inspect the row, then repair it"
     )]

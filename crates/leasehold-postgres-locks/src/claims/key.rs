@@ -4,7 +4,7 @@ use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
 /// A type of row keys. Implement it for other types that `tokio_postgres` supports, such as UUIDs.
 pub trait RowKey: ToSql + FromSqlOwned + Clone + Send + Sync {
-    /// Its PostgreSQL type.
+    /// The PostgreSQL type of the key.
     const TYPE: Type;
     /// The PostgreSQL type of its arrays.
     const ARRAY: Type;

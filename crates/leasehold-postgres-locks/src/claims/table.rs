@@ -6,9 +6,9 @@ use std::{fmt, marker::PhantomData};
 
 /// A table whose rows can be claimed.
 ///
-/// It needs three columns, which [`columns_sql`](Self::columns_sql) adds, and a condition that selects the rows to work on. Conditions
-/// and assignments are SQL, so they must be `'static` and cannot contain user input. Names are checked by [`Identifier`] and
-/// [`TableName`].
+/// It needs three columns, which [`columns_sql`](Self::columns_sql) adds, and a condition that selects the
+/// rows to work on. Conditions and assignments are SQL, so they must be `'static` and cannot contain user
+/// input. Names are checked by [`Identifier`] and [`TableName`].
 ///
 /// ```
 /// use leasehold_postgres_locks::ClaimTable;
@@ -43,8 +43,8 @@ struct Statements {
 }
 
 impl<K: RowKey> ClaimTable<K> {
-    /// The rows of `table`, identified by `key`, which must be unique. By default, every row is ready, and is deleted when it is
-    /// finished.
+    /// The rows of `table`, identified by `key`, which must be unique. By default, every row is ready, and is
+    /// deleted when it is finished.
     #[must_use]
     pub fn new(table: TableName, key: Identifier) -> Self {
         let plain = Self {
@@ -66,7 +66,8 @@ impl<K: RowKey> ClaimTable<K> {
         self.rebuild_statements()
     }
 
-    /// The order in which rows are claimed, as after `ORDER BY`. An index that begins with these columns keeps claims cheap.
+    /// The order in which rows are claimed, as after `ORDER BY`. An index that begins with these columns
+    /// keeps claims cheap.
     #[must_use]
     pub fn order(mut self, by: &'static str) -> Self {
         self.order = Some(by);
@@ -98,7 +99,7 @@ impl<K: RowKey> ClaimTable<K> {
         let each = "unnest($1, $2) WITH ORDINALITY AS c (key, fence, at)";
         let theirs = format!("t.{key} = c.key AND t.claim_fence = c.fence AND t.claimed_until IS NOT NULL");
         self.statements = Statements {
-            // Materialized, so that the rows are chosen only once, whatever join the planner uses.
+            // `due` is materialized, so that the rows are chosen only once, whatever join the planner uses.
             claim: format!(
                 "WITH due AS MATERIALIZED (
                    SELECT {key} AS key, claimed_until FROM {table}
@@ -131,15 +132,15 @@ impl<K> ClaimTable<K> {
         &self.statements.table
     }
 
-    /// The statement that claims `$1` rows for the replica `$2` (text) for `$3` milliseconds. It returns the key, the fence, and
-    /// whether a previous claim had expired.
+    /// The statement that claims `$1` rows for the replica `$2` (text) for `$3` milliseconds. It returns the
+    /// key, the fence, and whether a previous claim had expired.
     #[must_use]
     pub fn claim_sql(&self) -> &str {
         &self.statements.claim
     }
 
-    /// The statement that renews the keys `$1` with the fences `$2`, two arrays, for `$3` milliseconds. It returns the positions of
-    /// the renewed ones, from 1.
+    /// The statement that renews the keys `$1` with the fences `$2`, two arrays, for `$3` milliseconds. It
+    /// returns the positions of the renewed ones, from 1.
     #[must_use]
     pub fn renew_sql(&self) -> &str {
         &self.statements.renew

@@ -24,10 +24,12 @@ pub enum LockError<E> {
          the work, or use a savepoint before the statement"
     )]
     Aborted,
-    /// The server refused to commit: a deferred constraint, a serialization failure. Everything was rolled back.
+    /// The server refused to commit: a deferred constraint, a serialization failure. Everything was rolled
+    /// back.
     #[error("the work finished, but its commit was refused ({said}); everything was rolled back", said = said(.0))]
     NotCommitted(tokio_postgres::Error),
-    /// The connection was lost during the commit. It is unknown whether the work was committed: check before you repeat it.
+    /// The connection was lost during the commit. It is unknown whether the work was committed: check before
+    /// you repeat it.
     #[error("the connection was lost during the commit ({said}); it is unknown whether the work was committed: check \
              before you repeat it", said = said(.0))]
     Unknown(tokio_postgres::Error),
@@ -53,7 +55,8 @@ pub enum LockError<E> {
 impl<E> LockError<E> {
     /// Whether the work may have written something. If not, it certainly has not.
     ///
-    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be noticed.
+    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
+    /// noticed.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Ended)

@@ -5,15 +5,15 @@ use tokio_postgres::{CancelToken, Client, Socket, tls::MakeTlsConnect};
 
 type CancelFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// How to cancel a statement whose future was dropped. This needs a cancel request, which uses a separate connection with the same
-/// TLS settings.
+/// How to cancel a statement whose future was dropped. This needs a cancel request, which uses a separate
+/// connection with the same TLS settings.
 ///
-/// Without it, the connection stays busy after the drop until its statement ends: at the latest after the wait for the lock, or
-/// the server's `statement_timeout`. With it, the statement ends at once.
+/// Without it, the connection stays busy after the drop until its statement ends: at the latest after the
+/// wait for the lock, or the server's `statement_timeout`. With it, the statement ends at once.
 ///
-/// A cancel request names the session, not the statement. It is sent only if the future was dropped. If it arrives late, it may
-/// cancel the next statement on the same client, which then fails with SQLSTATE 57014 and can be repeated. Nothing is ever
-/// committed partially.
+/// A cancel request names the session, not the statement. It is sent only if the future was dropped. If it
+/// arrives late, it may cancel the next statement on the same client, which then fails with SQLSTATE 57014
+/// and can be repeated. Nothing is ever committed partially.
 #[derive(Clone)]
 pub struct Interrupt(Arc<dyn Fn(CancelToken) -> CancelFuture + Send + Sync>);
 

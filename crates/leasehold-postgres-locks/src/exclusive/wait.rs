@@ -13,19 +13,20 @@ impl TransactionLock {
         &self.key
     }
 
-    /// Asks once. This does not overtake waiting sessions.
+    /// The statement that tries the lock once. It does not overtake waiting sessions.
     #[doc(hidden)]
     #[must_use]
     pub fn try_sql(&self) -> String {
         format!("SELECT pg_try_{}", self.call())
     }
 
-    /// The statements that wait, and for how long. They restore the session's own `lock_timeout` for the work; if the wait fails, the
-    /// rollback does.
+    /// The statements that wait, and for how long. They restore the session's own `lock_timeout` for the
+    /// work; if the wait fails, the rollback does.
     #[doc(hidden)]
     #[must_use]
     pub fn wait_sql(&self) -> Option<(String, Duration)> {
-        let (wait, call) = (self.wait?, self.call());
+        let wait = self.wait?;
+        let call = self.call();
         let sql = format!(
             "SELECT set_config('leasehold.lock_timeout', current_setting('lock_timeout'), true);
              SET LOCAL lock_timeout = {};
@@ -44,14 +45,14 @@ impl TransactionLock {
         // A simple query takes only one round trip.
         let tried = tx.simple_query(&self.try_sql()).await;
         let tried = tried.map_err(LockError::Postgres)?;
-        let granted = |said: &SimpleQueryMessage| matches!(said, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
+        let granted = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
         if tried.iter().any(granted) {
             return Ok(());
         }
-        let Some((wait_for_it, wait)) = self.wait_sql() else {
+        let Some((wait_sql, wait)) = self.wait_sql() else {
             return Err(LockError::Busy { key: self.key.clone(), waited: Duration::ZERO });
         };
-        tx.batch_execute(&wait_for_it).await.map_err(|error| match error.code() {
+        tx.batch_execute(&wait_sql).await.map_err(|error| match error.code() {
             Some(code) if *code == SqlState::LOCK_NOT_AVAILABLE => {
                 LockError::Busy { key: self.key.clone(), waited: wait }
             }

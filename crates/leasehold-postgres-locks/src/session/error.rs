@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NotLocked {
-    /// Another session held it all the time.
+    /// Another session held the lock all the time.
     #[error("{key} is locked by another session{}", if waited.is_zero() { String::new() } else { format!(", and was not free within {waited:?}") })]
     Busy {
         /// The lock.
@@ -68,7 +68,8 @@ pub enum NotLocked {
     /// The lock was granted, but its connection ended before it could be used.
     #[error(transparent)]
     Lost(SessionLost),
-    /// The wait for a synchronous standby was cancelled. After a failover, the lock's fencing token could be issued again.
+    /// The wait for a synchronous standby was cancelled. After a failover, the lock's fencing token could be
+    /// issued again.
     #[error(
         "{key} was not locked: the wait for a synchronous standby was cancelled; check pg_stat_replication"
     )]
@@ -133,8 +134,9 @@ pub enum SessionLost {
 leasehold_core::debug_as_message!(SessionLost);
 
 impl SessionLost {
-    /// Whether it is unknown what became of the lock: the server may keep it until it notices that the connection is closed. If not,
-    /// the lock or its connection has certainly ended. Either way, it must not be used any more.
+    /// Whether it is unknown what became of the lock: the server may keep it until it notices that the
+    /// connection is closed. If not, the lock or its connection has certainly ended. Either way, it must not
+    /// be used any more.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Silent { .. } | Self::Failed { .. } | Self::Pooled { .. })

@@ -17,7 +17,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, Error, Socket, tls::MakeTlsCo
 pub(super) struct OpenSession {
     _driver: AbortOnDrop,
     pub(super) client: Client,
-    /// The server process.
+    /// The id of the server's process.
     pub(super) backend: i32,
     ended: watch::Receiver<Option<Arc<str>>>,
     is_unreplicated: Arc<AtomicBool>,
@@ -30,7 +30,7 @@ impl OpenSession {
         M::Stream: Send + 'static,
     {
         let (client, mut connection) = config.connect(tls).await?;
-        let (tell, ended) = watch::channel(None);
+        let (end_sender, ended) = watch::channel(None);
         let is_unreplicated = Arc::<AtomicBool>::default();
         let is_warned = is_unreplicated.clone();
         let driver = tokio::spawn(async move {
@@ -44,7 +44,7 @@ impl OpenSession {
                     None => break "it was closed".to_owned(),
                 }
             };
-            tell.send_replace(Some(why.into()));
+            end_sender.send_replace(Some(why.into()));
         });
         let mut opened = Self { _driver: driver.into(), client, backend: 0, ended, is_unreplicated };
         opened.backend = pooler::backend(&opened.client).await?;
@@ -76,13 +76,14 @@ impl OpenSession {
 
     /// Makes the server keep this session, but only while its host is reachable.
     pub(super) async fn configure(&self, silence: Duration) -> Result<(), Error> {
-        // Keepalives count in seconds. They are rounded up, because the lock must not be free before its holder stops
-        // trusting it.
-        let (whole, ms) = (silence.as_millis().div_ceil(1_000), silence.as_millis());
-        // The first probe is sent after half of the silence. If it and the next one are not answered, the connection
-        // ends.
-        let interval = (whole / 4).max(1);
-        let idle = whole - 2 * interval;
+        // Keepalives count in seconds. They are rounded up, because the lock must not be free before its
+        // holder stops trusting it.
+        let seconds = silence.as_millis().div_ceil(1_000);
+        let ms = silence.as_millis();
+        // The first probe is sent after half of the silence. If it and the next one are not answered, the
+        // connection ends.
+        let interval = (seconds / 4).max(1);
+        let idle = seconds - 2 * interval;
         self.client
             .batch_execute(&format!(
                 "SET idle_session_timeout = 0; SET statement_timeout = 0; SET tcp_keepalives_idle = {idle};
@@ -96,8 +97,8 @@ impl OpenSession {
                 "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
             )
             .await?;
-        // A session that waits for the lock does not notice on its own that its client is gone. Not every system
-        // supports this check.
+        // A session that waits for the lock does not notice on its own that its client is gone. Not every
+        // system supports this check.
         let _ = self.client.batch_execute("SET client_connection_check_interval = 1000").await;
         Ok(())
     }

@@ -14,7 +14,8 @@ pub const MIN_SILENCE: Duration = Duration::from_secs(4);
 /// The longest [`silence`](WantedLock::silence).
 pub const MAX_SILENCE: Duration = Duration::from_secs(60 * 60);
 
-/// The timeout of each step to the lock, except the wait for the lock itself. A longer `connect_timeout` applies to logins.
+/// The timeout of each step to the lock, except the wait for the lock itself. A longer `connect_timeout`
+/// applies to logins.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a session lock.
@@ -33,7 +34,8 @@ impl WantedLock {
         Self { key: key.into(), wait: Some(crate::DEFAULT_WAIT), silence: Duration::from_secs(10) }
     }
 
-    /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`](crate::MAX_WAIT); other values are clamped.
+    /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`](crate::MAX_WAIT); other values
+    /// are clamped.
     pub fn within(mut self, wait: Duration) -> Self {
         self.wait = Some(wait.clamp(Duration::from_millis(1), crate::MAX_WAIT));
         self
@@ -45,8 +47,8 @@ impl WantedLock {
         self
     }
 
-    /// How long the server waits for an unreachable host before it releases the lock: [`MIN_SILENCE`] to [`MAX_SILENCE`]. A
-    /// proof is requested every third of this time.
+    /// How long the server waits for an unreachable host before it releases the lock: [`MIN_SILENCE`] to
+    /// [`MAX_SILENCE`]. A proof is requested every third of this time.
     pub const fn silence(mut self, silence: Duration) -> Self {
         self.silence = silence;
         self
@@ -61,9 +63,11 @@ impl WantedLock {
         self.take(&server, tls).await
     }
 
-    /// Opens a connection and acquires the lock. For a moment there is a second connection, which detects poolers.
+    /// Opens a connection and acquires the lock. For a moment there is a second connection, which detects
+    /// poolers.
     ///
-    /// Dropping the future closes the connection. If the server was about to grant the lock, it releases it within a second.
+    /// Dropping the future closes the connection. If the server was about to grant the lock, it releases it
+    /// within a second.
     ///
     /// # Errors
     /// [`NotLocked`] with the reason.
@@ -164,7 +168,8 @@ impl WantedLock {
         waited.await
     }
 
-    /// The id of a new transaction. Later ones are higher, even after restarts, because its record is already on disk.
+    /// The id of a new transaction. Later ones are higher, even after restarts, because its record is already
+    /// on disk.
     async fn fence(&self, opened: &OpenSession) -> Result<Fence, NotLocked> {
         let number: i64 = opened
             .ask("SELECT pg_current_xact_id()::text::bigint, pg_logical_emit_message(true, 'leasehold', '')")
