@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 /// The host's boot clock, the same in every process of the host.
 ///
-/// A Linux time namespace shifts the boot clock of the processes inside it (containers restored from a checkpoint
-/// have one). The kernel reports the shift, and this clock subtracts it. Otherwise, processes inside and outside
-/// would judge each other's leases by different clocks.
+/// A Linux time namespace shifts the boot clock of the processes inside it (containers restored from a
+/// checkpoint have one). The kernel reports the shift, and this clock subtracts it. Otherwise, processes
+/// inside and outside would judge each other's leases by different clocks.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HostClock {
     // By how many nanoseconds this process's clock is ahead of the host's; negative if it is behind.
@@ -36,18 +36,20 @@ impl Clock for HostClock {
     }
 }
 
-/// Parses the line `boottime SECONDS NANOSECONDS`. Kernels without time namespaces have no such file, and no shift.
+/// Parses the line `boottime SECONDS NANOSECONDS`. Kernels without time namespaces have no such file, and no
+/// shift.
 fn parse_boottime_offset(offsets: &str) -> i128 {
     let shift = |line: &str| {
         let mut words = line.split_whitespace().skip(1).map(str::parse::<i64>);
-        let (seconds, nanos) = (words.next()?.ok()?, words.next()?.ok()?);
+        let seconds = words.next()?.ok()?;
+        let nanos = words.next()?.ok()?;
         Some(i128::from(seconds) * 1_000_000_000 + i128::from(nanos))
     };
     offsets.lines().find(|line| line.starts_with("boottime")).and_then(shift).unwrap_or(0)
 }
 
-/// The id of this boot. The boot clock restarts with each boot, so stored times are meaningful only together with
-/// this id.
+/// The id of this boot. The boot clock restarts with each boot, so stored times are meaningful only together
+/// with this id.
 ///
 /// Linux generates a random id at each boot (`/proc/sys/kernel/random/boot_id`); macOS and FreeBSD report one
 /// through `sysctl`.

@@ -11,7 +11,7 @@ use std::{
 pub(crate) struct BusyWait {
     since: Moment,
     pub(crate) timeout: Duration,
-    // The callers own the values that these point to.
+    // One pointer for each caller, which can no longer be upgraded once that caller has stopped waiting.
     callers: Arc<[Weak<()>]>,
 }
 
@@ -32,10 +32,10 @@ impl BusyWait {
 
     /// Sleeps for a moment. Returns false if the time is over.
     pub(crate) fn wait(&self) -> bool {
-        let goes_on = !self.is_abandoned() && BootClock.now().since(self.since) < self.timeout;
-        if goes_on {
+        let may_wait = !self.is_abandoned() && BootClock.now().since(self.since) < self.timeout;
+        if may_wait {
             std::thread::sleep(Duration::from_millis(1));
         }
-        goes_on
+        may_wait
     }
 }

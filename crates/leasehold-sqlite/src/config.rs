@@ -29,8 +29,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// The defaults for the file at `path`: a request waits up to 1 s for another process's lock, and the store checks
-    /// once per second for changes without an event.
+    /// The defaults for the file at `path`: a request waits up to 1 s for another process's lock, and the
+    /// store checks once per second for changes without an event.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
@@ -42,12 +42,12 @@ impl Config {
         }
     }
 
-    /// Parses an address: `PATH`, taken literally, or `sqlite:PATH` or `sqlite:///ABSOLUTE/PATH`, percent-decoded,
-    /// with optional parameters such as `?busy_timeout=500ms&safety_poll=2s`.
+    /// Parses an address: `PATH`, taken literally, or `sqlite:PATH` or `sqlite:///ABSOLUTE/PATH`,
+    /// percent-decoded, with optional parameters such as `?busy_timeout=500ms&safety_poll=2s`.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] for a store that could not be shared (`:memory:`, no path), another scheme, an
-    /// unknown parameter, or a value out of range.
+    /// [`StoreErrorKind::Config`] for a store that could not be shared (`:memory:`, no path), another scheme,
+    /// an unknown parameter, or a value out of range.
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
         let url = if address.contains("sqlite:") { normalize(address)? } else { address.to_owned() };
         let Some(rest) = url.strip_prefix("sqlite:") else {
@@ -76,7 +76,7 @@ impl Config {
         let path = OsString::from_vec(percent_decode_str(path).collect());
         let mut config = Self::at(PathBuf::from(path))?;
         let mut parameters = Parameters::read("a sqlite store", query)?;
-        // Those of Rails, Prisma and Go for their own connections.
+        // Rails, Prisma and Go drivers have these parameters for their own connections.
         parameters.ignore("cache pool timeout connection_limit socket_timeout _busy_timeout _journal_mode _foreign_keys _txlock");
         if parameters.take("mode").is_some_and(|mode| mode != "rwc") {
             return refuse(
@@ -93,7 +93,7 @@ impl Config {
         Ok(config)
     }
 
-    /// The file, for `leasehold-entity`.
+    /// The path of the database file, for `leasehold-entity`.
     #[doc(hidden)]
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -115,8 +115,8 @@ impl Config {
         Ok(Self::new(path))
     }
 
-    /// Sets the busy timeout, 0 to [`MAX_PATIENCE`]: how long a request waits while another process has the database
-    /// locked. A value above the remaining trust of a lease is of no use.
+    /// Sets the busy timeout, 0 to [`MAX_PATIENCE`]: how long a request waits while another process has the
+    /// database locked. A value above the remaining trust of a lease is of no use.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if it is out of range.
@@ -129,8 +129,8 @@ impl Config {
         Ok(Self { busy_timeout, ..self })
     }
 
-    /// Sets the safety poll, [`MIN_SAFETY_POLL`] to [`MAX_PATIENCE`]: how late a change is noticed if its event was
-    /// lost. The poll reads shared memory, not the disk.
+    /// Sets the safety poll, [`MIN_SAFETY_POLL`] to [`MAX_PATIENCE`]: how late a change is noticed if its
+    /// event was lost. The poll reads shared memory, not the disk.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if it is out of range.
@@ -143,8 +143,8 @@ impl Config {
         Ok(Self { safety_poll, ..self })
     }
 
-    /// Sets the clock, for tests. All stores on one file must use the same clock. It is read on the store's own
-    /// threads, so it must not depend on an async runtime.
+    /// Sets the clock, for tests. All stores on one file must use the same clock. It is read on the store's
+    /// own threads, so it must not depend on an async runtime.
     #[must_use]
     pub fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
         Self { clock, ..self }

@@ -42,7 +42,7 @@ pub(crate) struct Progress {
 }
 
 impl Database {
-    /// Creates it without opening the file.
+    /// Creates the handle without opening the file.
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let busy_wait = BusyWait::new(Duration::ZERO, Arc::default());
         Self { shared, busy_wait, open: None, generation: 0, session: None, notifier: Notifier::default() }
@@ -101,14 +101,14 @@ impl Database {
         self.read(|entries| keys.map(|key| of_entry(entries.get(key))).collect())
     }
 
-    /// Changes each entry whose condition holds: one answer for each. Returns `None` if a caller gave up before the commit. Then
-    /// nothing was changed.
+    /// Changes each entry whose condition holds: one answer for each. Returns `None` if a caller gave up
+    /// before the commit. Then nothing was changed.
     pub(crate) fn compare_and_swap(
         &mut self,
         swaps: &[&Swap],
     ) -> Result<Option<Vec<Result<Swapped, DriverError>>>, Fault> {
-        // A request for an unknown entry usually finds that it exists. Checking that first needs no write lock, and so does not
-        // delay the renewals of holders.
+        // A request for an unknown entry usually finds that it exists. Checking that first needs no write
+        // lock, and so does not delay the renewals of holders.
         if swaps.iter().all(|swap| swap.condition == Condition::Absent) {
             let found = self.get(swaps.iter().map(|swap| &swap.key))?;
             if !found.iter().any(|found| matches!(found, Ok(None))) {
@@ -119,10 +119,11 @@ impl Database {
             self.session = Some(Session::open(&self.shared.files)?);
         }
         let session = self.session.as_ref().map(|session| session.id().clone());
-        let (shared, busy_wait) = (self.shared.clone(), self.busy_wait.clone());
+        let shared = self.shared.clone();
+        let busy_wait = self.busy_wait.clone();
 
         let open = self.conn()?;
-        open.set_durable(swaps.iter().copied().any(outlives_power))?;
+        open.set_durable(swaps.iter().copied().any(must_be_durable))?;
         let tx = open.conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
         // The time is read under the write lock, so it never runs backwards from one change to the next.
         let entries = Entries::new(&tx, &shared, session);
@@ -134,11 +135,12 @@ impl Database {
         }
         tx.commit().map_err(Fault::Commit)?;
 
-        let is_news = |swap: &Swap| matches!(swap.write, Write::Put(_)) && swap.key.collection.is_watched();
+        let wakes_watchers =
+            |swap: &Swap| matches!(swap.write, Write::Put(_)) && swap.key.collection.is_watched();
         if swaps
             .iter()
             .zip(&answers)
-            .any(|(swap, done)| matches!(done, Ok(Swapped::Done(_))) && is_news(swap))
+            .any(|(swap, done)| matches!(done, Ok(Swapped::Done(_))) && wakes_watchers(swap))
         {
             self.notifier.notify(&shared.files);
         }
@@ -146,7 +148,8 @@ impl Database {
         Ok(Some(answers))
     }
 
-    /// Removes the files of ended sessions that no entry needs as proof any more. If this fails, it is tried again later.
+    /// Removes the files of ended sessions that no entry needs as proof any more. If this fails, it is tried
+    /// again later.
     fn sweep(&mut self, ended: &[SessionId]) {
         // The process has ended, so no entry can start to need its file after the check.
         for session in ended {
@@ -156,25 +159,26 @@ impl Database {
         }
     }
 
-    /// The present end of the changes.
+    /// The position after the latest change, from which a new subscription reads.
     pub(crate) fn progress(&mut self) -> Result<Progress, Fault> {
         let number = self.read(|entries| entries.last_number())?;
         Ok(Progress { generation: self.generation, number })
     }
 
-    /// The changes since then, and the new progress. `None` if the file was replaced.
+    /// Returns the new progress, and the changes after `since`. The changes are `None` if the file was
+    /// replaced.
     pub(crate) fn changes_since(&mut self, since: Progress) -> Result<(Progress, Option<Changes>), Fault> {
-        let (number, news) = self.read(|entries| entries.since(since.number))?;
+        let (number, changes) = self.read(|entries| entries.since(since.number))?;
         if self.generation != since.generation {
             return Ok((self.progress()?, None));
         }
-        Ok((Progress { number, ..since }, Some(news)))
+        Ok((Progress { number, ..since }, Some(changes)))
     }
 }
 
-/// Whether a change must survive a power loss: it changes a fence or a mark, or begins or ends a term. Everything else (the time of
-/// claims, candidates, messages) is obsolete after a reboot anyway.
-fn outlives_power(swap: &Swap) -> bool {
+/// Whether a change must survive a power loss: it changes a fence or a mark, or begins or ends a term.
+/// Everything else (the time of claims, candidates, messages) is obsolete after a reboot anyway.
+fn must_be_durable(swap: &Swap) -> bool {
     swap.key.collection.is_permanent() && swap.write != Write::Extend
 }
 
@@ -196,7 +200,8 @@ impl Drop for OpenConnection {
         let mut moved: std::ffi::c_int = 0;
         let asked = self.conn.file_control(Some("main"), FileControl::HasMoved(&mut moved));
         if asked.is_ok() && moved != 0 {
-            // The last connection to a file removes its write-ahead log by name. That name may belong to a new database now.
+            // The last connection to a file removes its write-ahead log by name. That name may belong to a
+            // new database now.
             drop(self.conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true));
         }
     }

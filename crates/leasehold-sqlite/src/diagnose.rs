@@ -31,12 +31,12 @@ pub(crate) fn diagnose(database: &mut Database) -> Result<Vec<Finding>, Fault> {
 
 /// Returns a finding if the condition holds.
 fn finding(
-    is_so: bool,
+    condition: bool,
     severity: Severity,
     code: &'static str,
     text: impl FnOnce() -> String,
 ) -> Option<Finding> {
-    is_so.then(|| Finding { severity, code, text: text() })
+    condition.then(|| Finding { severity, code, text: text() })
 }
 
 fn disk_findings(files: &Files, disk: Disk) -> impl Iterator<Item = Finding> {
@@ -78,7 +78,8 @@ fn disk_findings(files: &Files, disk: Disk) -> impl Iterator<Item = Finding> {
 fn file_findings(files: &Files) -> Result<Vec<Finding>, Fault> {
     let db = files.db.display();
     let Some(file) = files.metadata()? else { return Ok(Vec::new()) };
-    let (mode, names) = (file.mode() & 0o777, file.nlink());
+    let mode = file.mode() & 0o777;
+    let names = file.nlink();
     let directory = files.db.parent().and_then(|dir| std::fs::metadata(dir).ok()).map_or(0, |dir| dir.mode());
     let found = [
         finding(mode & 0o077 != 0, Warning, "file-mode", || {
@@ -105,7 +106,8 @@ fn file_findings(files: &Files) -> Result<Vec<Finding>, Fault> {
 }
 
 fn database_findings(database: &mut Database) -> Result<impl Iterator<Item = Finding>, Fault> {
-    let (mode, check) = (database.pragma("journal_mode")?, database.pragma("quick_check(1)")?);
+    let mode = database.pragma("journal_mode")?;
+    let check = database.pragma("quick_check(1)")?;
     let found = [
         finding(mode != "wal", Danger, "wal-off", || {
             format!(

@@ -26,7 +26,7 @@ pub(crate) enum DiskKind {
     Memory,
     /// A container's own layer, which no other container sees.
     Layer,
-    /// Accessed through a network or another kernel; contains its name.
+    /// A filesystem behind a network or another kernel, with its name.
     Remote(&'static str),
 }
 
@@ -75,19 +75,20 @@ pub(crate) fn describe_owners(db: &Path) -> Option<String> {
     // A file inside an inaccessible directory cannot be seen, so the directories are checked too.
     db.ancestors().filter(|path| rustix::fs::access(*path, all) == Err(rustix::io::Errno::ACCESS)).find_map(
         |path| {
-            let it = std::fs::metadata(path).ok()?;
-            let (mode, us) = (it.mode() & 0o7777, rustix::process::geteuid().as_raw());
+            let metadata = std::fs::metadata(path).ok()?;
+            let mode = metadata.mode() & 0o7777;
+            let us = rustix::process::geteuid().as_raw();
             Some(format!(
                 "{} belongs to user {} (mode {mode:04o}), but this process runs as user {us}",
                 path.display(),
-                it.uid()
+                metadata.uid()
             ))
         },
     )
 }
 
-/// Why a file could not be opened, read or written, derived from its filesystem and permissions, because SQLite
-/// reports most of these errors alike.
+/// Why a file could not be opened, read or written, derived from its filesystem and permissions, because
+/// SQLite reports most of these errors alike.
 pub(crate) fn diagnose_io_error(db: &Path) -> StoreErrorKind {
     let directory = db.parent().unwrap_or(db);
     match Disk::of(directory) {

@@ -16,19 +16,21 @@ use std::{fmt, sync::Arc, time::Duration};
 
 /// Leases in one SQLite file, for the processes of one host.
 ///
-/// It owns two threads, which end when the last clone is dropped. The drop waits for a change in progress, usually a few
-/// milliseconds. Claims are not released then; they expire with their ttl.
+/// It owns two threads, which end when the last clone is dropped. The drop waits for a change in progress,
+/// usually a few milliseconds. Claims are not released then; they expire with their ttl.
 ///
-/// [`open`](DriverStore::open) creates the file if it is missing. Only the owner has access to its directory (0700) and its files
-/// (0600). Its errors, by kind: the address is not valid (`Config`); the file belongs to another program (`Foreign`) or to a newer
-/// version (`NewerSchema`); it is damaged (`Corrupt`), not accessible (`Denied`, `ReadOnly`, `Unreachable`), or locked for longer
-/// than the busy timeout (`Locked`); or the disk is full (`Full`). An existing file is not changed by a failed `open`.
+/// [`open`](DriverStore::open) creates the file if it is missing. Only the owner has access to its directory
+/// (0700) and its files (0600). Its errors, by kind: the address is not valid (`Config`); the file belongs to
+/// another program (`Foreign`) or to a newer version (`NewerSchema`); it is damaged (`Corrupt`), not
+/// accessible (`Denied`, `ReadOnly`, `Unreachable`), or locked for longer than the busy timeout (`Locked`);
+/// or the disk is full (`Full`). An existing file is not changed by a failed `open`.
 pub type SqliteStore = DriverStore<SqliteDriver>;
 
 /// Entries in one SQLite file.
 pub struct SqliteDriver {
     reader: Arc<Worker>,
-    // A separate thread, so that a request that waits for another process's lock does not delay reads.
+    // Writes have a separate thread, so that a request that waits for another process's lock does not delay
+    // reads.
     writer: Writer,
     capabilities: Capabilities,
 }
@@ -65,7 +67,9 @@ impl Connect for SqliteDriver {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let (wanted, path, busy_timeout) = (config.clone(), &config.path, config.busy_timeout);
+        let wanted = config.clone();
+        let path = &config.path;
+        let busy_timeout = config.busy_timeout;
         let started = tokio::task::spawn_blocking(|| Self::start(wanted)).await;
         let started = started.map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?;
         let driver = started.map_err(|fault| fault.into_error(path, busy_timeout))?;
@@ -85,7 +89,7 @@ impl Driver for SqliteDriver {
         &self.capabilities
     }
 
-    /// By the host's boot clock. The time of day is never used.
+    /// The time of the host's boot clock, in milliseconds. The time of day is never used.
     fn time(&self) -> Option<u64> {
         Some(self.reader.shared.config.clock.now().as_nanos() / 1_000_000)
     }
@@ -107,7 +111,8 @@ impl Driver for SqliteDriver {
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let (Selection::Prefix(text) | Selection::Group(text)) = selection;
-        let (text, is_group) = (text.to_owned(), matches!(selection, Selection::Group(_)));
+        let text = text.to_owned();
+        let is_group = matches!(selection, Selection::Group(_));
         let list = move |entries: &Entries<'_>| {
             entries
                 .list(collection, if is_group { Selection::Group(&text) } else { Selection::Prefix(&text) })

@@ -32,11 +32,13 @@ const COUNT_OF_SESSION: &str = "SELECT count(*) FROM entry WHERE session = ?1 AN
 const PUT: &str = "INSERT OR REPLACE INTO entry (number, created, collection, name, item, value, boot, until, session) \
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9) RETURNING version";
 const EXTEND: &str = "UPDATE entry SET boot = ?2, until = ?3 WHERE number = ?1";
-/// Must match only rows that `Entries::liveness` calls live (I3).
+/// Extends a live row. It must match only rows that `Entries::liveness` calls live, or it could revive a term
+/// that has ended.
 const RENEW: &str = "UPDATE entry SET until = ?9 WHERE collection = ?1 AND name = ?2 AND item = ?3 AND version = ?4 \
                      AND boot = ?5 AND until > ?6 AND until <= ?7 AND (session IS NULL OR session = ?8)";
 const DELETE: &str = "DELETE FROM entry WHERE collection = ?1 AND name = ?2 AND item = ?3";
-/// Must match the condition of the index exactly.
+/// Deletes expired rows. Its condition must match that of the partial index exactly, or SQLite does not use
+/// the index.
 const PURGE: &str = "DELETE FROM entry WHERE collection NOT IN ('lease', 'fence') AND until <= ?1";
 const ATTACHMENT: &str = "SELECT bytes FROM attachment WHERE collection = ?1 AND name = ?2 AND item = ?3";
 const ATTACH: &str =
@@ -68,7 +70,8 @@ struct StoredEntry {
 }
 
 impl StoredEntry {
-    /// An expired entry that is not permanent counts as absent, even before it is removed.
+    /// Whether the entry counts as present. An expired entry that is not permanent counts as absent, even
+    /// before it is removed.
     fn exists(&self, collection: Collection) -> bool {
         collection.is_permanent() || self.entry.liveness.is_live()
     }
@@ -102,7 +105,8 @@ impl<'c> Entries<'c> {
         Ok(self.page(collection, selection, first, usize::MAX)?.0)
     }
 
-    /// Whole groups from `first` on, until there are `enough` entries, and the next group.
+    /// Reads whole groups from `first` on, until there are `enough` entries. Also returns the name of the
+    /// next group.
     pub(crate) fn page(
         &self,
         collection: Collection,
@@ -112,7 +116,8 @@ impl<'c> Entries<'c> {
     ) -> Result<(Listed, Option<String>), Fault> {
         let mut select = self.conn.prepare_cached(LIST)?;
         let mut rows = select.query((collection.as_str(), first))?;
-        let (mut listed, mut next) = (Vec::<(i64, Key, _)>::new(), None);
+        let mut listed = Vec::<(i64, Key, _)>::new();
+        let mut next = None;
         while let Some(row) = rows.next()? {
             let name = row.get_ref(1)?.as_bytes().map(String::from_utf8_lossy).unwrap_or_default();
             // Names are sorted by bytes, so the selected ones are adjacent.
@@ -152,7 +157,7 @@ impl<'c> Entries<'c> {
     pub(crate) fn since(&self, mut number: i64) -> Result<(i64, Changes), Fault> {
         let mut select = self.conn.prepare_cached(SINCE)?;
         let mut rows = select.query([number])?;
-        let mut news = Vec::new();
+        let mut changes = Vec::new();
         while let Some(row) = rows.next()? {
             number = row.get(3)?;
             // Invalid names are skipped here. `list` reports them.
@@ -162,14 +167,14 @@ impl<'c> Entries<'c> {
                 continue;
             };
             if &*collection == "removed" {
-                news.push((Key::new(Collection::Lease, &name, ""), None));
+                changes.push((Key::new(Collection::Lease, &name, ""), None));
             } else if let Some(collection) = Collection::named(&collection) {
                 let key = Key { collection, group: name, item };
                 let entry = self.read_row(&key, row).ok().map(|stored| stored.entry);
-                news.push((key, entry));
+                changes.push((key, entry));
             }
         }
-        Ok((number, news))
+        Ok((number, changes))
     }
 
     /// Makes each change whose condition holds: one answer for each.
@@ -208,7 +213,8 @@ impl<'c> Entries<'c> {
             (Write::Delete, _) => {
                 self.conn.prepare_cached(DELETE)?.execute(key_params(key))?;
                 if key.collection == Collection::Lease {
-                    // The trigger's row tells watchers of a removal by hand. A pruned lease was vacant already.
+                    // The trigger's row tells watchers of a removal by hand. A pruned lease was vacant
+                    // already.
                     self.conn.prepare_cached(DELETE)?.execute(("removed", &*key.group, ""))?;
                 }
                 0
@@ -275,9 +281,10 @@ impl<'c> Entries<'c> {
 
     fn read_row(&self, key: &Key, row: &Row<'_>) -> Result<StoredEntry, StoreErrorKind> {
         let read = || -> rusqlite::Result<_> {
-            let (boot, until): (Option<Arc<str>>, Option<i64>) = (row.get(7)?, row.get(8)?);
+            let boot: Option<Arc<str>> = row.get(7)?;
+            let until: Option<i64> = row.get(8)?;
             let version = row.get::<_, i64>(5)?.to_string().into();
-            // Computed below.
+            // The liveness is a placeholder, and is computed below.
             let entry =
                 Entry { version, value: row.get(6)?, liveness: Liveness::Expired, session: row.get(9)? };
             Ok((StoredEntry { number: row.get(3)?, created: row.get(4)?, entry }, boot, until))
@@ -335,7 +342,7 @@ fn corrupt_error(key: &Key, problem: String) -> StoreErrorKind {
     StoreErrorKind::Corrupt { key: key.to_string().into(), problem: problem.into() }
 }
 
-/// SQLite's integers are signed. A boot clock reaches 2^63 only after 292 years.
+/// Converts a moment to SQLite's signed integer. A boot clock reaches 2^63 ns only after 292 years.
 fn nanos(moment: Moment) -> i64 {
     i64::try_from(moment.as_nanos()).unwrap_or(i64::MAX)
 }

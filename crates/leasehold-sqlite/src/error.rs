@@ -29,7 +29,7 @@ pub(crate) enum Fault {
     /// One entry cannot be read. The others are not affected.
     #[error(transparent)]
     Entry(StoreErrorKind),
-    /// The kind says everything.
+    /// An error that its kind describes in full.
     #[error(transparent)]
     Known(#[from] StoreErrorKind),
 }
@@ -46,7 +46,8 @@ impl Fault {
         Self::Known(StoreErrorKind::Config(problem.into().into()))
     }
 
-    /// Whether the transaction might succeed without one of its changes. False if the file is locked: each change would wait again.
+    /// Whether the transaction might succeed without one of its changes. False if the file is locked: each
+    /// change would wait again.
     pub(crate) fn may_concern_one(&self) -> bool {
         match self {
             Self::Sqlite(error) => !matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy)),

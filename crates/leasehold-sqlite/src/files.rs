@@ -16,11 +16,11 @@ const DIR_MODE: u32 = 0o700;
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
     pub(crate) db: PathBuf,
-    /// Written to after each change that other processes may be waiting for.
+    /// The file that is written to after each change that other processes may be waiting for.
     pub(crate) wake: PathBuf,
-    /// One locked file for each open session.
+    /// The directory with one locked file for each open session.
     pub(crate) sessions: PathBuf,
-    /// Contains the boot id that all processes share.
+    /// The file with the boot id that all processes share.
     pub(crate) boot: PathBuf,
 }
 
@@ -58,8 +58,8 @@ impl Files {
         ["-wal", "-shm"].map(|suffix| sibling_path(&self.db, suffix))
     }
 
-    /// The metadata of the database file. This never opens the file, because closing any descriptor of it would silently release
-    /// SQLite's locks in this process.
+    /// The metadata of the database file. This never opens the file, because closing any descriptor of it
+    /// would silently release SQLite's locks in this process.
     pub(crate) fn metadata(&self) -> Result<Option<Metadata>, Fault> {
         match std::fs::metadata(&self.db) {
             Ok(found) => Ok(Some(found)),
@@ -68,7 +68,8 @@ impl Files {
         }
     }
 
-    /// The permissions of the database. An operator may have widened them on purpose, so the files beside it get the same.
+    /// The permissions of the database. An operator may have widened them on purpose, so the files beside it
+    /// get the same.
     fn mode(&self) -> u32 {
         self.metadata().ok().flatten().map_or(FILE_MODE, |found| found.mode() & 0o666)
     }
@@ -116,8 +117,8 @@ impl Files {
         Ok(())
     }
 
-    /// If root creates a file, it gets the owner of the store, or else of its directory. Otherwise an administrator who only looks at
-    /// a store could lock out the service.
+    /// If root creates a file, it gets the owner of the store, or else of its directory. Otherwise an
+    /// administrator who only looks at a store could lock out the service.
     fn inherit_owner(&self, path: &Path) {
         let store = std::fs::metadata(&self.db).ok().filter(|_| path != self.db);
         let owner = store.or_else(|| std::fs::metadata(self.db.parent()?).ok());

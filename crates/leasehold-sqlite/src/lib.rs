@@ -6,9 +6,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! [`docs/semantics/sqlite.md`](https://docs.rs/crate/leasehold-sqlite/latest/source/docs/semantics/sqlite.md) lists its guarantees and
-//! limits. It is a [driver](leasehold_core::driver), and knows nothing of
-//! leases.
+//! [`docs/semantics/sqlite.md`](https://docs.rs/crate/leasehold-sqlite/latest/source/docs/semantics/sqlite.md)
+//! lists its guarantees and limits. It is a [driver](leasehold_core::driver), and knows nothing of leases.
 //!
 //! # Map
 //! ```text
@@ -50,7 +49,8 @@ pub use driver::{SqliteDriver, SqliteStore};
 pub use migrate::migrate;
 pub use subscription::SqliteSubscription;
 
-/// For `leasehold::connect`. With this function, the driver is compiled here, and not in that crate.
+/// Opens a store for `leasehold::connect`. With this function, the driver is compiled here, and not in that
+/// crate.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

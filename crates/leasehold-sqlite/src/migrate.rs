@@ -20,17 +20,17 @@ use std::{
     time::Duration,
 };
 
-/// Another migration may have the file locked.
+/// How long a migration waits for the file, which another migration may have locked.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Brings a file of an earlier version to the present layout, with its tokens, marks, notes and predecessors. A missing file is
-/// created.
+/// Brings a file of an earlier version to the present layout, with its tokens, marks, notes and predecessors.
+/// A missing file is created.
 ///
 /// It is one transaction, so it may be interrupted, repeated, and run by several processes at once.
 ///
 /// # Errors
-/// Those of opening a [`SqliteStore`]; `NotLaidOut` while a program of the earlier version holds a lease or a gate; `Locked` after
-/// 30 s. Nothing was changed then.
+/// The errors of opening a [`SqliteStore`]; `NotLaidOut` while a program of the earlier version holds a lease
+/// or a gate; `Locked` after 30 s. Nothing was changed then.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     match SqliteStore::with(config).await {
         Err(error) if matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {}
@@ -81,7 +81,8 @@ fn end_terms(conn: &Connection, shared: &Shared) -> Result<(), Fault> {
     Ok(())
 }
 
-/// A gate was a locked file, and its command may outlive the lease.
+/// Fails if a gate is still held. In layout 1, a gate was a locked file, and its command may outlive the
+/// lease.
 fn check_gates(conn: &Connection, files: &Files) -> Result<(), Fault> {
     let mut gates = conn.prepare("SELECT number, resource FROM gate")?;
     for gate in gates.query_map((), |row| <(i64, String)>::try_from(row))? {
@@ -94,7 +95,8 @@ fn check_gates(conn: &Connection, files: &Files) -> Result<(), Fault> {
     Ok(())
 }
 
-/// A damaged row must be repaired while it is still there.
+/// Fails if a converted lease cannot be read, so that its old row can be repaired before the migration
+/// removes it.
 fn check_leases(conn: &Connection) -> Result<(), Fault> {
     let mut leases = conn.prepare("SELECT name, value FROM entry WHERE collection = 'lease'")?;
     for lease in leases.query_map((), |row| <(String, String)>::try_from(row))? {

@@ -13,7 +13,8 @@ const LAYOUT: i64 = 2;
 
 /// Opens a connection to the store, and creates the schema if there is none.
 pub(crate) fn connect(files: &Files, busy_wait: &BusyWait) -> Result<Connection, Fault> {
-    // SQLite must not open an empty file before this lock is held, because another thread may still have that file open.
+    // SQLite must not open an empty file before this lock is held, because another thread may still have that
+    // file open.
     if is_blank(files)? {
         let _lock = lock_creation(files, busy_wait)?;
         if is_blank(files)? {
@@ -25,29 +26,30 @@ pub(crate) fn connect(files: &Files, busy_wait: &BusyWait) -> Result<Connection,
 }
 
 fn prepare(files: &Files, busy_wait: &BusyWait, is_locked: bool) -> Result<Connection, Fault> {
-    // Without SQLITE_OPEN_URI, because a path is only a path. Without CREATE, because files need their own permissions.
+    // SQLITE_OPEN_URI is left out, so that a path is never read as a URI. CREATE is left out, because
+    // `make_file` creates the file with the right permissions.
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let mut conn = Connection::open_with_flags(&files.db, flags)?;
     set_busy_handler(&mut conn, busy_wait)?;
     if conn.is_readonly("main")? {
         return Err(StoreErrorKind::ReadOnly.into());
     }
-    if !is_laid_out(&mut conn)? {
+    if !has_schema(&mut conn)? {
         if !is_locked {
             // Another process is creating the schema at this moment, or has ended before it was done.
             drop(conn);
             let _lock = lock_creation(files, busy_wait)?;
             return prepare(files, busy_wait, true);
         }
-        use_log(&conn, busy_wait)?;
+        enable_wal(&conn, busy_wait)?;
         let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
         tx.execute_batch(SCHEMA)?;
         tx.commit()?;
     }
-    use_log(&conn, busy_wait)?;
-    // fullfsync: on macOS, an ordinary fsync does not reach the disk. trusted_schema, cell_size_check: a damaged or hostile file
-    // must cause an error, and must not run code. The cache is small, because a store has few rows, and a process may open many
-    // stores.
+    enable_wal(&conn, busy_wait)?;
+    // fullfsync: on macOS, an ordinary fsync does not reach the disk. trusted_schema, cell_size_check: a
+    // damaged or hostile file must cause an error, and must not run code. The cache is small, because a store
+    // has few rows, and a process may open many stores.
     conn.execute_batch(
         "PRAGMA fullfsync = ON; PRAGMA checkpoint_fullfsync = ON; PRAGMA trusted_schema = OFF; \
          PRAGMA cell_size_check = ON; PRAGMA cache_size = -512; PRAGMA temp_store = MEMORY; \
@@ -88,23 +90,25 @@ fn make_file(files: &Files) -> Result<(), Fault> {
     if files.metadata()?.is_some() {
         return Ok(()); // It exists but is empty. Its creator chose the permissions.
     }
-    // Removes the log and its index of a database that was deleted while it was open. Processes that still have them open continue
-    // to use the deleted files; sharing the index with them would damage the new database.
+    // Removes the log and its index of a database that was deleted while it was open. Processes that still
+    // have them open continue to use the deleted files; sharing the index with them would damage the new
+    // database.
     for leftover in files.log() {
         drop(std::fs::remove_file(leftover));
     }
     files.make_db()
 }
 
-/// Waits for other processes' locks as long as the request allows. SQLite's own busy handler sleeps up to 100 ms at a time.
+/// Waits for other processes' locks as long as the request allows. SQLite's own busy handler sleeps up to
+/// 100 ms at a time.
 pub(crate) fn set_busy_handler(conn: &mut Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
     let busy_wait = busy_wait.clone();
     Ok(conn.busy_handler(Some(move |_| busy_wait.wait()))?)
 }
 
 /// Whether the schema exists. False if the database is empty.
-fn is_laid_out(conn: &mut Connection) -> Result<bool, Fault> {
-    // In one transaction, because another process may be creating the schema at this moment.
+fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
+    // Read in one transaction, because another process may be creating the schema at this moment.
     let tx = conn.transaction()?;
     let number = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
     let application = number("PRAGMA application_id")?;
@@ -131,8 +135,9 @@ fn is_laid_out(conn: &mut Connection) -> Result<bool, Fault> {
     }
 }
 
-/// With a write-ahead log, readers never wait for writers, and a commit is one sequential write.
-fn use_log(conn: &Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
+/// Switches to a write-ahead log, with which readers never wait for writers, and a commit is one sequential
+/// write.
+fn enable_wal(conn: &Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
     let mode: String = loop {
         match conn.query_row("PRAGMA journal_mode = WAL", (), |row| row.get(0)) {
             // The switch reads before it writes, so SQLite does not call the busy handler for another writer.

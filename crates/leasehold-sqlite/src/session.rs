@@ -1,8 +1,8 @@
 //! Sessions: file locks, which the operating system releases when it ends a process.
 //!
-//! Each store that writes ephemeral entries keeps one file locked. If another process can lock that file too, the first process has
-//! certainly ended. A *missing* file proves nothing, because any process may have removed it. In that case the entries expire
-//! normally.
+//! Each store that writes ephemeral entries keeps one file locked. If another process can lock that file too,
+//! the first process has certainly ended. A *missing* file proves nothing, because any process may have
+//! removed it. In that case the entries expire normally.
 //!
 //! ```text
 //! .new-HEX ─ lock ─► rename to HEX.INODE ─► entries name it ─┬─ process ends: lock released, file stays          ⇒ ended
@@ -21,13 +21,15 @@ use std::{
 
 const UNFINISHED_PREFIX: &str = ".new-";
 
-/// The locked file of one store. Dropping it removes the file without leaving a proof, so its entries live until they expire.
+/// The locked file of one store. Dropping it removes the file without leaving a proof, so its entries live
+/// until they expire.
 #[derive(Debug)]
 pub(crate) struct Session {
     id: SessionId,
     path: PathBuf,
-    // Opened close-on-exec, so that programs started by this process do not keep the lock. Opened for writing, so that the kernel
-    // reports the close to other processes. `None` only after it was leaked in `drop`.
+    // The locked file. It is opened close-on-exec, so that programs started by this process do not keep the
+    // lock. It is opened for writing, so that the kernel reports the close to other processes. `None` only
+    // after it was leaked in `drop`.
     locked: Option<File>,
 }
 
@@ -48,8 +50,8 @@ impl Session {
         let nonce = AttemptId::random().to_hex();
         let fresh = files.sessions.join(format!("{UNFINISHED_PREFIX}{nonce}"));
         let file = files.open_beside(&fresh)?;
-        // No other process knows this name yet, so the lock is free. The file is locked before it gets its final name, so an
-        // unlocked file with a final name is a reliable proof.
+        // No other process knows this name yet, so the lock is free. The file is locked before it gets its
+        // final name, so an unlocked file with a final name is a reliable proof.
         file.try_lock().map_err(|refused| Fault::file(&fresh)(refused.into()))?;
         let inode = file.metadata().map_err(Fault::file(&fresh))?.ino();
         // The inode in the name distinguishes this file from a copy of it, which would be unlocked.
@@ -59,7 +61,7 @@ impl Session {
         Ok(Self { id: id.into(), path, locked: Some(file) })
     }
 
-    /// The id in entries.
+    /// The id by which entries name this session.
     pub(crate) const fn id(&self) -> &SessionId {
         &self.id
     }
@@ -67,12 +69,13 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // The file is removed before the lock is released. Otherwise the end of this store would look like the end of its process.
+        // The file is removed before the lock is released. Otherwise the end of this store would look like
+        // the end of its process.
         match std::fs::remove_file(&self.path) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            // For example, the directory has become read-only. While the file exists, its lock must not be released before the
-            // process ends. So the file handle is leaked.
+            // For example, the directory has become read-only. While the file exists, its lock must not be
+            // released before the process ends. So the file handle is leaked.
             Err(_) => std::mem::forget(self.locked.take()),
         }
     }
@@ -95,7 +98,7 @@ pub(crate) fn state(files: &Files, id: &str) -> State {
 }
 
 fn try_lock(path: &Path, inode: u64) -> io::Result<State> {
-    // Without blocking and without following links, so that opening an unexpected file cannot hang.
+    // Neither block nor follow links, so that opening an unexpected file cannot hang.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
     let is_genuine = |found: &Metadata| found.is_file() && found.ino() == inode;
@@ -103,7 +106,7 @@ fn try_lock(path: &Path, inode: u64) -> io::Result<State> {
         return Ok(State::Unknown);
     }
     match file.try_lock_shared() {
-        // Checked again under the lock, because a store that is dropped removes the file first.
+        // The file is checked again under the lock, because a store that is dropped removes the file first.
         Ok(()) if file.metadata()?.nlink() > 0 && is_genuine(&std::fs::symlink_metadata(path)?) => {
             Ok(State::Ended)
         }
@@ -128,8 +131,8 @@ pub(crate) fn list_ended(files: &Files) -> Vec<SessionId> {
         names.partition(|name| name.starts_with(UNFINISHED_PREFIX));
     for name in unfinished {
         let path = files.sessions.join(name);
-        // A file that is being created is locked. If it is removed before that, its rename fails, and the next request creates
-        // another one.
+        // A file that is being created is locked. If it is removed before that, its rename fails, and the
+        // next request creates another one.
         if File::open(&path).is_ok_and(|file| file.try_lock().is_ok()) {
             drop(std::fs::remove_file(path));
         }
@@ -148,7 +151,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::resolve(&dir.path().join("leases.db")).unwrap();
         let session = Session::open(&files).unwrap();
-        // What stands at its path now, no removal of a file takes away, not even root's.
+        // Put a directory at the session's path, so that `remove_file` fails even for root.
         let (path, aside) = (session.path.clone(), dir.path().join("aside"));
         std::fs::rename(&path, &aside).unwrap();
         std::fs::create_dir(&path).unwrap();

@@ -1,8 +1,9 @@
 //! The boot id that all processes share while they have the store open.
 //!
-//! Times in the store belong to the clock of one boot, which the kernel identifies in a file. A container may have another file mounted in
-//! its place, and would then take the leases of other processes for those of an earlier boot. But file locks do not survive a boot: as long
-//! as any process has the store open, the boot is the same, whatever id the kernel reports.
+//! Times in the store belong to the clock of one boot, which the kernel identifies in a file. A container may
+//! have another file mounted in its place, and would then take the leases of other processes for those of an
+//! earlier boot. But file locks do not survive a boot: as long as any process has the store open, the boot is
+//! the same, whatever id the kernel reports.
 
 use crate::{busy_wait::BusyWait, error::Fault, files::Files};
 use leasehold_core::StoreErrorKind;
@@ -16,7 +17,7 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct SharedBootId {
     pub(crate) id: Arc<str>,
-    // Locked, and opened close-on-exec.
+    // The file with the id, whose shared lock shows that the store is open. It is opened close-on-exec.
     _open: File,
 }
 
@@ -32,7 +33,8 @@ impl SharedBootId {
                 Err(TryLockError::WouldBlock) => {}
                 Err(TryLockError::Error(cause)) => return Err(Fault::file(path)(cause)),
             }
-            // Between unlocking and locking again, another process may write the id. So it is read only under the shared lock.
+            // Between unlocking and locking again, another process may write the id. So it is read only under
+            // the shared lock.
             file.unlock().map_err(Fault::file(path))?;
             let is_shared = file.try_lock_shared().is_ok();
             let id = if is_shared { read(&mut file).map_err(Fault::file(path))? } else { String::new() };

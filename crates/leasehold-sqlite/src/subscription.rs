@@ -1,4 +1,4 @@
-//! Changes by any process.
+//! Reports the changes that any process makes to the store.
 //!
 //! ```text
 //! PATH-wake, PATH-sessions/ ── file events ──► signals ─┐
@@ -30,8 +30,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 const POLL_WITHOUT_EVENTS: Duration = Duration::from_millis(20);
 /// The poll interval if the system does not report that a file was closed.
 const POLL_WITHOUT_CLOSES: Duration = Duration::from_millis(100);
-/// Pauses in milliseconds between checks of a closed session file, because the kernel reports the close a moment before
-/// it releases the lock.
+/// Pauses in milliseconds between checks of a closed session file, because the kernel reports the close a
+/// moment before it releases the lock.
 const RECHECK_PAUSES_MS: [u64; 5] = [0, 1, 3, 10, 30];
 
 /// Changes of a [`SqliteDriver`](crate::SqliteDriver).
@@ -43,9 +43,10 @@ pub struct SqliteSubscription {
     /// Events that were not delivered yet.
     events: VecDeque<Event>,
     signals: Arc<Signals>,
-    /// Signals in progress. They stay here until they are handled, because `next` may be dropped at any await.
+    /// Signals in progress. They stay here until they are handled, because `next` may be dropped at any
+    /// await.
     pending: BTreeSet<Signal>,
-    /// `None` if the system provides no events.
+    /// The watcher of the store's files. `None` if the system provides no events.
     file_events: Option<FileEvents>,
     polls: Interval,
 }
@@ -122,11 +123,11 @@ impl SqliteSubscription {
 
     async fn read_changes(&mut self) -> Result<(), DriverError> {
         let since = self.read;
-        let (read, news) = self.reader.run(move |database| database.changes_since(since)).await?;
+        let (read, changes) = self.reader.run(move |database| database.changes_since(since)).await?;
         self.read = read;
-        match news {
-            Some(news) => {
-                for (key, entry) in news.into_iter().filter(|(key, _)| covers(&self.topics, key)) {
+        match changes {
+            Some(changes) => {
+                for (key, entry) in changes.into_iter().filter(|(key, _)| covers(&self.topics, key)) {
                     self.events.push_back(match entry {
                         Some(entry) => Event::Changed(key, entry),
                         None => Event::Touched(key),
@@ -184,7 +185,8 @@ impl Subscription for SqliteSubscription {
         }
     }
 
-    /// Each check interrupts `next`, which would never finish a read from a slow disk.
+    /// Handles one signal to its end. Each check interrupts `next`, which would otherwise never finish a read
+    /// from a slow disk.
     async fn check(&mut self) -> Result<(), DriverError> {
         self.handle_next_signal().await
     }

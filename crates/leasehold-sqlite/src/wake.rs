@@ -1,5 +1,5 @@
-//! How processes wake each other: with a file that is written to after each change that other processes may be
-//! waiting for.
+//! How processes wake each other: with a file that is written to after each change that other processes may
+//! be waiting for.
 //!
 //! The database itself would not do, because every renewal writes to it, and must not wake other processes.
 
@@ -20,19 +20,20 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// The sending side.
+/// Wakes other processes by writing to the wake file.
 #[derive(Debug, Default)]
 pub(crate) struct Notifier {
-    // Kept open between writes.
+    // The wake file, which stays open between writes.
     file: Option<File>,
 }
 
 impl Notifier {
-    /// Wakes the waiting subscriptions in all processes. If this fails, they find the change with their safety poll.
+    /// Wakes the waiting subscriptions in all processes. If this fails, they find the change with their
+    /// safety poll.
     pub(crate) fn notify(&mut self, files: &Files) {
         // Writing to a removed file would not wake any process.
-        let is_there = |file: &File| file.metadata().is_ok_and(|found| found.nlink() > 0);
-        let file = self.file.take().filter(is_there).map_or_else(|| files.open_beside(&files.wake), Ok);
+        let is_linked = |file: &File| file.metadata().is_ok_and(|found| found.nlink() > 0);
+        let file = self.file.take().filter(is_linked).map_or_else(|| files.open_beside(&files.wake), Ok);
         let written = file.and_then(|file| {
             file.write_all_at(b"!", 0).map_err(Fault::file(&files.wake))?;
             Ok(self.file.insert(file))
@@ -57,7 +58,7 @@ pub(crate) enum Signal {
 /// Signals that were not handled yet. Each occurs once, however often it was sent.
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
-    // A std mutex: it is never held across an await.
+    // A std mutex is enough, because it is never held across an await.
     waiting: Mutex<BTreeSet<Signal>>,
     arrived: Notify,
 }

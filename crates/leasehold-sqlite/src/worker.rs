@@ -1,6 +1,7 @@
 //! A thread with its own connection, because SQLite blocks, and an async runtime must not.
 //!
-//! It does not use the runtime's pool for blocking tasks: an application that fills the pool would lose its leases.
+//! It does not use the runtime's pool for blocking tasks: an application that fills the pool would lose its
+//! leases.
 
 use crate::{busy_wait::BusyWait, database::Database, error::Fault, shared::Shared};
 use leasehold_core::{StoreErrorKind, driver::DriverError};
@@ -17,7 +18,7 @@ pub(crate) type Job = Box<dyn FnOnce(&mut Database) + Send>;
 #[derive(Debug)]
 pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
-    // Both are `None` only during the drop.
+    // `jobs` and `thread` are `None` only during the drop.
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -48,13 +49,14 @@ impl Worker {
         }
     }
 
-    /// Runs `work` on the thread. If the future is dropped, the work is not started, or is rolled back, or has completed.
+    /// Runs `work` on the thread. If the future is dropped, the work is not started, or is rolled back, or
+    /// has completed.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Database) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, DriverError> {
         let (answer, answered) = oneshot::channel();
-        // Dropped with this future.
+        // `caller` is dropped with this future, which tells the thread that nobody waits any more.
         let caller = Arc::new(());
         let waiting = Arc::downgrade(&caller);
         let job: Job = Box::new(move |database| {

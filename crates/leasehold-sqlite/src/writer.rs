@@ -1,4 +1,5 @@
-//! The thread that writes. Changes that wait for it together share one transaction, and so one commit to the disk.
+//! The thread that writes. Changes that wait for it together share one transaction, and so one commit to the
+//! disk.
 
 use crate::{busy_wait::BusyWait, database::Database, error::Fault, shared::Shared, worker::Worker};
 use leasehold_core::{
@@ -18,7 +19,7 @@ type Answers = Vec<Result<Swapped, DriverError>>;
 #[derive(Debug)]
 pub(crate) struct Writer {
     worker: Worker,
-    // A std mutex: held to add and to take, never over an await.
+    // The queued requests. A std mutex is enough, because it is never held across an await.
     waiting: Arc<Mutex<Vec<Request>>>,
 }
 
@@ -26,7 +27,7 @@ pub(crate) struct Writer {
 #[derive(Debug)]
 struct Request {
     swaps: Vec<Swap>,
-    /// Gone if the caller has given up.
+    /// A pointer that can no longer be upgraded once the caller has given up.
     caller: Weak<()>,
     answer: oneshot::Sender<Answers>,
 }
@@ -50,20 +51,22 @@ impl Writer {
     /// Changes entries. If the future is dropped before the commit, nothing is changed.
     pub(crate) async fn compare_and_swap(&self, swaps: &[Swap]) -> Answers {
         let (answer, answered) = oneshot::channel();
-        // Dropped with this future.
+        // `caller` is dropped with this future, which tells the thread that nobody waits any more.
         let caller = Arc::new(());
         let request = Request { swaps: swaps.to_vec(), caller: Arc::downgrade(&caller), answer };
         lock(&self.waiting).push(request);
         let waiting = self.waiting.clone();
-        // One for each request. The first finds all that have come by then, and the others mostly find none.
+        // Each request queues a job. The first job takes all requests that have arrived, and the later jobs
+        // mostly find none.
         self.worker.send(Box::new(move |database| {
-            // The lock must not be held while they are carried out: callers take it on the threads of their runtime.
+            // The lock must not be held while the requests are carried out: callers take it on the threads of
+            // their runtime.
             let requests = mem::take(&mut *lock(&waiting));
             commit_requests(database, requests);
         }));
         let answers = answered.await;
         drop(caller);
-        // The thread panicked.
+        // The answer is missing only if the job has panicked.
         answers.unwrap_or_else(|_| vec![Err(DriverError::unknown(StoreErrorKind::Other)); swaps.len()])
     }
 }
@@ -88,12 +91,12 @@ fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
                 }
                 return;
             }
-            // One of them gave up, and nothing was changed: once more, without that one.
+            // A caller gave up, and nothing was changed. Try again without its request.
             Ok(None) => continue,
             Err(fault) => fault,
         };
         if requests.len() > 1 && fault.may_concern_one() {
-            // The others must not suffer for it.
+            // Commit each request alone, so that a bad one does not fail the others.
             return requests.into_iter().for_each(|request| commit_requests(database, vec![request]));
         }
         let error = fault.into_error(&shared.files.db, busy_timeout);
