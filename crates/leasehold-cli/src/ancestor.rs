@@ -1,8 +1,8 @@
 //! Leases and gates that the commands which started this program hold.
 //!
-//! A script under a lease may call another one that asks for the same lease. The inner wrapper would wait for its ancestor, and
-//! the ancestor for it. The nearest leases are in `LEASEHOLD_NAME` and `LEASEHOLD_FENCES`, and each wrapper
-//! passes the others on in `LEASEHOLD_OUTER`.
+//! A script under a lease may call another one that asks for the same lease. The inner wrapper would wait for
+//! its ancestor, and the ancestor for it. The nearest leases are in `LEASEHOLD_NAME` and `LEASEHOLD_FENCES`,
+//! and each wrapper passes the others on in `LEASEHOLD_OUTER`.
 
 use crate::{child::Order, config, exit::Exit, say, session::Session};
 use leasehold::{
@@ -14,8 +14,8 @@ use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, env};
 
 const VARIABLE: &str = "LEASEHOLD_OUTER";
-/// Only this many are passed on, the nearest ones, because a script may restart itself for ever under new leases.
-/// It leaves room beside the 64 names of one hold.
+/// Only this many are passed on, the nearest ones, because a script may restart itself for ever under new
+/// leases. It leaves room beside the 64 names of one hold.
 const MAX_LEASES: usize = 96;
 
 /// What an ancestor held when it started its command. The environment may outlive that, as in a daemon.
@@ -27,7 +27,7 @@ struct AncestorLease {
     fence: u64,
     #[serde(default)]
     replica: String,
-    /// The resource, if this is its gate and not the lease.
+    /// The resource, if the ancestor holds its fencing gate instead of the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     gate: Option<String>,
 }
@@ -80,7 +80,8 @@ pub(crate) fn pass_on_gate(
     lease: &LeaseName,
     fence: Fence,
 ) -> Order {
-    let (store, gate) = (store_id(&session.url), Some(resource.as_str().to_owned()));
+    let store = store_id(&session.url);
+    let gate = Some(resource.as_str().to_owned());
     let mut held = ancestor_leases();
     let replica = session.replica.as_str().to_owned();
     held.insert(
@@ -90,7 +91,7 @@ pub(crate) fn pass_on_gate(
     with_variable(order, &held)
 }
 
-/// What the ancestors hold of this lease.
+/// The ancestors' entries for this lease and its gates, in this store.
 fn of_lease(session: &Session, name: &LeaseName) -> Vec<AncestorLease> {
     let store = store_id(&session.url);
     ancestor_leases().into_iter().filter(|held| held.store == store && held.lease == name.as_str()).collect()
@@ -107,7 +108,7 @@ async fn holder(session: &Session, name: &LeaseName) -> Option<Claim> {
     let claim = session.handle.inspect(name).await.ok()?.claim()?.clone();
     held.retain(|held| held.gate.is_none() && held.fence == claim.fence.get());
     if claim.replica.is_shared() {
-        // The term may go on after the ancestor has left it.
+        // A shared term may go on after the ancestor has left it, so check that it is still a sharer.
         let sharers = session.handle.ask(Verb::Inspect, || session.store.sharers(name)).await.ok()??;
         held.retain(|held| {
             sharers.has_more || sharers.seats.iter().any(|seat| seat.as_str() == held.replica)

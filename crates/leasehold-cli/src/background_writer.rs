@@ -1,11 +1,12 @@
 //! Writes lines on a background thread, so that a slow reader never blocks the caller.
 //!
-//! A write blocks on a full pipe or a dead network file system. That must not happen to the thread that renews leases, and
-//! standard error cannot be made non-blocking, since the command shares it. So a separate thread writes from a bounded
-//! queue. Lines that do not fit are dropped and counted.
+//! A write blocks on a full pipe or a dead network file system. That must not happen to the thread that
+//! renews leases, and standard error cannot be made non-blocking, since the command shares it. So a separate
+//! thread writes from a bounded queue. Lines that do not fit are dropped and counted.
 //!
-//! `tracing_appender::non_blocking` does nearly this. But it does not count the lines that could not be written, and if its
-//! queue is full at the end, it prints that to standard output, which belongs to the command.
+//! `tracing_appender::non_blocking` does nearly this. But it does not count the lines that could not be
+//! written, and if its queue is full at the end, it prints that to standard output, which belongs to the
+//! command.
 
 use rustix::{
     fs::{Mode, OFlags},
@@ -44,7 +45,7 @@ enum Job {
 }
 
 impl BackgroundWriter {
-    /// The one writer to standard error; made at its first use.
+    /// The shared writer for standard error, which starts on first use.
     pub fn stderr() -> &'static Self {
         STDERR.get_or_init(|| Self::start(Target { path: None, file: None, is_torn: false }))
     }
@@ -59,7 +60,7 @@ impl BackgroundWriter {
     /// Appends to a file, which is made if it is missing, or to a FIFO, which need not have a reader yet.
     ///
     /// # Errors
-    /// What the operating system says if `path` cannot be opened for appending. Later failures only cost lines.
+    /// If `path` cannot be opened for appending. Later failures only drop lines.
     pub fn append(path: &Path) -> Result<Self, Errno> {
         let mut target = Target { path: Some(path.to_owned()), file: None, is_torn: false };
         match target.open() {
@@ -98,8 +99,8 @@ impl BackgroundWriter {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Waits until everything put before has been written or dropped, but not longer than `within`. Blocks its thread:
-    /// for the end of the program.
+    /// Waits at most `within` until all queued lines are written or dropped. It blocks, so use it only at
+    /// exit.
     pub fn flush(&self, within: Duration) -> bool {
         let (done, written) = sync_channel(1);
         self.queue.try_send(Job::Flush(done)).is_ok() && written.recv_timeout(within).is_ok()
@@ -118,7 +119,7 @@ struct Target {
 impl Target {
     fn open(&mut self) -> Result<(), Errno> {
         let path = self.path.as_ref().ok_or(Errno::PIPE)?;
-        // Without NONBLOCK a FIFO that nobody reads would hold the program at its start.
+        // Without NONBLOCK, opening a FIFO that has no reader would block the program's start.
         let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::NONBLOCK | OFlags::CLOEXEC;
         self.file = None;
         self.file = Some(File::from(rustix::fs::open(path, flags, Mode::from_raw_mode(0o666))?));
@@ -141,7 +142,7 @@ impl Target {
         }
     }
 
-    /// Whether the whole line was written.
+    /// Writes a line, and returns whether all of it was written.
     fn write(&mut self, mut line: Vec<u8>) -> bool {
         self.follow();
         if self.is_torn {
@@ -161,7 +162,7 @@ impl Target {
     /// One write(2), so that lines of several processes in one file stay whole.
     fn write_once(&self, line: &[u8]) -> Result<usize, Errno> {
         let file = match self.path {
-            // Not a duplicate, because the message may be that no descriptor is left.
+            // The descriptor is not duplicated, because the message may be that no descriptor is left.
             None => rustix::stdio::stderr(),
             Some(_) => self.file.as_ref().ok_or(Errno::PIPE)?.as_fd(),
         };

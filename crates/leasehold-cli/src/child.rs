@@ -1,16 +1,16 @@
 //! Runs a command in its own process group, which cannot outlive this process and is ended as a whole.
 //!
-//! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking calls. [`Terminal`]
-//!   decides which group is in the foreground.
-//! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows, because it knows
-//!   whether the lease is still held.
+//! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking calls.
+//!   [`Terminal`] decides which group is in the foreground.
+//! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows,
+//!   because it knows whether the lease is still held.
 //! * [`Child::end`] returns when *nothing* of the group is left. Only then may the lease be released.
-//! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its group. The guard also does so if
-//!   this process is paused past the lease's deadline: see [`Child::keep_trusted`].
+//! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its group. The guard
+//!   also does so if this process is paused past the lease's deadline: see [`Child::keep_trusted`].
 //! * Dropping a `Child` kills the group at once, without waiting. That happens when the lease is lost.
 //!
-//! This does not cover processes that leave the group on purpose (`setsid`, a daemon, the jobs of an interactive shell), or
-//! that run on other hosts.
+//! This does not cover processes that leave the group on purpose (`setsid`, a daemon, the jobs of an
+//! interactive shell), or that run on other hosts.
 
 mod account;
 mod cause;
@@ -52,12 +52,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// What the kernel needs to start a program.
+/// About how long the kernel needs to start a program.
 const EXEC_TIME: Duration = Duration::from_millis(1);
 
-/// The bounds of the time between two readings of the deadline, which is an eighth of the time left. So even a late renewal
-/// reaches the guard before the earlier deadline. The lower bound is the timer's resolution. The upper one is needed
-/// because the timer does not count the time of a suspend.
+/// The bounds of the time between two readings of the deadline, which is an eighth of the time left. So even
+/// a late renewal reaches the guard before the earlier deadline. The lower bound is the timer's resolution.
+/// The upper one is needed because the timer does not count the time of a suspend.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -80,7 +80,7 @@ pub struct Child {
     guard: GuardHandle,
     /// Reads its output, if that is captured.
     relay: Option<Relay>,
-    /// The stops that were reported.
+    /// The number of stops that were already handled.
     stops_seen: u64,
     /// The number of INTs so far. The second one becomes KILL.
     interrupts: u32,
@@ -111,11 +111,11 @@ pub struct SpawnError {
 /// What [`Child::suspend`] did about a stopped command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suspended {
-    /// This process was stopped too, perhaps for long, and has been continued. The command is still stopped: check the
-    /// lease, then [`Child::resume`] or end it.
+    /// This process was stopped too, perhaps for long, and has been continued. The command is still stopped:
+    /// check the lease, then [`Child::resume`] or end it.
     Woken,
-    /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed, until it or
-    /// this process gets CONT.
+    /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed,
+    /// until it or this process gets CONT.
     Left,
 }
 
@@ -129,8 +129,9 @@ pub struct GroupEnd {
 }
 
 impl Child {
-    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If that has
-    /// passed, nothing is started, and the result is `None`. Dropping the future kills what was started.
+    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If
+    /// that has passed, nothing is started, and the result is `None`. Dropping the future kills what was
+    /// started.
     ///
     /// # Errors
     /// [`SpawnError`] if it could not be started; then nothing of it is left.
@@ -140,7 +141,8 @@ impl Child {
         terminal: Option<Terminal>,
         until: impl Fn() -> Moment,
     ) -> Result<Option<Self>, SpawnError> {
-        let (reaper, scratch) = (keeper.reaper.clone(), order.scratch().map(ToOwned::to_owned));
+        let reaper = keeper.reaper.clone();
+        let scratch = order.scratch().map(ToOwned::to_owned);
         let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
         // A short health check needs no guard.
         let guard = if order.is_apart() { None } else { keeper.call(start_guard).await };
@@ -220,8 +222,8 @@ impl Child {
                     return ChildEvent::Stopped(signal);
                 }
             }
-            let patience = if self.pause_asked { STOP_TIMEOUT } else { Duration::MAX };
-            match timeout(patience, self.state.changed()).await {
+            let wait_limit = if self.pause_asked { STOP_TIMEOUT } else { Duration::MAX };
+            match timeout(wait_limit, self.state.changed()).await {
                 Ok(Ok(())) => {}
                 // The reaper drops the sender early only when the whole program ends.
                 Ok(Err(_)) => std::future::pending().await,
@@ -252,10 +254,11 @@ impl Child {
         self.interrupts += 1;
     }
 
-    /// Passes a signal on to the group. The second INT becomes KILL, so that pressing Ctrl-C twice ends any command.
+    /// Passes a signal on to the group. The second INT becomes KILL, so that pressing Ctrl-C twice ends any
+    /// command.
     ///
-    /// A signal that asks to end also continues a stopped group, which could not handle it otherwise. CONT is not passed
-    /// on, because only the caller knows whether the command may go on: see [`Self::resume`].
+    /// A signal that asks to end also continues a stopped group, which could not handle it otherwise. CONT is
+    /// not passed on, because only the caller knows whether the command may go on: see [`Self::resume`].
     pub fn pass(&mut self, signal: Signal) {
         match signal {
             Signal::CONT => {}
@@ -278,15 +281,15 @@ impl Child {
 
     /// Stops this process too, if a shell with job control can continue it.
     ///
-    /// That shell shows its prompt only when *we* stop. Meanwhile the lease is not renewed, so the caller must check it before
-    /// the command is continued.
+    /// That shell shows its prompt only when *we* stop. Meanwhile the lease is not renewed, so the caller
+    /// must check it before the command is continued.
     pub async fn suspend(&mut self, listener: &mut Signals) -> Suspended {
         let Some(terminal) = self.terminal.as_ref().filter(|terminal| terminal.has_job_control()) else {
             return Suspended::Left;
         };
         terminal.take_back();
-        // The other members of our group, such as a script or the rest of a pipeline, missed the Ctrl-Z, because the
-        // command has its own group.
+        // The other members of our group, such as a script or the rest of a pipeline, missed the Ctrl-Z,
+        // because the command has its own group.
         if kill_current_process_group(Signal::TSTP).is_ok() {
             // Consume our own TSTP now, or it would stop the command again after it is continued.
             timeout(Duration::from_millis(100), listener.wait_for(Signal::TSTP)).await.ok();
@@ -298,16 +301,16 @@ impl Child {
         Suspended::Woken
     }
 
-    /// Whether TSTP is not passed on. At a terminal without job control, the stop would only be undone. In another session,
-    /// the kernel discards it.
+    /// Whether TSTP is not passed on. At a terminal without job control, the stop would only be undone. In
+    /// another session, the kernel discards it.
     fn ignores_pauses(&self) -> bool {
         self.has_own_session || self.terminal.as_ref().is_some_and(|terminal| !terminal.has_job_control())
     }
 
     /// Sends TSTP again to a group that is stuck in vfork.
     ///
-    /// A process that was stopped between vfork and exec keeps its parent waiting in the kernel, where the parent cannot
-    /// stop. So the group is continued for a moment.
+    /// A process that was stopped between vfork and exec keeps its parent waiting in the kernel, where the
+    /// parent cannot stop. So the group is continued for a moment.
     async fn repeat_pause(&self) {
         let group = self.group.clone();
         if self.keeper.call(move || group.waits_in_vfork()).await {
@@ -328,29 +331,30 @@ impl Child {
         self.group.signal(Signal::CONT);
     }
 
-    /// Continues a command that stopped to get the terminal, or that no shell could continue. Returns whether it did.
+    /// Continues a command that stopped to get the terminal, or that no shell could continue. Returns whether
+    /// it did.
     fn try_continue(&mut self, signal: i32) -> bool {
         let group = self.group.id();
-        let asks = signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw();
-        let go_on = match &mut self.terminal {
-            // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only wanted without job
-            // control.
-            Some(terminal) if asks => {
+        let wants_terminal = signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw();
+        let should_continue = match &mut self.terminal {
+            // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only
+            // wanted without job control.
+            Some(terminal) if wants_terminal => {
                 !(self.pause_asked && terminal.has_job_control()) && terminal.lend(group)
             }
             // The kernel itself ignores Ctrl-Z for groups without a shell above them.
             Some(terminal) if signal == Signal::TSTP.as_raw() => !terminal.has_job_control(),
             _ => false,
         };
-        if go_on {
-            // The request to stop is void, and must not block the next request for the terminal.
+        if should_continue {
+            // CONT cancels the pending TSTP, which must not block the next request for the terminal.
             self.pause_asked = false;
             self.group.signal(Signal::CONT);
         }
-        go_on
+        should_continue
     }
 
-    /// What [`Self::has_lapsed`] means, for people.
+    /// The message for the user when [`Self::has_lapsed`] is true.
     pub(crate) const LAPSED: &str = "this process was paused past its deadline, so the command was killed";
 
     /// Whether the guard caused `status`, because it did not learn of a renewal in time.
@@ -358,18 +362,23 @@ impl Child {
         status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() && self.guard.has_killed()
     }
 
-    /// Sends the deadline, on [`BootClock`], to the guard whenever it changes. This never completes, and must be polled
-    /// while the command runs. If this process is paused, the guard uses the last deadline that it got.
+    /// Sends the deadline, on [`BootClock`], to the guard whenever it changes. This never completes, and must
+    /// be polled while the command runs. If this process is paused, the guard uses the last deadline that it
+    /// got.
     ///
     /// A failed write is repeated at the next reading. A guard that was killed is replaced.
     pub fn keep_trusted<F: Fn() -> Moment>(&self, until: F) -> impl Future<Output = Infallible> + use<F> {
-        let (guard, keeper, group) = (self.guard.clone(), self.keeper.clone(), self.group.clone());
+        let guard = self.guard.clone();
+        let keeper = self.keeper.clone();
+        let group = self.group.clone();
         async move {
             let mut sent = None;
             loop {
                 // After the deadline, the guard exits by itself, and needs no replacement.
                 if until() > BootClock.now() && guard.is_missing(&group) {
-                    let (guard, reaper, group) = (guard.clone(), keeper.reaper.clone(), group.clone());
+                    let guard = guard.clone();
+                    let reaper = keeper.reaper.clone();
+                    let group = group.clone();
                     keeper.call(move || guard.replace(&reaper, &group)).await;
                     sent = None;
                 }
@@ -383,7 +392,8 @@ impl Child {
         }
     }
 
-    /// Sends TERM to every member, and CONT in case it is stopped. The future completes when the group is gone.
+    /// Sends TERM to every member, and CONT in case it is stopped. The future completes when the group is
+    /// gone.
     pub fn terminate(&self) -> impl Future<Output = ()> + use<> {
         self.group.signal(Signal::TERM);
         self.group.signal(Signal::CONT);
@@ -394,12 +404,12 @@ impl Child {
 
     /// Ends the rest of the group, and returns when its last process is reaped.
     ///
-    /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A `grace` of zero
-    /// is KILL at once. If the command has already exited and left nothing behind, nothing is sent. Signals that arrive
-    /// during the grace are passed on.
+    /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A
+    /// `grace` of zero is KILL at once. If the command has already exited and left nothing behind, nothing is
+    /// sent. Signals that arrive during the grace are passed on.
     ///
-    /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as another user.
-    /// It may still be working, so the lease must not be released (I6).
+    /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as
+    /// another user. It may still be working, so the lease must not be released.
     pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> GroupEnd {
         let mut killed = !self.is_gone();
         if !grace.is_zero() {
@@ -449,12 +459,14 @@ impl Child {
 }
 
 impl Drop for Child {
-    /// Kills the group, because the worker must not outlive its lease (I4, I5).
+    /// Kills the group, because the worker must not outlive its lease.
     ///
-    /// The keeper waits until the group is gone, and the release of the lease waits for the keeper (I6).
+    /// The keeper waits until the group is gone, and the release of the lease waits for the keeper.
     fn drop(&mut self) {
         self.group.signal(Signal::KILL);
-        let (group, guard, reaper) = (self.group.clone(), self.guard.clone(), self.keeper.reaper.clone());
+        let group = self.group.clone();
+        let guard = self.guard.clone();
+        let reaper = self.keeper.reaper.clone();
         let terminal = self.terminal.take().filter(|_| !group.is_gone());
         self.keeper.post(move || {
             reaper.reap_killed(&group, KILL_TIMEOUT);
@@ -470,7 +482,8 @@ impl Drop for Child {
     }
 }
 
-/// The guard of a command that is being started. Only the guard knows the group so far, so only it can kill the group.
+/// The guard of a command that is being started. Only the guard knows the group so far, so only it can kill
+/// the group.
 struct Starting(Option<Guard>);
 
 impl Starting {

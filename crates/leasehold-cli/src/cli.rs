@@ -106,7 +106,7 @@ pub struct Parsed {
     pub cli: Cli,
     /// Whether `--store` is an argument, which every user of the host can read.
     pub store_in_arguments: bool,
-    /// The same for `--database`.
+    /// Whether `--database` is an argument.
     pub database_in_arguments: bool,
     /// Whether telemetry is asked for on the command line, and not by variables that may be meant for other programs.
     pub telemetry_in_arguments: bool,
@@ -171,8 +171,8 @@ pub(crate) fn match_arguments(
     })
 }
 
-/// A duration may begin with a hyphen, so that a negative one gets its own error. A forgotten one then takes the next option for
-/// its value, and only this definition names the cause.
+/// The command line with durations that cannot begin with a hyphen. Normally they can, so that a negative one
+/// gets its own error. But a forgotten duration then takes the next option as its value, hiding the cause.
 fn with_strict_durations(command: clap::Command) -> clap::Command {
     let is_duration = |arg: &clap::Arg| arg.get_value_names().is_some_and(|names| names == ["DUR"]);
     command
@@ -253,7 +253,8 @@ pub(crate) fn redact_error(error: clap::Error) -> String {
     render_error(error).split_inclusive('\n').map(crate::config::redacted).collect()
 }
 
-/// A global option may stand before or after the verb; clap notes its source where it was read.
+/// Whether the option is on the command line. A global option may stand before or after the verb, and clap
+/// notes its source where it was read.
 fn is_given(matches: &ArgMatches, option: &str) -> bool {
     let here = matches.try_contains_id(option).unwrap_or(false)
         && matches.value_source(option) == Some(ValueSource::CommandLine);

@@ -1,8 +1,8 @@
 //! Shuts down a node that runs no more work.
 //!
-//! The shutdown releases leases that an unanswered request may have acquired, and repeats unconfirmed releases. That is
-//! worth some seconds, because other replicas would wait for up to a ttl. It is cut short if the store does not answer at
-//! all.
+//! The shutdown releases leases that an unanswered request may have acquired, and repeats unconfirmed
+//! releases. That is worth some seconds, because other replicas would wait for up to a ttl. It is cut short
+//! if the store does not answer at all.
 
 use leasehold::{LeaseName, Node, SharedStore, store::Retry};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long the node may take for those releases.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A store that is silent for this long is not waited for. It is longer than the search for the result of an unanswered
-/// request.
+/// A store that is silent for this long is not waited for. It is longer than the search for the result of an
+/// unanswered request.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before each probe. A normal shutdown is over before the first.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,12 +26,12 @@ pub(crate) async fn close(node: &Node, name: &LeaseName, opened_in: Duration) {
     }
 }
 
-/// Completes when the store has not answered for `patience`.
-async fn wait_for_silence(store: &SharedStore, name: &LeaseName, patience: Duration) {
+/// Completes when the store has not answered for `limit`.
+async fn wait_for_silence(store: &SharedStore, name: &LeaseName, limit: Duration) {
     let mut last_answer = Instant::now();
     loop {
         sleep(PROBE_INTERVAL).await;
-        let deadline = last_answer + patience;
+        let deadline = last_answer + limit;
         match timeout_at(deadline, store.inspect(name)).await {
             Ok(Ok(_)) => last_answer = Instant::now(),
             // A refusal is an answer too.

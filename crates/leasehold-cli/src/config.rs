@@ -19,8 +19,8 @@ const SYSTEM_STATE: &str = "/var/lib";
 
 /// The URL of the default store: a SQLite file in the state directory of the user.
 ///
-/// `$XDG_STATE_HOME/leasehold/leases.db`, else `$HOME/.local/state/leasehold/leases.db`; for root, and without a home
-/// (as cron and systemd may start a process), `/var/lib/leasehold/leases.db`.
+/// `$XDG_STATE_HOME/leasehold/leases.db`, else `$HOME/.local/state/leasehold/leases.db`; for root, and
+/// without a home (as cron and systemd may start a process), `/var/lib/leasehold/leases.db`.
 #[must_use]
 pub fn default_store() -> String {
     let root = rustix::process::geteuid().is_root();
@@ -28,7 +28,8 @@ pub fn default_store() -> String {
     format!("sqlite:{}", percent_encode(&dir.join("leasehold/leases.db")))
 }
 
-/// Makes the paths in a store's URL absolute. The command gets it in `LEASEHOLD_STORE`, and may change its directory.
+/// Makes the paths in a store's URL absolute. The command gets it in `LEASEHOLD_STORE`, and may change its
+/// directory.
 #[must_use]
 pub fn anchored(url: &str) -> String {
     let Ok(here) = env::current_dir().map(|here| percent_encode(&here)) else { return url.to_owned() };
@@ -56,7 +57,8 @@ fn is_relative_file(path: &str) -> bool {
     decode(path).is_ok_and(|path| Path::new(&path).is_relative() && Path::new(&path).exists())
 }
 
-/// Invalid paths do not count, because with a directory in front they would look valid.
+/// Whether the path of a SQLite URL is relative. An invalid path is not, because with a directory in front it
+/// would look valid.
 fn is_relative(rest: &str) -> bool {
     let path = rest.split_once('?').map_or(rest, |(path, _)| path);
     !path.is_empty()
@@ -64,7 +66,7 @@ fn is_relative(rest: &str) -> bool {
         && check_literal("path", path).is_ok()
 }
 
-/// A path as part of a URL.
+/// Encodes a path for use in a URL.
 fn percent_encode(path: &Path) -> String {
     let mut url = String::new();
     for &byte in path.as_os_str().as_encoded_bytes() {
@@ -77,7 +79,8 @@ fn percent_encode(path: &Path) -> String {
     url
 }
 
-/// Relative paths are ignored, as the XDG rules ask: leases must not depend on where a process was started.
+/// Chooses the state directory. Relative paths are ignored, as the XDG rules ask: leases must not depend on
+/// where a process was started.
 fn state_dir(root: bool, xdg: Option<OsString>, home: Option<OsString>) -> PathBuf {
     let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
     match (absolute(xdg), root, absolute(home)) {

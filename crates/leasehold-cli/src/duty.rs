@@ -45,15 +45,16 @@ pub(crate) struct Duty {
     pub(crate) health: Option<HealthCheck>,
     /// The longest that the command may take.
     pub(crate) at_most_for: Option<Duration>,
-    /// Whether it is the job of a schedule. Such jobs often come from cron, which leaves background processes alone.
+    /// Whether it is the job of a schedule. Such jobs often come from cron, which leaves background processes
+    /// alone.
     pub(crate) is_slot: bool,
     /// Its shard, and the number of shards.
     pub(crate) shard: Option<(u32, u32)>,
     /// Whether the command gets a file for the load of its shard.
     pub(crate) reports_load: bool,
-    /// The further leases of its hold.
+    /// The other leases that are held together with this one.
     pub(crate) other_leases: Vec<LeaseName>,
-    /// Applies to the command of a slot.
+    /// How the output of a slot's command is captured.
     pub(crate) output: Output,
     pub(crate) passing: Passing,
     pub(crate) reaper: Reaper,
@@ -99,7 +100,8 @@ impl Duty {
             .with("LEASEHOLD_ATTEMPT", run.attempt().to_string())
     }
 
-    /// The last lines of the standard error of a slot's command, after [`perform`](Self::perform), if they are to be kept.
+    /// The last lines of the standard error of a slot's command, after [`perform`](Self::perform), if they
+    /// are to be kept.
     pub(crate) fn stderr_tail(&self) -> Option<String> {
         self.command.stderr_tail()?.text(self.output.keep_stderr?.into())
     }
@@ -116,7 +118,8 @@ impl Duty {
         Self { drain: limit.map(Drain::new), offers_drain: true, ..self }
     }
 
-    /// This duty for one of `count` shards. Many such commands run at once, so none gets our input or terminal.
+    /// This duty for one of `count` shards. Many such commands run at once, so none gets our input or
+    /// terminal.
     pub(crate) fn of_shard(self, shard: u32, count: u32) -> Self {
         Self { shard: Some((shard, count)), command: self.command.with_input(""), ..self }
     }
@@ -131,9 +134,9 @@ impl Duty {
             self.terms(term).for_each(|term| term.pass_on());
             return DutyEnd::Signalled(signal);
         }
-        let turn = tokio::select! {
+        let start_permit = tokio::select! {
             biased;
-            turn = self.reaper.turn() => turn,
+            start_permit = self.reaper.start_permit() => start_permit,
             _ = term.quiescing() => {
                 self.on_not_started(term);
                 return DutyEnd::Ended(ChildStatus::Signalled(Signal::TERM.as_raw()));
@@ -151,8 +154,8 @@ impl Duty {
             let terminal = if self.shard.is_some() { None } else { Terminal::of_this_process() };
             (notes, span, Child::spawn(&keeper, command, terminal, || trust.trusted_until()).await)
         };
-        // Both are dropped after the child, however this ends.
-        let (notes, mut span, started) = turn.take(Box::pin(start)).await;
+        // The notes and the span are dropped after the child, however this function ends.
+        let (notes, mut span, started) = start_permit.take(Box::pin(start)).await;
         let mut child = match started {
             Ok(Some(child)) => child,
             Ok(None) => {
@@ -175,11 +178,11 @@ impl Duty {
             let must_end = self.must_end(term, drain.as_ref());
             let supervised =
                 supervise(&mut child, signals, self.passing, || term.check().is_ok(), must_end).await;
-            let left_some = supervised.why.is_none() && !child.is_gone();
+            let has_leftovers = supervised.why.is_none() && !child.is_gone();
             let ended = self.end(&mut child, supervised.why.as_ref(), drain.as_ref(), term, signals).await;
-            (supervised, left_some, ended)
+            (supervised, has_leftovers, ended)
         };
-        let (Supervised { why, passed }, left_some, ended) = tokio::select! {
+        let (Supervised { why, passed }, has_leftovers, ended) = tokio::select! {
             biased;
             ended = Box::pin(running) => ended,
             never = sending_deadlines => match never {},
@@ -190,7 +193,7 @@ impl Duty {
             ended.status,
             matches!(why, Some(StopReason::Quiesce(_))) || passed == Some(Signal::TERM),
         );
-        if left_some && self.is_slot {
+        if has_leftovers && self.is_slot {
             tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }
         let has_lapsed = child.has_lapsed(ended.status);
@@ -212,10 +215,11 @@ impl Duty {
             self.events.note_end(term.name(), end.as_str(), Some(ended.status));
         }
         if let Some(notes) = &notes {
-            notes.hand_on(term).await;
+            notes.pass_to_term(term).await;
         }
         if term.check().is_err() {
-            // The lease was lost, so the status means nothing: the guard may have killed the command while we were paused.
+            // The lease was lost, so the status means nothing: the guard may have killed the command while we
+            // were paused.
             return wait_to_be_dropped().await;
         }
         match why {
@@ -240,7 +244,7 @@ impl Duty {
         tokio::select! {
             biased;
             within = term.quiescing() => StopReason::Quiesce(within),
-            // The process limits the time itself.
+            // `Drain::run` enforces the time limit.
             Some(()) = OptionFuture::from(drain.map(CommandDrain::begun)) => StopReason::Quiesce(Duration::MAX),
             unhealthy = self.watch_health(term) => {
                 let reason = unhealthy.failure.to_string();
@@ -290,7 +294,7 @@ impl Duty {
         StopReason::GaveUp(reason)
     }
 
-    /// Adds the variables of the term to an order.
+    /// Adds the term's environment variables to a command.
     fn with_term_variables(&self, term: &Term, notes: Option<&Notes>, order: Order) -> Order {
         // The address may have a password, which is not for other users.
         let order =

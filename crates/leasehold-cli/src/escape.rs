@@ -1,15 +1,16 @@
-//! Keeps names and reasons from acting on a terminal: from moving its cursor, adding a line, or reversing one.
+//! Keeps names and reasons from acting on a terminal: from moving its cursor, adding a line, or reversing
+//! one.
 //!
 //! The escapes are those of JSON, so a line of JSON keeps its value.
 
 use std::fmt::Write;
 
-/// Text that must stay within one line.
+/// Escapes text that must stay on one line.
 pub(crate) fn line(text: &str) -> String {
     except(text, &[])
 }
 
-/// Text whose line ends and tabs are the program's own.
+/// Escapes text, but keeps its newlines and tabs.
 pub(crate) fn lines(text: &str) -> String {
     except(text, &['\n', '\t'])
 }
@@ -30,7 +31,7 @@ fn except(text: &str, kept: &[char]) -> String {
     escaped
 }
 
-/// Also Unicode's `Bidi_Control`, and its separators of lines and paragraphs.
+/// Like `char::is_control`, but includes Unicode's `Bidi_Control` and its line and paragraph separators.
 fn is_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -1,6 +1,7 @@
 //! Events for programs: one JSON object a line, to a file, a FIFO or standard error.
 //!
-//! The names and fields are a contract. Writing them never holds up or ends a run, see [`background_writer`](crate::background_writer).
+//! The names and fields are a contract. Writing them never holds up or ends a run, see
+//! [`background_writer`](crate::background_writer).
 
 mod event;
 
@@ -90,7 +91,7 @@ impl Events {
     /// Opens what `--events` names: a path, `-` for standard error, or nothing.
     ///
     /// # Errors
-    /// [`EventsError`] if the path cannot be opened now. What fails later costs events only.
+    /// [`EventsError`] if the path cannot be opened now. Later failures only drop events.
     pub fn open(path: Option<&Path>, replica: &ReplicaId, log: Level) -> Result<Self, EventsError> {
         let writer = match path {
             None => None,

@@ -6,7 +6,8 @@ use std::io;
 
 /// How the program ends. [`code`](Self::code) is what a shell sees in `$?`.
 ///
-/// The numbers follow `sysexits.h` and the habits of shells, so that a command rarely uses one of ours by accident.
+/// The numbers follow `sysexits.h` and the habits of shells, so that a command rarely uses one of ours by
+/// accident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Exit {
@@ -28,7 +29,8 @@ pub enum Exit {
     Unknown,
     /// The lease was not acquired, so the command was not started: 75, or `--conflict-exit-code`.
     NotAcquired(u8),
-    /// The lease was lost while the command ran, however the command then ended: 76, or what `--lost-exit-code` says.
+    /// The lease was lost while the command ran, however the command then ended: 76, or what
+    /// `--lost-exit-code` says.
     Lost(u8),
     /// A fencing token was refused, because a higher one was accepted before: 77.
     Stale,
@@ -43,9 +45,9 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// What [`Self::NotAcquired`] is by default.
+    /// The default status of [`Self::NotAcquired`].
     pub const NOT_ACQUIRED: u8 = 75;
-    /// What [`Self::Lost`] is by default.
+    /// The default status of [`Self::Lost`].
     pub const LOST: u8 = 76;
 
     /// The exit of a command that runs until a signal ends it: then the signal is a success.

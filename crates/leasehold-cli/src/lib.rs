@@ -2,13 +2,14 @@
 //!
 //! # Map
 //! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
-//! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both together.
-//!   `terminal`: which process group is in the foreground.
-//! * `verbs`: what each verb does. `session`: the open store. `duty`: the command under a term, with its `notes`.
+//! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both
+//!   together. `terminal`: which process group is in the foreground.
+//! * `verbs`: what each verb does. `session`: the open store. `duty`: the command under a term, with its
+//!   `notes`.
 //! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness and the stop timeout.
 //! * [`background_writer`]: non-blocking output, for [`say`] (messages), [`log`] and [`events`].
-//! * [`observed`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`: escapes control
-//!   characters.
+//! * [`observed`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`: escapes
+//!   control characters.
 //!
 //! Its interface is the command line. What is public here may change with every version.
 
@@ -49,7 +50,7 @@ pub fn main() -> ExitCode {
     exit.into()
 }
 
-// Here, so that `child` need not know the exit statuses, which are built on it.
+// This impl is here so that `child` does not depend on `exit`, which depends on `child`.
 impl child::Guard {
     /// Runs this process as a guard.
     #[must_use]
@@ -64,7 +65,8 @@ fn check_descriptors() -> std::io::Result<()> {
     (0..4).map(|_| std::io::pipe()).collect::<Result<Vec<_>, _>>().map(drop)
 }
 
-/// Which warnings about the store are logged. A service logs them once, but under cron each run would send a mail.
+/// Which warnings about the store are logged. A service logs them once, but under cron each run would send a
+/// mail.
 fn findings(verb: &cli::Verb) -> log::Findings {
     use cli::Verb::{Run, Schedule, Slot};
     match verb {
@@ -120,12 +122,14 @@ fn program() -> Exit {
         observed.warn_of_shared_port(common);
     }
     if let Some(store) = &mut parsed.cli.common.store {
-        // Normalized once, also for the command's environment. An invalid address is refused when it is opened.
+        // Normalized once, also for the command's environment. An invalid address is refused when it is
+        // opened.
         if let Ok(cleaned) = leasehold::store::driver::address::normalize(store) {
             *store = cleaned;
         }
     }
-    // This thread renews the leases, so nothing may block it. Each running command takes a thread of the blocking pool.
+    // This thread renews the leases, so nothing may block it. Each running command takes a thread of the
+    // blocking pool.
     let build =
         || tokio::runtime::Builder::new_current_thread().max_blocking_threads(1 << 20).enable_all().build();
     let runtime = match check_descriptors().and_then(|()| build()) {

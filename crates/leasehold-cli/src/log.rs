@@ -101,8 +101,8 @@ pub(crate) enum Findings {
 
 /// Starts the log. A second call changes nothing.
 ///
-/// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others would repeat the
-/// warning on each call, and `doctor` prints it itself.
+/// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others
+/// would repeat the warning on each call, and `doctor` prints it itself.
 pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
     start_with(wanted, if findings { Findings::All } else { Findings::None }, telemetry, false);
 }
@@ -111,7 +111,7 @@ pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&
     let level = wanted.level;
     // Ractor logs each step of an actor's life, and intended stops as errors. The library logs what matters.
     let mut filter = Targets::new().with_default(level.filter()).with_target("ractor", LevelFilter::OFF);
-    // Our own errors include its messages.
+    // Our own errors already include the messages of the Kubernetes client.
     filter = filter.with_target("kube_client", LevelFilter::OFF);
     if level < Level::Debug {
         filter = filter.with_target("zookeeper_client", LevelFilter::OFF);

@@ -21,7 +21,7 @@ const MAX_NOTE: u64 = MAX_NOTE_BYTES as u64;
 #[derive(Debug)]
 pub(crate) struct Notes {
     dir: PathBuf,
-    /// Cleaners of temporary files skip a locked directory, however old it is.
+    /// A lock on the directory. Cleaners of temporary files skip a locked directory, however old it is.
     _lock: Option<File>,
     inherited: bool,
     /// Runs the file operations, which may block.
@@ -31,7 +31,8 @@ pub(crate) struct Notes {
 impl Notes {
     /// Makes the directory, and the file with the note of the term before, if it left one.
     pub(crate) async fn open(term: &Term, keeper: &Keeper) -> io::Result<Self> {
-        let (note, here) = (term.inherited().cloned(), keeper.clone());
+        let note = term.inherited().cloned();
+        let here = keeper.clone();
         let open = move || {
             let private = Permissions::from_mode(0o700);
             let dir = tempfile::Builder::new().prefix("leasehold-").permissions(private).tempdir()?.keep();
@@ -50,7 +51,6 @@ impl Notes {
         keeper.call(open).await
     }
 
-    /// The directory.
     pub(crate) fn directory(&self) -> &Path {
         &self.dir
     }
@@ -66,8 +66,9 @@ impl Notes {
     }
 
     /// Passes the command's note to the term. Called after the command has ended.
-    pub(crate) async fn hand_on(&self, term: &Term) {
-        let (path, term) = (self.outgoing(), term.clone());
+    pub(crate) async fn pass_to_term(&self, term: &Term) {
+        let path = self.outgoing();
+        let term = term.clone();
         self.keeper.call(move || Self::read(&path, &term)).await;
     }
 

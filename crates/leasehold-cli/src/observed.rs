@@ -1,4 +1,5 @@
-//! The traces and metrics of the program. Without `--otlp` and `--metrics`, no provider and no thread is started.
+//! The traces and metrics of the program. Without `--otlp` and `--metrics`, no provider and no thread is
+//! started.
 
 use crate::{
     child::{self, ChildStatus},
@@ -22,7 +23,7 @@ use std::{env, ffi::OsStr, time::Duration, time::SystemTime};
 /// How long the end of the program may wait for a collector. Leases are released by then.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Each of these starts telemetry.
+/// Setting any of these variables starts telemetry.
 const ENDPOINTS: [&str; 3] = [
     "OTEL_EXPORTER_OTLP_ENDPOINT",
     "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
@@ -34,7 +35,7 @@ const ENDPOINTS: [&str; 3] = [
 pub struct Observed(Option<Telemetry>);
 
 impl Observed {
-    /// Starts telemetry, if it is configured. An error has been reported.
+    /// Starts telemetry, if it is configured. It prints any error itself.
     ///
     /// # Errors
     /// [`Exit::Usage`]: nothing was started.
@@ -59,8 +60,9 @@ impl Observed {
         })
     }
 
-    /// Warns if only variables have asked for the page, because the command inherits them. The page is served all the same: nothing
-    /// tells whether the command wants the port, and probes may rely on it.
+    /// Warns if only environment variables have enabled the metrics endpoint, because the command inherits
+    /// them. The endpoint is still served: nothing tells whether the command wants the port, and probes may
+    /// rely on it.
     pub(crate) fn warn_of_shared_port(&self, common: &Common) {
         if common.metrics.is_none()
             && let Some(address) = self.0.as_ref().and_then(Telemetry::metrics_address)
@@ -72,13 +74,13 @@ impl Observed {
         }
     }
 
-    /// Without telemetry.
+    /// An instance that exports nothing.
     #[must_use]
     pub const fn none() -> Self {
         Self(None)
     }
 
-    /// For the subscriber of this process.
+    /// The telemetry, for building the `tracing` subscriber.
     pub(crate) const fn telemetry(&self) -> Option<&Telemetry> {
         self.0.as_ref()
     }
@@ -98,13 +100,14 @@ impl Observed {
         }
     }
 
-    /// For the commands under a lease.
+    /// The maker of spans for the commands that run under a lease.
     pub(crate) fn commands(&self) -> Commands {
         Commands(self.0.as_ref().and_then(Telemetry::tracer).cloned())
     }
 
-    /// Begins the span of the whole run, if the verb has one, as a child of `TRACEPARENT`, and makes it current on this thread. A daemon
-    /// outlives the operation that has started it, so it stays out of that trace.
+    /// Begins the span of the whole run, if the verb has one, as a child of `TRACEPARENT`, and makes it
+    /// current on this thread. A daemon outlives the operation that has started it, so it stays out of that
+    /// trace.
     pub(crate) fn run(&self, verb: &Verb) -> Root {
         let mut context = if verb.is_daemon() { Context::new() } else { parent_context(&inherited_trace()) };
         let tracer = self.0.as_ref().and_then(Telemetry::tracer);
@@ -166,7 +169,8 @@ impl Root {
     }
 }
 
-/// The error of the run itself. A lease that another replica holds is no error, and a command's status is in its own span.
+/// The error of the run itself. A lease that another replica holds is no error, and a command's status is in
+/// its own span.
 const fn error_type(exit: Exit) -> Option<&'static str> {
     match exit {
         Exit::Unreachable | Exit::Unknown => Some("store-unreachable"),
@@ -206,8 +210,8 @@ impl Commands {
     }
 }
 
-/// A running command. Its span is created at its end, with the earlier start time, because a span that stayed open for a
-/// whole term would be lost in a crash, and orphan the command's own spans.
+/// A running command. Its span is created at its end, with the earlier start time, because a span that stayed
+/// open for a whole term would be lost in a crash, and orphan the command's own spans.
 pub(crate) struct Command {
     pending: Option<PendingSpan>,
     pid: Option<i32>,
@@ -269,7 +273,8 @@ impl Drop for Command {
         attributes.extend(error_type.clone().map(|kind| KeyValue::new("error.type", kind)));
         let builder = tracer.span_builder("command").with_start_time(began).with_attributes(attributes);
         let mut span = if leasehold::extension::is_elected(&term) {
-            // As a child, it would stretch the trace of a handoff over the whole next term.
+            // Start a new, linked trace. A child span would stretch the trace of a handoff over the whole
+            // next term.
             let links = vec![Link::with_context(context_of(term.trace()))];
             builder.with_links(links).start_with_context(&tracer, &Context::new())
         } else {

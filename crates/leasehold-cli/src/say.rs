@@ -1,7 +1,8 @@
 //! The program's messages and output.
 //!
-//! `println!` and `eprintln!` panic when their stream is closed; here a reader that went away is no error. Standard
-//! output belongs to the command in `run`, `elect` and `fence check`: only the other verbs write to it.
+//! `println!` and `eprintln!` panic when their stream is closed; here a reader that went away is no error.
+//! Standard output belongs to the command in `run`, `elect` and `fence check`: only the other verbs write to
+//! it.
 
 use crate::{background_writer::BackgroundWriter, escape, exit::Exit, log};
 use rustix::io::Errno;
@@ -52,12 +53,12 @@ pub fn to_a_person(text: impl Display) {
     }
 }
 
-/// Text to standard error, with control characters escaped.
+/// Queues text for standard error, with control characters escaped.
 pub fn raw(text: &str) {
     BackgroundWriter::stderr().put(escape::lines(text).into_bytes());
 }
 
-/// Text to standard output, with control characters escaped, flushed.
+/// Writes text to standard output, with control characters escaped, and flushes it.
 ///
 /// # Errors
 /// [`Unwritten`] if not all of it was written.

@@ -27,7 +27,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The longest that opening a store may take. Each of its steps has a shorter limit.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
-/// The requests of a shutdown: a renewal in flight, the record of a slot, a release, and the withdrawal of a candidate.
+/// How many round trips a shutdown allows for: a renewal in flight, the record of a slot, a release, and the
+/// withdrawal of a candidate.
 const REQUESTS_AT_THE_END: u32 = 6;
 
 /// How often `watch` looks for a SQLite file that does not exist yet.
@@ -50,8 +51,9 @@ pub(crate) struct Session {
 impl Session {
     /// Opens the store and the events file, and reports a failure on stderr.
     ///
-    /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user would be locked out.
-    /// An address that asks for creation, by `mode=rwc` or PostgreSQL's `migrate=yes`, is followed.
+    /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user
+    /// would be locked out. An address that asks for creation, by `mode=rwc` or PostgreSQL's `migrate=yes`,
+    /// is followed.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
         let url = store_of(common.store.clone())?;
         let absent = absent_file(&url).filter(|_| !asks_to_create_file(&url));
@@ -70,7 +72,8 @@ impl Session {
         Self::open_within(common, Some(Duration::ZERO)).await
     }
 
-    /// If the store did not exist when it was opened, waits until another process has created it, and opens it.
+    /// If the store did not exist when it was opened, waits until another process has created it, and opens
+    /// it.
     pub(crate) async fn wait_until_created(&mut self) -> Result<(), Exit> {
         if self.store.capabilities().reach == Reach::Process {
             while absent_file(&self.url).is_some() {
@@ -90,8 +93,8 @@ impl Session {
         }
     }
 
-    /// Opens or creates the store, and waits at most `at_most` for it to come up; `None` is no limit. A termination signal
-    /// ends the wait.
+    /// Opens or creates the store, and waits at most `at_most` for it to come up; `None` is no limit. A
+    /// termination signal ends the wait.
     pub(crate) async fn wait_for(
         common: Common,
         at_most: Option<Duration>,
@@ -135,7 +138,8 @@ impl Session {
 
     /// A node on the store, whose events are written.
     pub(crate) async fn node(&self, observed: &Observed) -> Result<Node, Exit> {
-        let (events, latency) = (self.events.clone(), self.latency.clone());
+        let events = self.events.clone();
+        let latency = self.latency.clone();
         let started = observed
             .observe(Node::builder(self.store.clone()))
             .replica(self.replica.clone())
@@ -224,7 +228,7 @@ pub(crate) const fn file_of(_: &str) -> Option<PathBuf> {
     None
 }
 
-/// The same, if the file does not exist.
+/// Like [`file_of`], but only if the file does not exist.
 fn absent_file(url: &str) -> Option<PathBuf> {
     file_of(url).filter(|path| matches!(path.try_exists(), Ok(false)))
 }
@@ -235,13 +239,15 @@ fn asks_to_create_file(url: &str) -> bool {
     Parameters::read("", query).is_ok_and(|mut parameters| parameters.take("mode").is_some())
 }
 
-/// Stands in for a file that does not exist yet. One that this user could not create is probably a wrong address.
+/// Stands in for a file that does not exist yet. One that this user could not create is probably a wrong
+/// address.
 fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
     let nearest = path.ancestors().find_map(|folder| Some((folder, folder.metadata().ok()?)));
     if let Some((folder, metadata)) = nearest
         && (metadata.permissions().readonly() || access(folder, Access::WRITE_OK).is_err())
     {
-        let (path, folder) = (path.display(), folder.display());
+        let path = path.display();
+        let folder = folder.display();
         say::note(format_args!(
             "the store {path} does not exist, and {folder} is not writable: check the address"
         ));
@@ -261,7 +267,8 @@ pub(crate) fn without_migration(url: &str) -> Option<String> {
     (removed.len() == 1).then(|| format!("{database}?{}", kept.join("&")))
 }
 
-/// The address for a verb that only reads. With PostgreSQL, its role may then have `default_transaction_read_only`.
+/// The address for a verb that only reads. With PostgreSQL, its role may then have
+/// `default_transaction_read_only`.
 pub(crate) fn allow_read_only(url: &str) -> String {
     // An invalid address is refused when it is opened.
     let Some(url) = normalize(url).ok().filter(|url| url.starts_with("postgres")) else {
@@ -276,7 +283,8 @@ pub(crate) fn allow_read_only(url: &str) -> String {
 
 /// Opens a store, and tries again for as long as that can help.
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
-    let (mut retries, mut was_reported) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
+    let mut retries = Retries::new(at_most, url.starts_with("sqlite:"));
+    let mut was_reported = false;
     loop {
         let tried = Instant::now();
         let error = match timeout(OPEN_TIMEOUT, leasehold::connect(url)).await {

@@ -27,8 +27,8 @@ const HANDLED: [Signal; 9] = [
 
 /// Blocks TTOU. It must be called on the main thread, before other threads exist.
 ///
-/// TTOU stops a background process that writes to its terminal or changes the foreground group. We are in the background
-/// while the command has the terminal, and a stopped wrapper renews no lease.
+/// TTOU stops a background process that writes to its terminal or changes the foreground group. We are in the
+/// background while the command has the terminal, and a stopped wrapper renews no lease.
 pub fn prepare() {
     let mut ttou = SigSet::empty();
     ttou.add(NixSignal::SIGTTOU);
@@ -36,9 +36,11 @@ pub fn prepare() {
     ttou.thread_block().ok();
 }
 
-/// Calls `report` before INT, TERM or HUP ends the process. Like [`prepare`], it must be called before other threads exist.
+/// Calls `report` before INT, TERM or HUP ends the process. Like [`prepare`], it must be called before other
+/// threads exist.
 ///
-/// The process still dies of the signal, or a shell would go on with its loop. A thread waits for it, since output can block the main one.
+/// The process still dies of the signal, or a shell would go on with its loop. A thread waits for it, since
+/// output can block the main one.
 pub(crate) fn before_ending(report: fn()) {
     let ignored = ignored_mask();
     let ends = [NixSignal::SIGINT, NixSignal::SIGTERM, NixSignal::SIGHUP];
@@ -57,19 +59,21 @@ pub(crate) fn before_ending(report: fn()) {
     }
 }
 
-/// A listener for those signals. Each listener gets each signal, but two of one kind in quick succession may be merged.
+/// A listener for the handled signals. Each listener gets each signal, but two of one kind in quick
+/// succession may be merged.
 #[derive(Debug)]
 pub struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
-    /// Whether a terminal can be hung up.
+    /// Whether the process had a controlling terminal at its start, so that HUP means a hangup.
     has_terminal: bool,
 }
 
 impl Signals {
-    /// Begins to listen. From now on these signals no longer end or stop the process, for the rest of its life.
+    /// Begins to listen. From now on these signals no longer end or stop the process, for the rest of its
+    /// life.
     ///
-    /// A signal that was ignored when the program started stays ignored, for the command too: that is what `nohup`
-    /// and the background jobs of scripts rely on.
+    /// A signal that was ignored when the program started stays ignored, for the command too: that is what
+    /// `nohup` and the background jobs of scripts rely on.
     ///
     /// # Errors
     /// If a handler cannot be installed.
@@ -101,8 +105,9 @@ impl Signals {
         }
     }
 
-    /// Like [`next_end`](Self::next_end), for a process that runs a command from time to time. INT and TERM always ask it
-    /// to end. Other signals belong to the command while that runs. Between commands, TSTP stops the process. Cancel safe.
+    /// Like [`next_end`](Self::next_end), for a process that runs a command from time to time. INT and TERM
+    /// always ask it to end. Other signals belong to the command while that runs. Between commands, TSTP
+    /// stops the process. Cancel safe.
     pub async fn next_end_beside(&mut self, is_running: impl Fn() -> bool) -> Signal {
         loop {
             match self.next().await {
@@ -134,8 +139,8 @@ impl Signals {
         }
     }
 
-    /// Whether a signal asks a process without a command to end: INT, TERM, QUIT, and HUP if there is a terminal. Without
-    /// one, HUP is the usual request to daemons to reload their settings.
+    /// Whether a signal asks a process without a command to end: INT, TERM, QUIT, and HUP if there is a
+    /// terminal. Without one, HUP is the usual request to daemons to reload their settings.
     #[must_use]
     pub fn asks_to_end(&self, signal: Signal) -> bool {
         [Signal::INT, Signal::TERM, Signal::QUIT].contains(&signal)
@@ -158,7 +163,8 @@ pub(crate) fn set_shutdown_trigger(node: &leasehold::Node, signal: Signal) {
     leasehold::extension::set_shutdown_trigger(node, name);
 }
 
-/// Stops this process, as TSTP does by default. Returns when it is continued, and at once if no shell could continue it.
+/// Stops this process, as TSTP does by default. Returns when it is continued, and at once if no shell could
+/// continue it.
 pub fn pause() {
     if Terminal::of_this_process().is_none_or(|terminal| terminal.has_job_control()) {
         rustix::process::kill_process(rustix::process::getpid(), Signal::STOP).ok();

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 /// Which signals go on to the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Passing {
-    /// All.
+    /// All signals.
     All,
     /// All but INT and TERM, which the caller answers with a graceful shutdown.
     AllButEnds,
@@ -30,8 +30,8 @@ pub struct Supervised<W> {
 
 /// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its group.
 ///
-/// After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the command stays
-/// stopped until the caller ends it.
+/// After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the
+/// command stays stopped until the caller ends it.
 pub async fn supervise<W>(
     child: &mut Child,
     signals: &mut Signals,
@@ -59,7 +59,8 @@ pub async fn supervise<W>(
     }
 }
 
-/// Sends TERM to the group of `child`, and waits until it is gone. Returns the output of `over` if that completes first.
+/// Sends TERM to the group of `child`, and waits until it is gone. Returns the output of `over` if that
+/// completes first.
 ///
 /// The exit of the command is not enough: it may be a shell, whose daemon still works.
 pub async fn drain<T>(
@@ -84,7 +85,7 @@ pub async fn drain<T>(
     }
 }
 
-/// Returns the signal if it was passed on.
+/// Handles a signal, and returns it if it was passed on.
 fn on_signal(
     child: &mut Child,
     signal: Signal,

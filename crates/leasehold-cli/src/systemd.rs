@@ -14,8 +14,9 @@ const RELEASE_TIME: Duration = Duration::from_secs(10);
 
 static IS_RESERVED: AtomicBool = AtomicBool::new(false);
 
-/// From now on, only this process speaks for the unit. A verb that outlives its commands needs that: if one of them reported that it stops,
-/// systemd would kill the whole unit. Under the other verbs, the unit ends with the command, and may wait for its readiness.
+/// From now on, only this process speaks for the unit. A verb that outlives its commands needs that: if one
+/// of them reported that it stops, systemd would kill the whole unit. Under the other verbs, the unit ends
+/// with the command, and may wait for its readiness.
 pub(crate) fn reserve_socket() {
     IS_RESERVED.store(true, Relaxed);
 }
@@ -27,20 +28,22 @@ pub(crate) fn hide_reserved_socket(command: &mut Command) {
     }
 }
 
-/// Reports readiness although no command runs. Otherwise systemd would end a waiting replica of `Type=notify` after its
-/// start timeout.
+/// Reports readiness although no command runs. Otherwise systemd would end a waiting replica of `Type=notify`
+/// after its start timeout.
 pub(crate) fn ready(status: String) {
     in_background(move || sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&status)]));
 }
 
-/// Asks for the time that the commands may take to end. Otherwise systemd would kill a drain after `TimeoutStopSec`.
+/// Asks for the time that the commands may take to end. Otherwise systemd would kill a drain after
+/// `TimeoutStopSec`.
 pub(crate) fn extend_stop_timeout(work: Duration) {
     // The crate's own variant holds only 71 minutes.
     let state = format!("EXTEND_TIMEOUT_USEC={}", (work + RELEASE_TIME).as_micros());
     in_background(move || sd_notify::notify(&[NotifyState::Custom(&state)]));
 }
 
-/// Sending blocks while systemd does not read. A failure cannot be helped, so it is ignored.
+/// Sends on another thread, because sending blocks while systemd does not read. A failure is ignored, since
+/// nothing can be done about it.
 fn in_background(send: impl FnOnce() -> std::io::Result<()> + Send + 'static) {
     if std::env::var_os(SOCKET).is_some() {
         tokio::task::spawn_blocking(send);

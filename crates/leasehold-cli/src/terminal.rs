@@ -1,12 +1,13 @@
 //! The terminal, if the program was started from one.
 //!
-//! A terminal has one foreground group, which gets Ctrl-C and Ctrl-Z and may read. The command runs in its own group, and
-//! gets the terminal when it tries to read from it or to change its modes. We take the terminal back before a shell needs
-//! it. Until the command has it, Ctrl-C reaches us and is passed on, so a second one can kill a command that ignores it. An
-//! editor or a shell takes the terminal, and handles each Ctrl-C itself.
+//! A terminal has one foreground group, which gets Ctrl-C and Ctrl-Z and may read. The command runs in its
+//! own group, and gets the terminal when it tries to read from it or to change its modes. We take the
+//! terminal back before a shell needs it. Until the command has it, Ctrl-C reaches us and is passed on, so a
+//! second one can kill a command that ignores it. An editor or a shell takes the terminal, and handles each
+//! Ctrl-C itself.
 
-// In a PID namespace, as in a container, the ids of groups and sessions outside of it read as 0. nix can return that, while
-// rustix assumes that it never happens.
+// In a PID namespace, as in a container, the ids of groups and sessions outside of it read as 0. nix can
+// return that, while rustix assumes that it never happens.
 use nix::{sys::termios::tcgetsid, unistd};
 use rustix::{
     process::Pid,
@@ -27,8 +28,8 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// The terminal. `None` if standard input is not our controlling terminal, or if our group is outside of our PID
-    /// namespace, because we could never take the terminal back.
+    /// The terminal. `None` if standard input is not our controlling terminal, or if our group is outside of
+    /// our PID namespace, because we could never take the terminal back.
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
         let ours = Pid::from_raw(unistd::getpgrp().as_raw())?;
@@ -79,7 +80,8 @@ impl Terminal {
         }
     }
 
-    /// Whether a shell would notice that our group stops, and could continue it. Otherwise a stop would last for ever.
+    /// Whether a shell would notice that our group stops, and could continue it. Otherwise a stop would last
+    /// for ever.
     pub(crate) fn has_job_control(&self) -> bool {
         let mut process = rustix::process::getppid();
         // Skip the ancestors in our own group, such as a script, to find the process that started the group.
@@ -98,7 +100,7 @@ fn for_nix(pid: Pid) -> unistd::Pid {
     unistd::Pid::from_raw(pid.as_raw_pid())
 }
 
-/// `None` for a group outside of our PID namespace.
+/// The process group of `pid`, or `None` if that is outside of our PID namespace.
 fn group_of(pid: Pid) -> Option<Pid> {
     Pid::from_raw(unistd::getpgid(Some(for_nix(pid))).ok()?.as_raw())
 }

@@ -1,11 +1,13 @@
 //! Keeps the password of a store or a database out of the process title.
 //!
-//! Every user of a host can read the arguments of a process, but only its own user can read its environment. So if the
-//! command line has a store with a password, the program executes itself again with that store in the environment.
+//! Every user of a host can read the arguments of a process, but only its own user can read its environment.
+//! So if the command line has a store with a password, the program executes itself again with that store in
+//! the environment.
 
 use std::{env, ffi::OsString, os::unix::process::CommandExt, process::Command};
 
-/// Executes this program again, with the `url` of `--OPTION` in `LEASEHOLD_OPTION`. Returns only if that fails.
+/// Executes this program again, with the `url` of `--OPTION` in `LEASEHOLD_OPTION`. Returns only if that
+/// fails.
 #[must_use]
 pub fn hide_password(option: &str, url: &str) -> std::io::Error {
     let program = match env::current_exe() {

@@ -67,12 +67,14 @@ impl Account {
 
     /// Lets the user open a pipe of ours again, as `>/dev/stderr` does.
     pub(super) fn share(&self, pipe: impl AsFd) -> io::Result<()> {
-        // Without CAP_CHOWN. A pipe has no name, so only those who may inspect its holders can reach it.
+        // Without CAP_CHOWN, fall back to chmod. That is safe: a pipe has no name, so only a process that may
+        // inspect its holders can reach it.
         fchown(&pipe, Some(self.uid.as_raw()), None)
             .or_else(|_| Ok(fchmod(&pipe, Mode::from_raw_mode(0o666))?))
     }
 
-    /// Makes this process the user's, for good. It does not allocate, so it may run between fork and exec.
+    /// Switches this process to the user, permanently. It does not allocate, so it may run between fork and
+    /// exec.
     pub(super) fn switch_to(&self) -> io::Result<()> {
         #[cfg(target_os = "linux")]
         nix::unistd::setgroups(&self.groups)?;

@@ -18,7 +18,8 @@ pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
     env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
-/// The program as it may be shown: without the password of an address, or the value of a leading `NAME=VALUE`.
+/// The program as it may be shown: without the password of an address, or the value of a leading
+/// `NAME=VALUE`.
 pub(crate) fn display_program(program: &OsStr) -> String {
     let program = program.to_string_lossy();
     let program = leasehold::store::name::masked(&program);

@@ -1,4 +1,5 @@
-//! The limit of open descriptors. Each running job needs several of ours, and the usual soft limit is only 1,024.
+//! The limit of open descriptors. Each running job needs several of ours, and the usual soft limit is only
+//! 1,024.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::OnceLock;
@@ -11,8 +12,8 @@ pub(crate) fn raise_limit() {
     setrlimit(Resource::Nofile, Rlimit { current: original.maximum, ..original }).ok();
 }
 
-/// Gives a child the limit that this process began with, because `select` cannot use higher descriptors. This may run between
-/// fork and exec.
+/// Gives a child the limit that this process began with, because `select` cannot use higher descriptors. This
+/// may run between fork and exec.
 pub(super) fn restore_limit() {
     if let Some(original) = ORIGINAL.get() {
         setrlimit(Resource::Nofile, *original).ok();

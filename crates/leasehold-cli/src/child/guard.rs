@@ -1,9 +1,10 @@
 //! A second process that kills a command's group if this process is killed or paused.
 //!
-//! The parent-death signal reaches only the command itself. In `sh -c 'import; publish'` it kills the shell, and leaves
-//! `import` running without a lease. If this process is only paused, by STOP or a debugger, no signal is sent at all, and
-//! the command would run past the lease's deadline, beside the next holder (I4). So this program is started once more as a
-//! guard, with a pipe from us as its standard input. Each message is one line, short enough to be written atomically:
+//! The parent-death signal reaches only the command itself. In `sh -c 'import; publish'` it kills the shell,
+//! and leaves `import` running without a lease. If this process is only paused, by STOP or a debugger, no
+//! signal is sent at all, and the command would run past the lease's deadline, beside the next holder. So
+//! this program is started once more as a guard, with a pipe from us as its standard input. Each message is
+//! one line, short enough to be written atomically:
 //!
 //! | line | means |
 //! |---|---|
@@ -11,15 +12,16 @@
 //! | `group N` | the group to be guarded; the command itself says so, before its program begins |
 //! | empty | the group is gone: the guard may leave |
 //!
-//! The guard kills the group when the latest deadline has passed, or when the pipe closes without the empty line. In the
-//! second case it also removes the directory in its arguments, if there is one. Without an `until`, there is no deadline.
+//! The guard kills the group when the latest deadline has passed, or when the pipe closes without the empty
+//! line. In the second case it also removes the directory in its arguments, if there is one. Without an
+//! `until`, there is no deadline.
 //!
-//! Before it kills, it writes a byte to its standard output, which is another pipe. We may have been paused after a renewal
-//! and before sending the new deadline. Without that byte we would resume with a valid lease, and take the kill for the
-//! command's own exit.
+//! Before it kills, it writes a byte to its standard output, which is another pipe. We may have been paused
+//! after a renewal and before sending the new deadline. Without that byte we would resume with a valid lease,
+//! and take the kill for the command's own exit.
 //!
-//! If both processes are paused, as in a frozen container or on a suspended host, nothing is killed, and only the fence
-//! protects.
+//! If both processes are paused, as in a frozen container or on a suspended host, nothing is killed, and only
+//! the fence protects.
 
 mod guarded;
 mod watchdog;
@@ -53,8 +55,9 @@ pub struct Guard {
 /// The argument that makes the program a guard.
 const ARGUMENT: &str = "__guard";
 
-/// A guard with this many unread bytes is paused, and gets no more deadlines. That leaves room for the empty line even in
-/// the smallest pipe. Without that line, it would later kill a group id that may have been reused.
+/// A guard with this many unread bytes is paused, and gets no more deadlines. That leaves room for the empty
+/// line even in the smallest pipe. Without that line, it would later kill a group id that may have been
+/// reused.
 const MAX_UNREAD: u64 = 1024;
 
 impl Guard {
@@ -66,7 +69,7 @@ impl Guard {
         let (report, reporting) = io::pipe()?;
         let mut command = Command::new(this_program()?);
         command.arg0("leasehold-guard").arg(ARGUMENT).args(scratch).env_clear();
-        // In its own group, so that it does not get the signals of ours or the command's.
+        // The guard has its own group, so that signals to our group or the command's do not reach it.
         command.process_group(0).stdin(other_end).stdout(reporting).stderr(Stdio::null());
         Ok((Self { input: Arc::new(input), report: Arc::new(report) }, command))
     }

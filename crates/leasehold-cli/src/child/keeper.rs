@@ -1,7 +1,8 @@
 //! A thread for each command, for all calls that block: forks, files, and reading `/proc`.
 //!
-//! The runtime's thread renews all leases of this process, so it must never wait for one command. The kernel sends the
-//! parent-death signal when the *thread* that started a child ends, so this thread stays until the command is gone.
+//! The runtime's thread renews all leases of this process, so it must never wait for one command. The kernel
+//! sends the parent-death signal when the *thread* that started a child ends, so this thread stays until the
+//! command is gone.
 
 use super::Reaper;
 use futures_util::FutureExt;
@@ -22,7 +23,8 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// For a command under a lease, which is not released before the last job is done (I6). If the term is over, no job runs.
+    /// A keeper for a command under a lease. The lease is not released before the last job is done. If the
+    /// term is over, no job runs.
     #[must_use]
     pub fn of_term(term: &Term, reaper: &Reaper) -> Self {
         let (keeper, work) = Self::new(reaper);
@@ -31,7 +33,7 @@ impl Keeper {
         keeper
     }
 
-    /// For a command without a lease.
+    /// A keeper for a command without a lease.
     #[must_use]
     pub fn without_term(reaper: &Reaper) -> Self {
         let (keeper, work) = Self::new(reaper);

@@ -15,7 +15,7 @@ pub enum Kill {
         /// The time that they had after TERM.
         grace: Duration,
     },
-    /// The user has asked for it.
+    /// The user has sent INT a second time.
     SecondInterrupt,
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Kill {
             Self::Leftovers { grace } => ("processes that the command has started were killed", grace),
             Self::SecondInterrupt => return f.write_str("the command was killed, because INT was repeated"),
         };
-        // A grace that was cut has nanoseconds.
+        // Round down to milliseconds, because a shortened grace has nanoseconds.
         match Duration::new(grace.as_secs(), grace.subsec_millis() * 1_000_000) {
             Duration::ZERO => write!(f, "{what} at once"),
             grace => write!(f, "{what} after a grace of {}", humantime::format_duration(grace)),

@@ -28,7 +28,7 @@ pub struct Order {
     own: Vec<(&'static str, OsString)>,
     unset: Vec<&'static str>,
     shared: Option<Variables>,
-    /// What it reads instead of our standard input.
+    /// The text that the command reads instead of our standard input.
     input: Option<Arc<str>>,
     /// Whether variables of an outer lease stay.
     inherits: bool,
@@ -99,7 +99,8 @@ impl Order {
         self.output_to_stderr = true;
     }
 
-    /// Runs it as this user, in its home directory, as cron does. Another user than ours inherits almost no variables.
+    /// Runs it as this user, in its home directory, as cron does. Another user than ours inherits almost no
+    /// variables.
     #[must_use]
     pub fn with_user(mut self, user: Option<Arc<Account>>) -> Self {
         self.user = user;
@@ -111,14 +112,18 @@ impl Order {
         self
     }
 
-    /// Runs the program and arguments of `other` instead, with an empty input. The variables, the user and the label stay.
+    /// Runs the program and arguments of `other` instead, with an empty input. The variables, the user and
+    /// the label stay.
     #[must_use]
     pub fn with_command_of(mut self, other: Self) -> Self {
-        (self.program, self.arguments, self.capture.tail) = (other.program, other.arguments, None);
+        self.program = other.program;
+        self.arguments = other.arguments;
+        self.capture.tail = None;
         self.with_input("")
     }
 
-    /// Identifies what it does, on every host, without revealing a password in it. The zone of a crontab belongs to its times.
+    /// A hash of what the command does. It is equal on every host, and reveals no password. `CRON_TZ` is left
+    /// out, because it belongs to the schedule.
     pub(crate) fn digest(&self) -> String {
         let words = std::iter::once(&self.program).chain(&self.arguments);
         let words: Vec<_> = words.map(|word| word.as_encoded_bytes()).collect();
@@ -127,7 +132,8 @@ impl Order {
             .map(|(name, value)| (&**name, &**value))
             .filter(|(name, _)| *name != "CRON_TZ")
             .collect();
-        let (input, user) = (self.input.as_deref(), self.user.as_ref().map(|user| &user.name));
+        let input = self.input.as_deref();
+        let user = self.user.as_ref().map(|user| &user.name);
         let text = serde_json::json!([words, variables, input, user]).to_string();
         Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
     }
@@ -143,7 +149,8 @@ impl Order {
 
     /// The directory of a command that has a user.
     pub(super) fn home(&self) -> Option<&Path> {
-        let (user, named) = (self.user.as_ref()?, self.shared.as_ref().and_then(|shared| shared.get("HOME")));
+        let user = self.user.as_ref()?;
+        let named = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
         Some(named.map_or(user.home.as_path(), |home| Path::new(&**home)))
     }
 
@@ -203,8 +210,8 @@ impl Order {
         &self.program
     }
 
-    /// Streams and environment are inherited, except for `LEASEHOLD_…`: the note or slot of an outer lease must not be
-    /// taken for that of this one.
+    /// Builds the command. Streams and environment are inherited, except for `LEASEHOLD_…`: the note or slot
+    /// of an outer lease must not be taken for that of this one.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);

@@ -1,9 +1,9 @@
-//! Passes the output of a command on through pipes, to label its lines, to keep the end of its standard error, or to keep
-//! our streams from another user.
+//! Passes the output of a command on through pipes, to label its lines, to keep the end of its standard
+//! error, or to keep our streams from another user.
 //!
-//! A thread for each command reads the pipes, and a thread for each of our two streams writes. Memory is bounded, and no file
-//! is used. A slow reader of our streams slows the command, as it would without the pipes. One that has stopped reading does
-//! not: its output is dropped.
+//! A thread for each command reads the pipes, and a thread for each of our two streams writes. Memory is
+//! bounded, and no file is used. A slow reader of our streams slows the command, as it would without the
+//! pipes. One that has stopped reading does not: its output is dropped.
 
 use super::Account;
 use leasehold::store::{name::masked_line, sync::lock};
@@ -26,7 +26,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// A longer line is split, in bytes.
+/// The longest labelled line, in bytes. A longer one is split.
 const MAX_LINE: usize = 16 * 1024;
 /// The most bytes of standard error that are reported.
 const MAX_TAIL: usize = 1024;
@@ -34,7 +34,7 @@ const MAX_TAIL: usize = 1024;
 const RAW_TAIL: usize = 4 * MAX_TAIL;
 /// With this many bytes in a queue, running commands wait.
 const QUEUE_FULL: usize = 256 * 1024;
-/// With this many, the last output of commands that have ended is dropped.
+/// With this many bytes in a queue, even the last output of commands that have ended is dropped.
 const QUEUE_LIMIT: usize = 4 * 1024 * 1024;
 /// A pipe takes a write of this size in one piece, so the lines of other writers cannot get into it.
 const ATOMIC_WRITE: usize = 4096;
@@ -93,7 +93,8 @@ impl Tail {
 
 /// Removes colour codes, and replaces control characters other than line ends.
 fn plain(text: &str) -> String {
-    let (mut plain, mut chars) = (String::new(), text.chars().peekable());
+    let mut plain = String::new();
+    let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
             '\x1b' if chars.next_if_eq(&'[').is_some() => {
@@ -119,8 +120,8 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Connects the streams of `command` that need it to pipes, and starts to read them. `None` if none does. Another `user` gets
-    /// none of ours: it could read from a terminal, or overwrite a log.
+    /// Connects the streams of `command` that need it to pipes, and starts to read them. `None` if none does.
+    /// Another `user` gets none of ours: it could read from a terminal, or overwrite a log.
     pub(super) fn start(
         capture: &Capture,
         stdout: Destination,
@@ -137,10 +138,11 @@ impl Relay {
             sink.start()?;
             let (pipe, writer) = io::pipe()?;
             if let Some(user) = user {
-                // Plain writes work without this.
+                // A failure is ignored, because plain writes to the pipe still work.
                 user.share(&writer).ok();
             }
-            let (label, has_ended) = (capture.label.clone(), has_ended.clone());
+            let label = capture.label.clone();
+            let has_ended = has_ended.clone();
             streams.push(Stream { pipe, sink, label, tail, line: Vec::new(), has_ended });
             io::Result::Ok(writer)
         };
@@ -150,7 +152,8 @@ impl Relay {
             Destination::Stderr if needs_both => _ = command.stdout(open(&STDERR, None)?),
             _ => {}
         }
-        let ((woken, wake), (done, drained)) = (io::pipe()?, oneshot::channel());
+        let (woken, wake) = io::pipe()?;
+        let (done, drained) = oneshot::channel();
         thread::Builder::new().name("leasehold-relay".into()).spawn(move || {
             relay(&mut streams, Some(&woken));
             streams.iter_mut().for_each(Stream::drain);
@@ -161,7 +164,8 @@ impl Relay {
         Ok(Some(Self { has_ended, wake, drained }))
     }
 
-    /// Waits until all that the command wrote before its end has been read. This does not wait for the reader of our streams.
+    /// Waits until all that the command wrote before its end has been read. This does not wait for the reader
+    /// of our streams.
     pub(super) async fn finish(self) {
         self.has_ended.store(true, Ordering::Relaxed);
         drop(self.wake);
@@ -239,7 +243,8 @@ impl Stream {
     }
 
     fn label_lines(&mut self, bytes: &[u8]) {
-        let (label, mut lines) = (self.label.as_deref().unwrap_or_default(), Vec::new());
+        let label = self.label.as_deref().unwrap_or_default();
+        let mut lines = Vec::new();
         for &byte in bytes {
             // A character of UTF-8 stays whole: it has at most three bytes after its first.
             let limit = if byte & 0xc0 == 0x80 { MAX_LINE + 3 } else { MAX_LINE };
@@ -273,7 +278,7 @@ struct Queue {
     has_writer: bool,
     /// The number of bytes that have left the queue.
     written: u64,
-    /// Set until the next write.
+    /// Whether the reader has stopped reading. The next completed write clears it.
     is_stalled: bool,
     dropped: usize,
 }
@@ -294,8 +299,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Queues bytes, or drops them. Only a command that still runs waits for room: the result of one that has ended must be
-    /// recorded in time.
+    /// Queues bytes, or drops them. Only a command that still runs waits for room: the result of one that has
+    /// ended must be recorded in time.
     fn push(&self, bytes: &[u8], has_ended: &AtomicBool) {
         if bytes.is_empty() {
             return;
@@ -310,10 +315,11 @@ impl Sink {
         }
     }
 
-    /// Waits while `condition` holds and the reader is not stalled. Steps are counted instead of time, so that a pause of this
-    /// process is not blamed on the reader.
+    /// Waits while `condition` holds and the reader is not stalled. Steps are counted instead of time, so
+    /// that a pause of this process is not blamed on the reader.
     fn wait_while(&self, condition: impl Fn(&Queue) -> bool) -> MutexGuard<'_, Queue> {
-        let (mut queue, mut idle_steps) = (lock(&self.queue), 0);
+        let mut queue = lock(&self.queue);
+        let mut idle_steps = 0;
         while condition(&queue) && !queue.is_stalled {
             let before = queue.written;
             let waited = self.changed.wait_timeout_while(queue, WAIT_STEP, |queue| queue.written == before);
@@ -343,7 +349,8 @@ impl Sink {
             };
             let mut queue = lock(&self.queue);
             queue.bytes.drain(..written);
-            (queue.written, queue.is_stalled) = (queue.written + written as u64, false);
+            queue.written += written as u64;
+            queue.is_stalled = false;
             self.changed.notify_all();
             self.report_dropped(queue);
         }
@@ -361,7 +368,7 @@ impl Sink {
 /// Blocks until the queued output is written, or its reader is stalled. For the end of the program.
 pub(crate) fn flush() {
     for sink in [&STDOUT, &STDERR] {
-        // Not until it is empty: a daemon may go on writing.
+        // Wait only for the bytes that are queued now, because a daemon may go on writing.
         let queue = lock(&sink.queue);
         let end = queue.written + queue.bytes.len() as u64;
         drop(queue);

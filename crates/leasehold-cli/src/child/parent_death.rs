@@ -1,8 +1,9 @@
-//! What a child does between fork and exec: it leaves all that is root's behind if it belongs to another user, asks for
+//! What a child does between fork and exec: it drops root's privileges if it runs as another user, asks for
 //! the parent-death signal, unblocks all signals, and sends its group to its guard.
 //!
-//! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads, where only
-//! async-signal-safe calls are allowed. It makes system calls through libraries that neither allocate nor take a lock for them.
+//! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads,
+//! where only async-signal-safe calls are allowed. It makes system calls through libraries that neither
+//! allocate nor take a lock for them.
 //!
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
@@ -21,15 +22,17 @@ use std::{
     process::Command,
 };
 
-/// Makes the child lead a new group, die with the thread that spawns it, start with no signal blocked, and register with
-/// `guard`.
+/// Makes the child lead a new group, die with the thread that spawns it, start with no signal blocked, and
+/// register with `guard`.
 ///
-/// The child must register itself, because this process may be paused or killed when the program has already begun.
+/// The child must register itself, because this process may be paused or killed when the program has already
+/// begun.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
 pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: &Order) {
-    let (parent, user) = (getpid(), order.other_user().cloned());
+    let parent = getpid();
+    let user = order.other_user().cloned();
     let home = order.home().and_then(|home| CString::new(home.as_os_str().as_bytes()).ok());
-    // Another user gets its group with its session, which the leader of a group could not start.
+    // For another user, `setsid` creates the group. That call would fail in the leader of a group.
     if user.is_none() {
         command.process_group(0);
     }
@@ -42,7 +45,7 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: 
             }
             descriptors::restore_limit();
             die_with(parent)?;
-            // Ours blocks TTOU, see `signals::prepare`, and the standard library passes it on.
+            // Our signal mask blocks TTOU (see `signals::prepare`), and the child would inherit it.
             SigSet::empty().thread_set_mask()?;
             if let Some(guard) = &guard {
                 register_with(guard);
@@ -52,11 +55,12 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: 
     }
 }
 
-/// Leaves all that is root's behind, becomes the user, and enters its home if the user may.
+/// Drops root's descriptors, keyring and session, switches to the user, and enters its home if permitted.
 fn start_session_of(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
-        // Not closed at once: the guard's pipe, and the one that reports a failed exec, are still needed.
+        // The descriptors close only at exec, because the guard's pipe and the pipe that reports a failed
+        // exec are still needed.
         close_fds::set_fds_cloexec(3, &[]);
         // Whoever has root's session keyring may read its keys. Containers forbid the call, for the job too.
         keyutils::Keyring::join_anonymous_session().ok();
@@ -81,8 +85,8 @@ fn die_with(parent: Pid) -> io::Result<()> {
     if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
 }
 
-/// The child leads its group by now. The standard library has reset PIPE to its default, so a guard that is gone would kill
-/// the child.
+/// Sends the child's group to the guard. PIPE is ignored meanwhile: the standard library has reset it to its
+/// default, so a write to a dead guard would kill the child.
 fn register_with(guard: &Guard) {
     if let Ok(was_ignored) = set_ignored(NixSignal::SIGPIPE, true) {
         guard.set_group(getpid());

@@ -1,9 +1,10 @@
 //! The one place that waits for processes.
 //!
-//! The program is the *subreaper* of all its descendants: it adopts a process whose parent has died, and so it can see when
-//! a group is empty. It also reaps what process 1 of a container must reap. A wait for any child would take the status of
-//! every child, so only the main thread does that, to which Linux gives the orphans. Commands are waited for by their ids.
-//! Other children of other threads, such as credential plugins, are left alone.
+//! The program is the *subreaper* of all its descendants: it adopts a process whose parent has died, and so
+//! it can see when a group is empty. It also reaps what process 1 of a container must reap. A wait for any
+//! child would take the status of every child, so only the main thread does that, to which Linux gives the
+//! orphans. Commands are waited for by their ids. Other children of other threads, such as credential
+//! plugins, are left alone.
 
 use super::{ChildStatus, Guard, Keeper, group::Group, output};
 use leasehold::store::{BootClock, Clock, sync::lock};
@@ -25,7 +26,7 @@ use tokio::{
     time::timeout,
 };
 
-/// How long a start keeps the next one waiting.
+/// The longest time for which the start of one command delays the next.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the end of the program waits for keepers. The guards do the rest of their work.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ struct Shared {
     /// Notified after each sweep that reaped something.
     reaped: Notify,
     /// Held for the start of a command.
-    turn: tokio::sync::Mutex<()>,
+    start_permit: tokio::sync::Mutex<()>,
     /// Has a receiver for each keeper that is at work.
     keepers: watch::Sender<()>,
 }
@@ -91,10 +92,10 @@ impl Reaper {
         Ok(reaper)
     }
 
-    /// Waits until it is the caller's turn to start a command. Each fork stalls the other threads of this process for a
-    /// moment, so commands start one after another.
-    pub(crate) async fn turn(&self) -> Turn<'_> {
-        Turn(self.shared.turn.lock().await)
+    /// Waits until it is the caller's turn to start a command. Each fork stalls the other threads of this
+    /// process for a moment, so commands start one after another.
+    pub(crate) async fn start_permit(&self) -> StartPermit<'_> {
+        StartPermit(self.shared.start_permit.lock().await)
     }
 
     /// [`settle`](Self::settle) waits until this is dropped.
@@ -102,8 +103,8 @@ impl Reaper {
         self.shared.keepers.subscribe()
     }
 
-    /// Starts a process that leads a new group, and returns a receiver of its state. It blocks, and only keepers may call
-    /// it: a sweep of the main thread could take the status before the child is registered.
+    /// Starts a process that leads a new group, and returns a receiver of its state. It blocks, and only
+    /// keepers may call it: a sweep of the main thread could take the status before the child is registered.
     pub(super) fn spawn(
         &self,
         command: &mut Command,
@@ -141,8 +142,8 @@ impl Reaper {
         self.poll_until_gone(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
     }
 
-    /// Kills and reaps whatever is left of all groups, so that nothing that ran under a lease outlives this process.
-    /// For the end, when no lease is renewed any more.
+    /// Kills and reaps whatever is left of all groups, so that nothing that ran under a lease outlives this
+    /// process. For the end, when no lease is renewed any more.
     pub async fn settle(&self) {
         let groups = std::mem::take(&mut lock(&self.shared.registry).groups);
         for group in groups {
@@ -168,7 +169,8 @@ impl Reaper {
         group.is_gone()
     }
 
-    /// Checks after each reaping, and also periodically: we get no CHLD for a member whose parent is outside of the group.
+    /// Checks after each reaping, and also periodically: we get no CHLD for a member whose parent is outside
+    /// of the group.
     async fn poll_until_gone(&self, group: &Arc<Group>, keeper: Option<&Keeper>, mut each: impl FnMut()) {
         let is_dead = |group: Arc<Group>| async move {
             match keeper {
@@ -193,10 +195,10 @@ impl Reaper {
 }
 
 /// The right to start a command.
-pub(crate) struct Turn<'a>(tokio::sync::MutexGuard<'a, ()>);
+pub(crate) struct StartPermit<'a>(tokio::sync::MutexGuard<'a, ()>);
 
-impl Turn<'_> {
-    /// Runs a start. One that hangs does not keep the turn.
+impl StartPermit<'_> {
+    /// Runs a start. If it hangs, the permit is released early.
     pub(crate) async fn take<T>(self, start: impl Future<Output = T>) -> T {
         let mut start = std::pin::pin!(start);
         let in_time = timeout(START_TIMEOUT, &mut start).await;
@@ -211,7 +213,7 @@ impl Turn<'_> {
 impl Shared {
     /// Collects the state changes of all processes that we started or adopted.
     fn sweep(&self) {
-        // Elsewhere, no orphans are adopted.
+        // Only the main thread on Linux adopts orphans.
         if cfg!(target_os = "linux") && std::thread::current().name() == Some("main") {
             /// `__WNOTHREAD`, which rustix has no name for.
             const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
@@ -233,7 +235,10 @@ impl Shared {
                     if let Some(status) = ChildStatus::of(status) {
                         any = true;
                         if let Some(state) = registry.states.remove(&pid) {
-                            state.send_modify(|state| (state.ended, state.stopped) = (Some(status), None));
+                            state.send_modify(|state| {
+                                state.ended = Some(status);
+                                state.stopped = None;
+                            });
                         }
                     } else if let Some(state) = registry.states.get(&pid) {
                         state.send_modify(|state| {
@@ -243,7 +248,7 @@ impl Shared {
                     }
                 }
                 Err(Errno::INTR) => {}
-                // None changed, or none left.
+                // No child has changed, or none is left.
                 Ok(None) | Err(_) => break,
             }
         }

@@ -44,7 +44,7 @@ impl ChildStatus {
         }
     }
 
-    /// `None` for a process that was only stopped or continued.
+    /// Converts a wait status. Returns `None` for a process that was only stopped or continued.
     pub(super) fn of(status: WaitStatus) -> Option<Self> {
         match (status.exit_status(), status.terminating_signal()) {
             // The kernel keeps only the low eight bits of the argument of exit(2).

@@ -6,7 +6,8 @@ use std::time::Duration;
 /// The longest wait, grace or measurement. For no limit, leave the option out.
 pub const MAX_SPAN: Duration = Duration::from_hours(24 * 366);
 
-/// The longest drain of `elect`. A handoff takes at most a day, and may need half of that to find a successor.
+/// The longest drain of `elect`. A handoff takes at most a day, and may need half of that to find a
+/// successor.
 const MAX_DRAIN: Duration = Duration::from_hours(12);
 
 /// The longest `keep_history`. A year has 365.25 days here, as it has in `100y`.
@@ -16,10 +17,10 @@ const MAX_RETENTION: Duration = Duration::from_hours(36_525 * 24);
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DurationError {
-    /// Not the grammar of durations.
+    /// The text is not a duration.
     #[error("{0}; write a number and a unit, as in 300ms, 10s, 5m, 1h30m")]
     Unreadable(#[from] humantime::DurationError),
-    /// Only a number.
+    /// The text is a number without a unit.
     #[error("the unit is missing; did you mean {0}s or {0}ms?")]
     NoUnit(String),
     /// `M`, which is easily meant as minutes.
@@ -31,23 +32,23 @@ pub enum DurationError {
     /// Zero, which could mean "at once" or "no limit".
     #[error("a duration must not be zero; the minimum is {}", humantime::format_duration(*least))]
     Zero {
-        /// The bound.
+        /// The minimum.
         least: Duration,
     },
-    /// Below the bound.
+    /// The duration is below the minimum.
     #[error("{} is too short; the minimum is {}", humantime::format_duration(*given), humantime::format_duration(*least))]
     TooShort {
-        /// What was given.
+        /// The duration that was given.
         given: Duration,
-        /// The bound.
+        /// The minimum.
         least: Duration,
     },
-    /// Above the bound.
+    /// The duration is above the maximum.
     #[error("{} is too long; the maximum is {} h", humantime::format_duration(*given), most.as_secs() / 3600)]
     TooLong {
-        /// What was given.
+        /// The duration that was given.
         given: Duration,
-        /// The bound.
+        /// The maximum.
         most: Duration,
     },
     /// The unit is `m`, where months are as likely as minutes.
@@ -55,7 +56,7 @@ pub enum DurationError {
     MinutesOrMonths,
 }
 
-/// A time to live: [`MIN_TTL`] to [`MAX_TTL`].
+/// Parses a time to live: [`MIN_TTL`] to [`MAX_TTL`].
 ///
 /// # Errors
 /// [`DurationError`] names the bound.
@@ -63,7 +64,7 @@ pub fn ttl(text: &str) -> Result<Duration, DurationError> {
     between(text, MIN_TTL, MAX_TTL)
 }
 
-/// A wait, a grace, a length of measurement: 1 ms to [`MAX_SPAN`].
+/// Parses a wait, a grace period or the length of a measurement: 1 ms to [`MAX_SPAN`].
 ///
 /// # Errors
 /// [`DurationError`] names the bound.
@@ -75,7 +76,7 @@ pub fn span(text: &str) -> Result<Duration, DurationError> {
     Ok(span)
 }
 
-/// A [`span`] that times a job, for which months are hardly ever meant.
+/// Parses a [`span`] that times a job. It refuses `M`, because months are hardly ever meant.
 ///
 /// # Errors
 /// [`DurationError`] names the bound, or the unit.
@@ -93,7 +94,7 @@ pub fn of_job(text: &str) -> Result<Duration, DurationError> {
     Ok(span)
 }
 
-/// Like [`of_job`], where zero can only mean no time at all.
+/// Like [`of_job`], but accepts zero, for options where it cannot mean "no limit".
 pub(super) fn of_job_or_zero(text: &str) -> Result<Duration, DurationError> {
     match of_job(text) {
         Err(DurationError::Zero { .. }) => Ok(Duration::ZERO),
@@ -101,7 +102,7 @@ pub(super) fn of_job_or_zero(text: &str) -> Result<Duration, DurationError> {
     }
 }
 
-/// The drain of `elect`: 1 ms to 12 h.
+/// Parses the drain of `elect`: 1 ms to 12 h.
 ///
 /// # Errors
 /// [`DurationError`] names the bound.
@@ -109,10 +110,11 @@ pub fn drain(text: &str) -> Result<Duration, DurationError> {
     between(text, Duration::from_millis(1), MAX_DRAIN)
 }
 
-/// How long histories are kept: 1 s to 100 years, as for `keep_history`.
+/// Parses how long histories are kept: 1 s to 100 years, as for `keep_history`.
 ///
 /// # Errors
-/// [`DurationError`] names the bound. The unit `m` is refused, because minutes in place of months would delete a history.
+/// [`DurationError`] names the bound. The unit `m` is refused, because minutes in place of months would
+/// delete a history.
 pub fn retention(text: &str) -> Result<Duration, DurationError> {
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "m") {
         return Err(DurationError::MinutesOrMonths);
@@ -154,7 +156,7 @@ mod tests {
         assert_eq!(span("7d"), Ok(Duration::from_hours(168)));
     }
 
-    /// B55, B56, B61: never zero, never infinite, never a panic, and the bound is named.
+    /// Zero and huge durations are refused without a panic, and the error names the bound.
     #[test]
     fn what_cannot_be_meant_is_refused_with_the_bound() {
         let unreadable = "write a number and a unit";

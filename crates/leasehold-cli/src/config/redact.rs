@@ -7,8 +7,9 @@ const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 
 /// A URL without its password and without secret parameters.
 ///
-/// It accepts any text, since URLs in errors are often malformed. Everything between the first colon after `://` and the
-/// last `@` counts as the password. This may hide too much, but never shows part of a password that has a slash or an `@`.
+/// It accepts any text, since URLs in errors are often malformed. Everything between the first colon after
+/// `://` and the last `@` counts as the password. This may hide too much, but never shows part of a password
+/// that has a slash or an `@`.
 #[must_use]
 pub fn redacted(url: &str) -> Cow<'_, str> {
     let shown = without_secrets(url);

@@ -1,7 +1,7 @@
 //! `elect --drain`: the time that commands get to finish after TERM, when their term ends on purpose.
 //!
-//! A drain comes before the usual end, which is TERM, the grace and KILL. The lease is renewed meanwhile. The guard knows
-//! nothing of a drain, and still kills the command at the end of trust.
+//! A drain comes before the usual end, which is TERM, the grace and KILL. The lease is renewed meanwhile. The
+//! guard knows nothing of a drain, and still kills the command at the end of trust.
 
 use crate::{say, session::Session, signals::Signals, systemd};
 use leasehold::{
@@ -12,12 +12,14 @@ use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
-/// How long a process that was told to stop looks for successors before it drains anyway. The library would take up to half
-/// of the whole time for that.
+/// How long a process that was told to stop looks for successors before it drains anyway. The library would
+/// take up to half of the whole time for that.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the announcement of a drain lasts without a refresh. It is long, because an outdated one does no harm.
+/// How long the announcement of a drain lasts without a refresh. It is long, because an outdated one does no
+/// harm.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_mins(1);
-/// The pause after a first announcement that failed. It is short, because a handoff may be asked for at any time.
+/// The pause after a first announcement that failed. It is short, because a handoff may be asked for at any
+/// time.
 const ANNOUNCEMENT_RETRY: Duration = Duration::from_secs(1);
 
 /// How far this process is with its stop.
@@ -59,7 +61,8 @@ impl Drain {
         CommandDrain { limit: self.limit, stage: self.stage.subscribe() }
     }
 
-    /// Keeps an entry in the roster of this replica's drain. Its priority is the drain and the grace, in seconds.
+    /// Keeps an entry in the roster of this replica's drain. Its priority is the drain and the grace, in
+    /// seconds.
     pub(crate) fn announce(&self, session: &Session, node: &Node, grace: Duration) -> Announcement {
         let entry = Candidacy {
             name: roster(node.replica()),
@@ -89,10 +92,11 @@ impl Drain {
         Ok(Duration::from_secs(seconds.unwrap_or(0)))
     }
 
-    /// Begins to shut the node down, and waits until its commands have ended, or another signal asks to end. `ending` is the
-    /// time that a command needs after its drain.
+    /// Begins to shut the node down, and waits until its commands have ended, or another signal asks to end.
+    /// `ending` is the time that a command needs after its drain.
     ///
-    /// The caller then shuts the node down with its usual limit, so that a store that is down does not get the drain's time.
+    /// The caller then shuts the node down with its usual limit, so that a store that is down does not get
+    /// the drain's time.
     pub(crate) async fn run(&self, node: &Node, ending: Duration, signals: &mut Signals) {
         self.stage.send_replace(Stage::Searching);
         if !self.stage.is_closed() {
@@ -108,7 +112,8 @@ impl Drain {
             };
             tokio::select! {
                 biased;
-                // The shutdown goes on in the background. It gets twice the time, because it promises the commands only half.
+                // The shutdown goes on in the background. It gets twice the time, because it promises the
+                // commands only half.
                 _ = node.shutdown(within * 2) => {}
                 () = drained => {}
                 () = self.stage.closed() => {}
@@ -141,7 +146,8 @@ impl CommandDrain {
     }
 }
 
-/// The roster `drain~HASH` of a replica. This is a stored format. The id is hashed, because it may be as long as a name.
+/// The roster `drain~HASH` of a replica. This is a stored format. The id is hashed, because it may be as long
+/// as a name.
 fn roster(replica: &ReplicaId) -> LeaseName {
     let hash: String =
         Sha256::digest(replica.as_str())[..16].iter().map(|byte| format!("{byte:02x}")).collect();

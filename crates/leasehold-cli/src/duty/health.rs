@@ -1,7 +1,7 @@
 //! `--health-cmd`: a periodic check that a command still works.
 //!
-//! A process that hangs would keep its lease for ever, because its wrapper renews it. Only a check that knows the work can
-//! notice that.
+//! A process that hangs would keep its lease for ever, because its wrapper renews it. Only a check that knows
+//! the work can notice that.
 
 use super::Duty;
 use crate::{
@@ -26,7 +26,8 @@ pub(crate) struct HealthCheck {
 }
 
 impl HealthCheck {
-    /// The defaults are not Docker's, but what released command lines do: the first failure counts, and times follow the ttl.
+    /// Builds the check, if `--health-cmd` is given. The defaults differ from Docker's to stay compatible
+    /// with earlier releases: the first failure counts, and the times follow the ttl.
     pub(crate) fn new(options: &HealthOptions, timing: &Timing) -> Result<Option<Self>, Exit> {
         let Some(script) = &options.health_cmd else { return Ok(None) };
         Ok(Some(Self {

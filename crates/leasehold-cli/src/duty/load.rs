@@ -13,29 +13,31 @@ use std::{
 };
 use tokio::{task::spawn_blocking, time::sleep};
 
-/// The group samples loads every 5 s.
+/// How often the file is read. The shard group samples loads every 5 s.
 const READ_EVERY: Duration = Duration::from_secs(2);
 /// Only the end of the file is read, because a command may append to it.
 const TAIL_BYTES: u64 = 4096;
-/// A file that was truncated under an open descriptor begins with zeros.
+/// NUL ends a line too, because a file that was truncated under an open descriptor begins with zeros.
 const LINE_ENDS: [char; 3] = ['\n', '\r', '\0'];
-/// A number within so many seconds of the file's time is probably a time.
+/// A number within this many seconds of the file's modification time is probably a timestamp.
 const NEAR_SECONDS: f64 = 3600.0;
 
 /// What the file says.
 struct Report {
     load: f64,
     /// Why the command has probably meant another number.
-    doubt: Option<&'static str>,
+    warning: Option<&'static str>,
 }
 
-/// Without a directory, the command's writes must still succeed.
+/// The path of the load file. Without a directory it is `/dev/null`, so that the command's writes still
+/// succeed.
 pub(super) fn path(notes: Option<&Notes>) -> PathBuf {
     notes.map_or_else(|| "/dev/null".into(), |notes| notes.directory().join("load"))
 }
 
 impl Duty {
-    /// Passes the command's load to the term, again and again. In a term, it warns once of a doubt, and once of an error.
+    /// Periodically passes the command's load to the term. In each term, it warns once of a suspicious value,
+    /// and once of an error.
     pub(super) async fn report_load(&self, term: &Term, notes: Option<&Notes>) -> Infallible {
         if !self.reports_load {
             return pending().await;
@@ -44,19 +46,19 @@ impl Duty {
             tracing::warn!(lease = %term.name(), "this term reports no load; set TMPDIR to a writable directory");
             return pending().await;
         }
-        let mut has_warned_of_doubt = false;
+        let mut has_warned_of_value = false;
         let mut has_warned_of_error = false;
         loop {
             sleep(READ_EVERY).await;
             let path = path(notes);
             // Not on the keeper's thread, which must be free to end the command.
             match spawn_blocking(move || read(&path)).await {
-                Ok(Ok(Some(Report { load, doubt }))) => {
+                Ok(Ok(Some(Report { load, warning }))) => {
                     term.set_load(load);
-                    if let Some(why) = doubt
-                        && !has_warned_of_doubt
+                    if let Some(why) = warning
+                        && !has_warned_of_value
                     {
-                        has_warned_of_doubt = true;
+                        has_warned_of_value = true;
                         tracing::warn!(lease = %term.name(), load, why, "LEASEHOLD_LOAD_OUT may be misread");
                     }
                 }
@@ -70,7 +72,7 @@ impl Duty {
     }
 }
 
-/// `None` for an empty file, which `echo 5 >FILE` leaves for a moment.
+/// Reads the load. Returns `None` for an empty file, which `echo 5 >FILE` leaves for a moment.
 fn read(path: &Path) -> io::Result<Option<Report>> {
     // Opening a FIFO would block.
     let metadata = fs::metadata(path)?;
@@ -94,7 +96,7 @@ fn read(path: &Path) -> io::Result<Option<Report>> {
     let Some(line) = last_line(&text) else { return Ok(None) };
     let load = parse(line).ok_or_else(invalid)?;
     let written_at = metadata.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let doubt = if line.split_whitespace().nth(1).is_some_and(has_prefix) {
+    let warning = if line.split_whitespace().nth(1).is_some_and(has_prefix) {
         Some(
             "its unit has a prefix such as k or M, which is ignored; write all loads in one unit, and leave it out",
         )
@@ -103,10 +105,10 @@ fn read(path: &Path) -> io::Result<Option<Report>> {
     } else {
         None
     };
-    Ok(Some(Report { load, doubt }))
+    Ok(Some(Report { load, warning }))
 }
 
-/// Without a byte order mark, it shows in a zero beside each character.
+/// Detects UTF-16 by its byte order mark, or by a zero byte beside each character.
 fn is_utf16(bytes: &[u8]) -> bool {
     let has_only_at = |at: usize| bytes.chunks_exact(2).all(|pair| pair[at] != 0 && pair[1 - at] == 0);
     matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
@@ -128,13 +130,15 @@ fn is_near(number: f64, time: Duration) -> bool {
         .any(|per_second| (number / per_second - time.as_secs_f64()).abs() < NEAR_SECONDS)
 }
 
-/// A line without an end counts only if it is alone, because a buffered writer stops in the middle of a number.
+/// The last line that is not blank. A line without an end counts only if it is alone, because a buffered
+/// writer stops in the middle of a number.
 fn last_line(text: &str) -> Option<&str> {
     let (complete, unfinished) = text.rsplit_once(LINE_ENDS).unwrap_or(("", text));
     complete.rsplit(LINE_ENDS).chain([unfinished]).find(|line| !line.trim().is_empty())
 }
 
-/// Reads the first word, so that the output of `wc -l FILE` works. It refuses what may be a separator of thousands.
+/// Reads the first word, so that the output of `wc -l FILE` works. It refuses what may be a separator of
+/// thousands.
 fn parse(line: &str) -> Option<f64> {
     let is_group = |text: &str| text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut words = line.split_whitespace();
@@ -173,16 +177,16 @@ mod tests {
 
     #[test]
     fn a_prefix_a_time_and_utf_16_are_noticed() {
-        let doubt = |text: &str| read_bytes(text).unwrap().unwrap().doubt.unwrap_or_default();
+        let warning = |text: &str| read_bytes(text).unwrap().unwrap().warning.unwrap_or_default();
         for text in ["1.2 MB/s", "900 kB/s", "1.5 k", "3 GiB", "7 Mbps"] {
-            assert!(doubt(text).contains("prefix"), "{text}");
+            assert!(warning(text).contains("prefix"), "{text}");
         }
         let now = UNIX_EPOCH.elapsed().unwrap();
         for text in [format!("{},40", now.as_secs()), format!("{} 40", now.as_millis())] {
-            assert!(doubt(&text).contains("time"), "{text}");
+            assert!(warning(&text).contains("time"), "{text}");
         }
         for text in ["12 messages/s", "12 msg/s", "12 total", "12 tps", "12 B/s", "1000000000"] {
-            assert_eq!(doubt(text), "", "{text}");
+            assert_eq!(warning(text), "", "{text}");
         }
         for text in ["125", "\u{feff}125\r\n"] {
             for order in [u16::to_le_bytes, u16::to_be_bytes] {

@@ -13,7 +13,8 @@ use tokio::time::sleep;
 
 /// The most time that is kept for KILL and for reaping, however long the command may take.
 const MAX_KILL_TIME: Duration = Duration::from_secs(2);
-/// The longest wait without reading the trust, because the timer does not count the time of a suspend.
+/// The longest wait between two checks of the term's deadline. The timer does not count the time of a
+/// suspend.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a command is ended.
@@ -59,7 +60,8 @@ impl Duty {
         ended
     }
 
-    /// Lets the command drain, if it may. Returns the grace that follows, so that the group is gone `within` that time (I6).
+    /// Lets the command drain, if it may. Returns the grace that follows, so that the group is gone `within`
+    /// that time.
     async fn quiesce(
         &self,
         child: &mut Child,
@@ -87,7 +89,7 @@ impl Duty {
         let over = async {
             tokio::select! {
                 biased;
-                // The library makes no last call to a worker that it has asked to finish already.
+                // The library does not warn a worker of expiry if it has already asked it to finish.
                 () = trust_falls_to(self.grace, term) => last_grace(),
                 () = sleep(drain_time) => grace,
                 () = drain.over() => Grace { length, advice: SECOND_SIGNAL },
@@ -97,7 +99,7 @@ impl Duty {
     }
 }
 
-/// Completes when no more than `rest` of the term's trust is left.
+/// Completes when at most `rest` is left until the term's deadline.
 async fn trust_falls_to(rest: Duration, term: &Term) {
     loop {
         let spare = term.remaining().saturating_sub(rest);
@@ -121,7 +123,7 @@ impl<'a> KillReport<'a> {
         Self(Some(term))
     }
 
-    /// The command has ended in another way.
+    /// Cancels the report, because the command has ended in another way.
     pub(super) fn cancel(mut self) {
         self.0 = None;
     }

@@ -24,14 +24,14 @@ pub enum Event {
     },
     /// A renewal did not succeed; the lease is still held.
     Jeopardy {
-        /// Why.
+        /// Why the renewal failed.
         cause: String,
-        /// Until the end of trust.
+        /// How much longer the holder may rely on the lease.
         remaining_ms: u64,
     },
     /// A renewal succeeded.
     Renewed {
-        /// Until the end of trust.
+        /// How much longer the holder may rely on the lease.
         remaining_ms: u64,
     },
     /// The store reported a remaining time that does not fit the ttl.
@@ -43,14 +43,14 @@ pub enum Event {
     },
     /// The lease is no longer held, not by the holder's choice.
     Lost {
-        /// Why.
+        /// Why the lease was lost.
         cause: String,
     },
     /// The command was asked to end.
     Quiescing {
         /// The replica, or the part of this process, that asked.
         by: String,
-        /// Why.
+        /// The reason that was given.
         reason: String,
     },
     /// The command and all of its group have ended.
@@ -84,7 +84,7 @@ pub enum Event {
         /// Details, for people to read.
         #[serde(skip_serializing_if = "Option::is_none")]
         why: Option<String>,
-        /// Since this replica was asked.
+        /// The time since this replica was asked.
         elapsed_ms: u64,
         /// After a successful handoff: the time without a leader, in microseconds.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,27 +99,28 @@ pub enum Event {
     Forced {
         /// The replica that ended it.
         by: String,
-        /// Why.
+        /// The reason that was given.
         reason: String,
     },
     /// Leadership changes again and again.
     Flapping {
-        /// How many terms began,
+        /// How many terms began in the window.
         changes: usize,
-        /// within this time.
+        /// The length of the window.
         within_ms: u64,
         /// How most of the terms before them had ended, in the words of `fate`.
         cause: &'static str,
     },
-    /// More than a thousand slots were due at once. These are the older ones, which have no events of their own.
+    /// More than a thousand slots were due at once. These are the older ones, which have no events of their
+    /// own.
     SlotsSkipped {
-        /// The first, in RFC 3339.
+        /// The first slot, in RFC 3339.
         first: String,
-        /// The last.
+        /// The last slot.
         last: String,
-        /// How many they are.
+        /// The number of slots.
         count: u64,
-        /// As for a single slot.
+        /// Why they were skipped, with the same values as for a single slot.
         outcome: &'static str,
     },
     /// A slot of a schedule was run, or was not.
@@ -138,7 +139,7 @@ pub enum Event {
     },
     /// A fencing token was refused.
     StaleRefused {
-        /// For which resource.
+        /// The resource that refused it.
         resource: String,
         /// The token.
         presented: u64,
@@ -147,7 +148,7 @@ pub enum Event {
     },
 }
 
-/// How a term ended, and which.
+/// How the previous term ended, and its fence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Past {
     /// `none`, `released`, `handed-off`, `expired`, `crashed`, `forced`.

@@ -12,8 +12,9 @@ use leasehold::{
 use std::collections::BTreeSet;
 
 impl Session {
-    /// The name that an operator means. One with a password must be in the store already, and may be written masked, as
-    /// `status` shows it. It is looked for in a listing, so that a mistaken address is not sent anywhere.
+    /// Resolves a name that the operator has typed. A name with a password must be in the store already, and
+    /// may be typed masked, as `status` shows it. It is looked up in a listing, so that an address that was
+    /// typed by mistake is not sent anywhere.
     pub(crate) async fn existing(&self, name: &LeaseName) -> Result<LeaseName, Exit> {
         if !has_password(name.as_str()) {
             return Ok(name.clone());
@@ -40,7 +41,7 @@ impl Session {
         Err(Exit::Usage)
     }
 
-    /// The same for several names.
+    /// Like [`existing`](Self::existing), for several names.
     pub(crate) async fn all_existing(&self, names: &[LeaseName]) -> Result<Vec<LeaseName>, Exit> {
         futures_util::future::try_join_all(names.iter().map(|name| self.existing(name))).await
     }

@@ -6,9 +6,11 @@ use tokio::time::Instant;
 
 /// The first and the longest pause between two attempts to reach a store that is not there yet.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
-/// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its run.
+/// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its
+/// run.
 const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
-/// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its log.
+/// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its
+/// log.
 const AUTH_WARM_UP: Duration = Duration::from_secs(10);
 /// A server that accepts a connection and is silent for this long may be a database that is waking up.
 const SLOW_ANSWER: Duration = Duration::from_secs(1);
@@ -33,11 +35,12 @@ pub(super) struct Retry {
 
 impl Retries {
     pub(super) fn new(at_most: Option<Duration>, is_file: bool) -> Self {
-        let (pauses, short_pauses) = (backoff(PAUSES.0, PAUSES.1), SHORT_PAUSES.into_iter());
+        let pauses = backoff(PAUSES.0, PAUSES.1);
+        let short_pauses = SHORT_PAUSES.into_iter();
         Self { begun: Instant::now(), at_most, is_file, pauses, short_pauses, was_down: None }
     }
 
-    /// Whether to retry after an attempt that failed like this after `took`.
+    /// Decides whether to retry after an attempt that failed with `failure` and lasted for `took`.
     pub(super) fn after(&mut self, failure: &StoreErrorKind, took: Duration) -> Option<Retry> {
         if !self.is_transient(failure) {
             return None;

@@ -62,8 +62,8 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
 /// Reads the files, and reports all that is wrong with them. This blocks.
 fn load(crontab: &Crontab, is_reload: bool) -> Result<Vec<Job>, Exit> {
     let mut reader = Reader::new(crontab).map_err(usage_error)?;
-    let must_be_roots = crontab.system && geteuid().is_root();
-    let sources = sources::read(&crontab.files, is_reload, must_be_roots).map_err(usage_error)?;
+    let must_be_root_owned = crontab.system && geteuid().is_root();
+    let sources = sources::read(&crontab.files, is_reload, must_be_root_owned).map_err(usage_error)?;
     sources.files.iter().for_each(|source| reader.read(source));
     let Reader { jobs, mut problems, .. } = reader;
     if crontab.run.is_some() {
@@ -147,7 +147,8 @@ async fn run_by_hand(
         )));
     };
     let job = jobs.swap_remove(found);
-    let (order, cron) = (job.order(), job.cron);
+    let order = job.order();
+    let cron = job.cron;
     let by_hand = ByHand {
         holding: cron.holding,
         at: crontab.at,
@@ -213,7 +214,8 @@ impl Host<'_> {
                 biased;
                 signal = signals.next() => match signal {
                     Signal::HUP | Signal::USR2 => {
-                        // On another thread, because a file may be large or its disk dead. An earlier read is abandoned.
+                        // Read on another thread, because a file may be large or its disk dead. An earlier
+                        // read is abandoned.
                         let crontab = self.crontab.clone();
                         loading = Some(spawn_blocking(move || load(&crontab, true)));
                     }
@@ -235,7 +237,8 @@ impl Host<'_> {
         }
     }
 
-    /// Does all that can be refused, and changes nothing.
+    /// Validates the jobs and builds their duties. It changes nothing, so a failed reload keeps the earlier
+    /// jobs.
     fn prepare(&self, jobs: Vec<Job>) -> Result<Vec<(Job, Duty)>, Exit> {
         report(&find_unsupported(&jobs, self.session.store.capabilities()), &self.crontab)?;
         let with_duty = |job: Job| {
@@ -267,8 +270,8 @@ impl Host<'_> {
         jobs.into_iter().map(with_duty).collect()
     }
 
-    /// Runs these jobs from now on. Unchanged ones are left alone, and no running command is disturbed. It fails only if the
-    /// node has ended.
+    /// Runs these jobs from now on. Unchanged ones are left alone, and no running command is disturbed. It
+    /// fails only if the node has ended.
     async fn apply(&mut self, jobs: Vec<(Job, Duty)>) -> Result<(), Exit> {
         let wanted: HashMap<_, _> =
             jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();
@@ -276,7 +279,8 @@ impl Host<'_> {
             self.running.extract_if(|name, (definition, _)| wanted.get(name) != Some(&&*definition));
         for (name, (_, schedule)) in outdated {
             if !wanted.contains_key(&name) {
-                // The first poll begins it. If the line comes back, the slots in between are not made up for.
+                // The first poll begins the retirement. If the line comes back, the slots in between are not
+                // run.
                 schedule.retire().now_or_never();
             }
             self.draining.push(schedule);
@@ -288,7 +292,7 @@ impl Host<'_> {
                 continue;
             }
             self.grace = self.grace.max(duty.grace);
-            // No job's end is a reason for the others to end.
+            // The receiver is dropped, because the end of one job must not stop the others.
             let (command, _) = SlotCommand::new(duty, cron.promised.at_most_for);
             let schedule = cron::start(&cron, &timing, &self.node, command)
                 .await

@@ -1,4 +1,5 @@
-//! `doctor`: measures and checks the store from this host, and recommends a ttl. It also checks the database of entities.
+//! `doctor`: measures and checks the store from this host, and recommends a ttl. It also checks the database
+//! of entities.
 
 mod entities;
 #[cfg(feature = "postgres")]
@@ -18,12 +19,12 @@ use crate::{
 };
 use futures_util::future::OptionFuture;
 use leasehold::store::{Durability, Finding, Reach, Severity, Timing, Verb};
-use measure::{Measurements, Spread};
+use measure::{Measurements, Percentiles};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A renewal is due after a third of the ttl. Nine more may take as long as the slowest one that was measured, waits of
-/// this program included, before the lease is in danger.
+/// The advised ttl is at least this many times the slowest round trip, including runtime lag. A renewal is
+/// due after a third of the ttl, and ten such round trips fit into the next third.
 const SLOWEST_IN_TTL: u32 = 30;
 /// With a shorter ttl, any garbage collection, slow disk or busy host costs the lease, whatever was measured.
 const MIN_ADVISED_TTL: Duration = Duration::from_millis(500);
@@ -42,7 +43,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         let Some(url) = database.filter(|_| exit == Exit::Done) else { return Ok(exit) };
         return entities::migrate(url).await;
     }
-    // One that fails does not hide the other.
+    // Both checks run, so that a failure of one does not hide the result of the other.
     let store = OptionFuture::from(checks_store.then(|| Box::pin(check_store(&doctor, common)))).await;
     let entities = OptionFuture::from(database.map(|url| Box::pin(entities::check(url)))).await;
     let (mut json, mut text, mut exit) = match store {
@@ -50,14 +51,17 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         other => (json!({}), String::new(), other.and_then(Result::err).unwrap_or(Exit::Done)),
     };
     match entities {
-        Some(Ok(report)) => (json["entities"], text) = (report.json(), text + &report.text()),
+        Some(Ok(report)) => {
+            json["entities"] = report.json();
+            text += &report.text();
+        }
         Some(Err(failed)) => exit = failed,
         None => {}
     }
     Ok(say::answer(&if doctor.json && !text.is_empty() { format!("{json}\n") } else { text }, exit))
 }
 
-/// The report as JSON and for people.
+/// Checks the store. Returns the report as JSON and as text, and the exit status.
 async fn check_store(doctor: &Doctor, common: Common) -> Result<(Value, String, Exit), Exit> {
     let session = Session::open_or_create(common).await?;
     // Both run even if one fails, because the findings may explain why writes fail.
@@ -87,7 +91,7 @@ async fn check_store(doctor: &Doctor, common: Common) -> Result<(Value, String, 
     ))
 }
 
-/// Whether the store has one, and this user can use it from here.
+/// Whether the store has a crash witness that this user can use from this host.
 fn has_crash_witness(session: &Session, findings: &[Finding]) -> bool {
     session.store.capabilities().crash_witness
         && !findings
@@ -110,7 +114,7 @@ const SHORT_TTL: Duration = Duration::from_secs(1);
 /// With the recommended ttl, stalls cost a lease less often than this.
 const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
 
-/// How far beyond the longest stall that was seen the advice goes, at most.
+/// Stalls raise the advised ttl to at most this many times the longest stall that was seen.
 const LONGEST_STALLS_IN_TTL: u32 = 100;
 
 /// The shortest ttl to use, rounded up to one that people would write.
@@ -126,8 +130,9 @@ fn advised_ttl(measured: &Measurements, least: Duration) -> Duration {
     rungs.find(|rung| *rung >= ttl).unwrap_or(ttl)
 }
 
-/// About how often a lease with a short ttl would be lost to the lag that was measured. The stalls of a few seconds say little
-/// about much longer ones: such estimates differ by years between two runs. So one stall must have been half as long.
+/// About how often a lease with a short ttl would be lost to the lag that was measured. The stalls of a few
+/// seconds say little about much longer ones: such estimates differ by years between two runs. So one stall
+/// must have been half as long.
 fn loss_interval(measured: &Measurements) -> Option<Duration> {
     let short = Timing::new(SHORT_TTL).ok()?;
     measured.stalls.loses(&short).filter(|_| measured.lag.max * 2 >= short.longest_stall())
@@ -141,7 +146,7 @@ fn render_json(
 ) -> Value {
     let capabilities = session.store.capabilities();
     let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-    let spread = |s: &Spread| json!({ "p50_us": us(s.p50), "p99_us": us(s.p99), "max_us": us(s.max) });
+    let spread = |s: &Percentiles| json!({ "p50_us": us(s.p50), "p99_us": us(s.p99), "max_us": us(s.max) });
     let found: Vec<_> = findings.iter().map(finding_json).collect();
     json!({
         "store": session.store.address(),
@@ -226,7 +231,9 @@ fn measurements(measured: &Measurements, mut line: impl FnMut(String)) {
         [("read", &measured.read), ("write", &measured.write), ("runtime lag", &measured.lag)]
     {
         let ms = |duration: Duration| format!("{:.2} ms", duration.as_secs_f64() * 1e3);
-        let (p50, p99, max) = (ms(spread.p50), ms(spread.p99), ms(spread.max));
+        let p50 = ms(spread.p50);
+        let p99 = ms(spread.p99);
+        let max = ms(spread.max);
         line(format!("{what:<11}  median {p50}, p99 {p99}, max {max}"));
     }
     if let Some(every) = loss_interval(measured) {
@@ -275,7 +282,7 @@ mod tests {
     fn sample(write_ms: u64, lag_ms: u64) -> Measurements {
         let spread = |ms| {
             let max = Duration::from_millis(ms);
-            Spread { p50: max, p99: max, max }
+            Percentiles { p50: max, p99: max, max }
         };
         let (read, write, lag) = (spread(0), spread(write_ms), spread(lag_ms));
         let mut stalls = leasehold::store::Stalls::default();

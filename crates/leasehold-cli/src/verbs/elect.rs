@@ -220,7 +220,7 @@ async fn elected_in_time(
 
 /// Ends when another replica is seen to hold the lease, or the store keeps failing.
 async fn held_by_another(name: &LeaseName, session: &Session, node: &Node) -> StopReason {
-    /// As long as a single try of the library repeats its request.
+    /// How long the store may keep failing. The library's `try_once` retries for as long.
     const OUTAGE: Duration = Duration::from_secs(5);
     let mut failing_since = None;
     loop {

@@ -104,7 +104,7 @@ impl Operator {
                 self.history(&kind, &key, (before, after), limit).await
             }
             EntityVerb::Show { kind, key, limit } => {
-                // One more shows that there are more.
+                // Read one extra row, to learn whether the list is cut.
                 let entity = admin.entity(&kind, &key, usize::from(limit) + 1).await?;
                 let causes = self.causes_if_cut(&entity, limit.into()).await?;
                 let unknown = (common.store.is_none() && !self.json).then_some("unknown without --store");
@@ -178,7 +178,8 @@ impl Operator {
                 print(&self.checkpoint(&of, &stored))
             }
             EntityVerb::Reset { of, value, value_version } => {
-                let (json, name) = (input(value)?, of.name.as_deref());
+                let json = input(value)?;
+                let name = of.name.as_deref();
                 let old = admin.checkpoint(&of.lease, name).await?.map(|old| old.version);
                 let missing = || usage("this checkpoint has no value: check it, or give --value-version");
                 let stored = Stored { version: value_version.or(old).ok_or_else(missing)?, json };
@@ -233,7 +234,7 @@ async fn owner(lease: &LeaseName, common: Common) -> Result<Option<String>, Exit
     Ok(if let LeaseState::Held { claim, .. } = record.state { Some(claim.replica.to_string()) } else { None })
 }
 
-/// Only the store knows whether replicas run, and the command does not require one.
+/// Fails if replicas still serve the kind. Only the store knows that, so without one this only prints a note.
 async fn need_unserved(admin: &Admin, kind: &str, common: Common) -> Result<(), Exit> {
     if let Some(session) = open_store(common).await? {
         admin.need_unserved(kind, &session.handle).await?;

@@ -77,7 +77,7 @@ struct EnteredGate {
     is_shared: bool,
 }
 
-/// `None` if it only tries, and the gate is held.
+/// Enters the gate. Returns `None` if `only_tries` is set and the gate is held.
 async fn enter_gate(
     check: &FenceCheck,
     session: &Session,
@@ -101,7 +101,8 @@ async fn enter_gate(
     Ok(guard.map(|guard| EnteredGate { guard, is_shared }))
 }
 
-/// A guard of `share_gate` opens its gate in the background, which the end of this process would cut short.
+/// Polls `try_share_gate`. It avoids `share_gate`, whose guard opens the gate in the background, where the
+/// exit of this process would interrupt it.
 async fn wait_for_shared_gate(check: &FenceCheck, session: &Session) -> Result<GateGuard, Admit> {
     loop {
         if let Some(guard) = session.store.try_share_gate(&check.resource, &check.lease, check.token).await? {
@@ -241,7 +242,8 @@ async fn run(
 fn report_refusal(check: &FenceCheck, session: &Session, refusal: &Admit) -> Exit {
     match refusal {
         Admit::Stale(stale) => {
-            let (presented, highest) = (stale.presented.get(), stale.highest.get());
+            let presented = stale.presented.get();
+            let highest = stale.highest.get();
             let resource = check.resource.to_string();
             let event = Event::StaleRefused { resource, presented, highest };
             session.events.put(&check.lease, Some(stale.presented), &event);

@@ -38,11 +38,12 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// How far a leader may exceed its own time limits.
 const MARGIN: Duration = Duration::from_secs(5);
-/// A leader that has sent no news for so long will send no more. While it waits for a successor's start, it does every 2 s.
+/// A leader that has sent no news for so long will send no more. While it waits for a successor's start, it
+/// does every 2 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The default of `--within`, apart from the leader's drain.
 const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
-/// How many reads a message and its answer may last, on the store that needs the most requests for them.
+/// A message and its answer may take as long as this many reads, on the store that needs the most requests.
 const READS_OF_AN_EXCHANGE: u32 = 25;
 
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
@@ -143,7 +144,7 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
     };
     let made = format!("lease {name} is handed over");
     pending.ask().await.map_err(|error| change_failed(&error, &made))?;
-    // The leader acts on the request without us.
+    // From here on the outcome of a failure is unknown, because the leader acts on the request without us.
     let report = pending.follow(inbox).await.map_err(|error| {
         store_failed(&error);
         report_unknown(&made)
@@ -176,7 +177,8 @@ impl PendingHandoff<'_> {
     async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, StoreError> {
         let begun = Instant::now();
         let end = begun + Plan::default().longest(self.request.within) + MARGIN.max(self.exchange * 2);
-        let (mut asked, mut heard) = (begun, None);
+        let mut asked = begun;
+        let mut heard = None;
         loop {
             match timeout_at((Instant::now() + POLL_EVERY).min(end), inbox.next()).await {
                 Ok(Some(message)) => {
@@ -189,7 +191,8 @@ impl PendingHandoff<'_> {
                             return Ok(self.final_report(news, outcome));
                         }
                         self.show(&news);
-                        (self.last, heard) = (Some(news), Some(Instant::now()));
+                        self.last = Some(news);
+                        heard = Some(Instant::now());
                     }
                     continue;
                 }
@@ -198,7 +201,8 @@ impl PendingHandoff<'_> {
                 Err(_) => {}
             }
             let record = self.session.handle.inspect(&self.request.lease).await?;
-            // Wait for the leader's last message, because only it learns whether the successor's worker has started.
+            // Wait for the leader's last message, because only it learns whether the successor's worker has
+            // started.
             let is_reporting =
                 heard.is_some_and(|heard| heard.elapsed() < SILENCE_TIMEOUT.max(self.exchange));
             let over = Instant::now() >= end;
@@ -251,7 +255,7 @@ impl PendingHandoff<'_> {
         Some(self.start.report(verdict, record.claim().filter(|claim| **claim != self.claim), Some(why)))
     }
 
-    /// The leader's last step.
+    /// Builds the report from the leader's last step.
     fn final_report(&self, news: News, outcome: Outcome) -> Report {
         if !self.json {
             self.show(&news);

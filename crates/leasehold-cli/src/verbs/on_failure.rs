@@ -66,11 +66,17 @@ fn with_failure(command: Order, failure: Failure) -> Option<Order> {
 }
 
 async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
+    let keeper = Keeper::without_term(reaper);
+
     // The guard enforces this deadline if we are paused.
-    let (keeper, deadline) = (Keeper::without_term(reaper), BootClock.now().after(TIMEOUT * 2));
+    let deadline = BootClock.now().after(TIMEOUT * 2);
     let spawn = Box::pin(Child::spawn(&keeper, command, None, || deadline));
-    let spawned =
-        reaper.turn().await.take(spawn).await.map_err(|error| format!("cannot be started: {error}"))?;
+    let spawned = reaper
+        .start_permit()
+        .await
+        .take(spawn)
+        .await
+        .map_err(|error| format!("cannot be started: {error}"))?;
     let mut child = spawned.ok_or("was not started in time")?;
     let guarding = child.keep_trusted(move || deadline);
     let exited = async {
@@ -84,10 +90,10 @@ async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
         status = timeout(TIMEOUT, exited) => status,
         never = guarding => match never {},
     };
-    let left_some = !child.is_gone();
+    let has_leftovers = !child.is_gone();
     child.kill().await;
     match status {
-        Ok(status) if left_some => {
+        Ok(status) if has_leftovers => {
             Err(format!("ended with {status}, and left processes in the background, which were killed"))
         }
         Ok(ChildStatus::Exited(0)) => Ok(()),

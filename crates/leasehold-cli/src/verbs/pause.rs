@@ -59,7 +59,8 @@ async fn change_ledger<A>(
     decide: impl Fn(&mut Ledger, Slot) -> A + Send + Sync,
 ) -> Result<A, Exit> {
     let name = &session.existing(name).await?;
-    let (known, now) = (ledger_of(session, name).await?, now());
+    let known = ledger_of(session, name).await?;
+    let now = now();
     let ledger = known.ledger.clone();
     let changed =
         change(&*session.store, name, Some(known), || (*ledger).clone(), |ledger| decide(ledger, now));

@@ -18,10 +18,14 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     if let Some(prefix) = &prune.retired {
         options.retired = Some(session.existing(prefix).await?);
     }
-    // Each request has the time limit of the store. The whole has none.
-    let (mut steps, progress) = (session.store.prune_pages(&options), Progress::new());
-    let (mut examined, mut removed, mut exit) = (0, 0, Exit::Done);
-    let (mut marks, mut in_use) = (0, 0);
+    // Each request has the store's time limit. The prune as a whole has none.
+    let mut steps = session.store.prune_pages(&options);
+    let progress = Progress::new();
+    let mut examined = 0;
+    let mut removed = 0;
+    let mut exit = Exit::Done;
+    let mut marks = 0;
+    let mut in_use = 0;
     while let Some(step) = progress.next(&mut steps, &format!("{examined} examined, {removed} {done}")).await
     {
         let step = step.map_err(|error| {
@@ -37,8 +41,10 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
                 exit
             }
         })?;
-        (examined, removed) = (examined + step.examined, removed + step.leases.len());
-        (marks, in_use) = (marks + step.marks, in_use + step.in_use);
+        examined += step.examined;
+        removed += step.leases.len();
+        marks += step.marks;
+        in_use += step.in_use;
         step.unreadable.iter().for_each(|error| exit = store_failed(error));
         // Without a reader, as in `prune | head`, the work is still finished.
         if let Err(failed @ Unwritten::Failed(_)) =

@@ -43,7 +43,8 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
     Ok(exit)
 }
 
-/// No replica holds the lease itself. That is what was wanted, unless the name stands for other leases.
+/// Reports that no replica holds the lease, with a hint if it is reserved or the name is a group or a
+/// semaphore.
 async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
     let hint = match session.handle.inspect(name).await.map(|record| record.state) {
         Ok(LeaseState::Reserved { successor, remaining }) => {
@@ -57,7 +58,7 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
             Some(idle) if matches!(&idle, Composite::Semaphore(_, held) if held.is_empty()) => {
                 format!("; this is {idle}")
             }
-            // Scripts rely on the status that this has always had.
+            // This exits with 0 for compatibility with existing scripts.
             Some(composite) => {
                 say::out(&format!("nothing was released: {name} is {composite}\n")).ok();
                 return Exit::Done;

@@ -12,7 +12,7 @@ use leasehold::{
     store::{LeaseRecord, Verb},
 };
 
-/// Returns whether the name is that of a group or a shard.
+/// Resumes the paused shards that `name` refers to. Returns whether it is the name of a group or a shard.
 pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, Exit> {
     for owner in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
         let Ok(owner) = LeaseName::from_stored(owner) else { continue };

@@ -30,7 +30,8 @@ use std::{
     time::Duration,
 };
 
-/// The limit of the library. It is checked here too, because wrong usage must not wait for a store.
+/// The library's limit on the names of one hold. It is checked here too, because wrong usage must not wait
+/// for a store.
 const MAX_NAMES: usize = 64;
 
 pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
@@ -59,7 +60,8 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
         }
         Vec::from_iter(place(0))
     } else {
-        // A nested sharer that only tries would succeed or fail by chance, depending on whether a writer waits.
+        // A nested sharer that only tries would succeed or fail by chance, depending on whether a writer
+        // waits.
         if !waiting.try_once || sharing.shared || names.len() > 1 {
             for name in &names {
                 ancestor::refuse_deadlock(&session, [name.clone()], waiting.conflict_exit_code).await?;
@@ -134,7 +136,8 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     Ok(exit)
 }
 
-/// Waits for the lease and the command. A termination signal ends the wait for the lease; later signals go to the command.
+/// Waits for the lease and the command. A termination signal ends the wait for the lease; later signals go to
+/// the command.
 async fn until_asked_to_end<T>(
     held: impl Future<Output = T>,
     signals: &mut Signals,

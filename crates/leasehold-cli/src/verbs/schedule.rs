@@ -39,7 +39,7 @@ pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed)
     }
 }
 
-/// Names may have spaces too, so the beginning decides.
+/// Whether `text` is a cron expression and not a name. Names may have spaces too, so the beginning decides.
 fn is_expression(text: &str) -> bool {
     let text = text.trim();
     ["@", "*", "CRON_TZ=", "TZ=", "cron("].iter().any(|start| text.starts_with(start))
@@ -77,7 +77,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
     Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
 }
 
-/// `order` replaces the command, for a job of a crontab.
+/// Runs slots by hand. `order` replaces the command, for a job of a crontab.
 pub(super) async fn run(
     by_hand: ByHand,
     order: Option<Order>,
@@ -143,7 +143,7 @@ async fn run_and_record(
     runs: watch::Sender<BTreeMap<Slot, SlotOutcome>>,
 ) -> Result<(), BoxError> {
     let record = |outcome| runs.send_modify(|runs| drop(runs.insert(run.slot(), outcome)));
-    // This stays if the job is dropped.
+    // If the job's future is dropped, this outcome remains.
     record(SlotOutcome::Crashed);
     let result = command.run(run.clone()).await;
     record(match &result {

@@ -64,7 +64,8 @@ pub(super) struct Once<'a> {
     pub(super) order: Option<Order>,
 }
 
-/// Returns what `run` returns, and the status of each command that exited by itself.
+/// Starts a node, calls `run`, and shuts the node down. Returns what `run` returns, and the status of each
+/// command that exited by itself.
 pub(super) async fn perform<T>(
     slot: Once<'_>,
     common: Common,
@@ -165,7 +166,8 @@ async fn until_asked_to_end(
 }
 
 fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
-    let (name, at) = (&slot.holding.name, slot.at);
+    let name = &slot.holding.name;
+    let at = slot.at;
     match outcome {
         None => {
             say::to_a_person(format_args!(

@@ -21,7 +21,7 @@ use leasehold::{
     store::{Candidacy, LeaseRecord, LeaseState},
 };
 use report::Report;
-use seats::Seats;
+use seats::SharerList;
 use serde::Serialize;
 
 /// One lease as `--json` shows it. Times are in milliseconds.
@@ -30,7 +30,7 @@ pub(crate) struct Row {
     pub(crate) lease: String,
     /// `held`, `reserved` (for a successor that has not acquired it yet) or `vacant`.
     pub(crate) state: &'static str,
-    /// Of the present term; of the last one if there is none.
+    /// The fence of the current term, or of the last one if the lease is not held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fence: Option<u64>,
     /// The holder, or the successor.
@@ -38,7 +38,7 @@ pub(crate) struct Row {
     pub(crate) replica: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remaining_ms: Option<u64>,
-    /// RFC 3339, by this host's clock.
+    /// When the term began, in RFC 3339, by this host's clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,7 +47,7 @@ pub(crate) struct Row {
     pub(crate) crash_witness: bool,
     /// Set if sharers hold it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) shared: Option<Seats>,
+    pub(crate) shared: Option<SharerList>,
     pub(crate) predecessor: PreviousTerm,
     /// The candidates, in the order of their turns.
     pub(crate) candidates: Vec<Waiting>,
@@ -101,7 +101,7 @@ impl Row {
             since: None,
             held_for_ms: None,
             crash_witness: false,
-            shared: record.claim().and_then(Seats::of),
+            shared: record.claim().and_then(SharerList::of),
             predecessor: PreviousTerm::of(&record.predecessor),
             candidates: candidates.iter().filter(|entry| !entry.is_hint()).map(Waiting::of).collect(),
         };
@@ -117,7 +117,7 @@ impl Row {
                 row.fence = Some(claim.fence.get());
                 row.replica = Some(claim.replica.to_string());
                 row.remaining_ms = Some(ms(*remaining));
-                // Some stores do not know it.
+                // Stores that do not know the age of a term report zero.
                 if !held_for.is_zero() {
                     let since = Timestamp::now().checked_sub(*held_for);
                     row.since = since.ok().map(|since| format!("{since:.3}"));

@@ -15,7 +15,7 @@ pub(super) fn of(when: &When) -> Result<Timetable, String> {
     }
 }
 
-/// Refuses a zone that would have no effect.
+/// Parses a cron expression. It refuses a zone that would have no effect.
 pub(super) fn of_expression(expression: &str, zone: Option<&str>) -> Result<Timetable, String> {
     let timetable = Timetable::cron(expression, zone.unwrap_or("UTC")).map_err(|error| error.to_string())?;
     match zone {

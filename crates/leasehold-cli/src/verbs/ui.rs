@@ -1,7 +1,7 @@
 //! `ui`: a read-only console for a browser.
 //!
-//! `server` answers requests with `pages`, which read from `sources` and are made of the parts in `html`. Each page is read
-//! anew and rendered whole. The script in the browser only fetches it again.
+//! `server` answers requests with `pages`, which read from `sources` and are made of the parts in `html`.
+//! Each page is read anew and rendered whole. The script in the browser only fetches it again.
 
 mod command;
 mod group_search;
@@ -39,7 +39,7 @@ pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common
         exit
     };
     let database = at.database.filter(|url| !url.is_empty());
-    // Beside a database, the default store would only be a wrong one.
+    // If only a database is given, the default store would be the wrong one, so none is used.
     let has_store = common.store.is_some() || database.is_none();
     let store = has_store.then(|| session::store_of(common.store)).transpose()?;
     let mut signals = Signals::listen()
@@ -51,9 +51,10 @@ pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common
     let serve = async {
         let sources = Sources::new(store, database, timeout);
         sources.check_addresses().await.map_err(|why| failed(Exit::Usage, why))?;
-        let (group_search, palette) = Default::default();
+        let group_search = GroupSearch::default();
+        let palette = Palette::default();
         let router = server::router(Arc::new(Console { sources, trace_url, group_search, palette }));
-        // The console is of use even if nobody reads this.
+        // A failed write is ignored, because the console works without this message.
         say::out(&format!("the console is at http://{address}/\n")).ok();
         axum::serve(listener, router).await.map_err(|error| failed(Exit::Internal, error.to_string()))
     };

@@ -73,7 +73,8 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                     String::new()
                 }
             },
-            // Members come and go, and no store watches a prefix. States that the new watch repeats print nothing.
+            // Members come and go, and no store watches a prefix. States that the new watch repeats print
+            // nothing.
             () = &mut composite => {
                 events = session.handle.watch(Scope::All).await.map_err(|error| store_failed(&error))?;
                 continue;
@@ -95,7 +96,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             }
             _ = reader.tick() => String::new(),
         };
-        // On another thread, so that a blocked reader does not delay the exit.
+        // Write on another thread, so that a blocked reader does not delay the exit.
         let written = spawn_blocking(move || say::out(&lines).and_then(|()| say::still_read()));
         tokio::select! {
             biased;

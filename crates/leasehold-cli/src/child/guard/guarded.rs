@@ -1,4 +1,4 @@
-//! The present guard of a command. One that was killed is replaced.
+//! The current guard of a command. One that was killed is replaced.
 
 use super::{
     super::{Reaper, group::Group},

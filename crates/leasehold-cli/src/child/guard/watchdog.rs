@@ -73,7 +73,7 @@ impl Watchdog {
                 Some(End::ParentGone) => return self.group,
                 None => {}
             }
-            // Only if the pipe has no newer deadline: the guard itself may have been paused.
+            // Kill only if the pipe has no newer deadline, because the guard itself may have been paused.
             if wait == Some(Duration::ZERO) && !has_read {
                 return self.group;
             }
@@ -88,7 +88,7 @@ impl Watchdog {
 
     /// Waits at most `wait` for input, and reads it. Returns whether there was any.
     fn listen(&mut self, wait: Option<Duration>) -> bool {
-        // At most a second: it fits.
+        // The conversion cannot fail, because the wait is at most a second.
         let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
         match poll(&mut [PollFd::from_borrowed_fd(stdin(), PollFlags::IN)], wait.as_ref()) {
             Ok(0) | Err(Errno::INTR) => return false,
@@ -119,7 +119,7 @@ impl Watchdog {
         }
     }
 
-    /// An unknown line is ignored.
+    /// Applies one line of the protocol. An unknown line is ignored.
     fn apply(&mut self, line: &[u8]) {
         let Ok(line) = std::str::from_utf8(line) else { return };
         match line.split_once(' ') {

@@ -1,4 +1,5 @@
-//! Decides which job a `# leasehold:` comment belongs to, and objects where an edit has made that doubtful.
+//! Decides which job a `# leasehold:` comment belongs to, and reports cases where an edit has made that
+//! ambiguous.
 
 use super::{
     line::{self, JobLine},
@@ -42,7 +43,8 @@ struct OrphanedAnnotation {
 struct NearMiss {
     line: usize,
     severity: Severity,
-    /// Without options it may be a heading, so it counts only directly above a job.
+    /// Whether the comment has options. Without any it may be a heading, so it counts only directly above a
+    /// job.
     has_options: bool,
 }
 
@@ -90,7 +92,8 @@ impl Annotations {
         }
     }
 
-    /// Returns the words of the comment that belongs to this job, and what is doubtful about the comments above it.
+    /// Returns the words of the comment that belongs to this job, and what is doubtful about the comments
+    /// above it.
     pub(super) fn take_for(&mut self, line: usize, job: &JobLine) -> (Vec<String>, Vec<Problem>) {
         let Self { pending, dropped, near_miss } = std::mem::take(self);
         let misspelled = near_miss.map(|miss| {

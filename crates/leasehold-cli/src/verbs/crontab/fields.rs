@@ -1,4 +1,5 @@
-//! What cron takes in the fields of a time, and a timetable does not: random values, long steps, and dates that never come.
+//! Handles what cron accepts in time fields and a timetable does not: random values, long steps, and dates
+//! that never come.
 
 use leasehold::schedule::Timetable;
 use sha2::{Digest, Sha256};
@@ -12,7 +13,7 @@ struct Field {
     names: &'static str,
 }
 
-/// From the second to the day of the week.
+/// The fields, from the second to the day of the week.
 const FIELDS: [Field; 6] = [
     Field { first: 0, last: 59, last_random: 59, names: "" },
     Field { first: 0, last: 59, last_random: 59, names: "" },
@@ -28,8 +29,8 @@ pub(super) struct ResolvedExpression {
     pub(super) warning: Option<String>,
 }
 
-/// Chooses the values of `~` by `seed`, and shortens steps that are longer than their field. All hosts and versions must choose
-/// the same. Other mistakes stay, for the timetable to refuse.
+/// Chooses the values of `~` by `seed`, and shortens steps that are longer than their field. All hosts and
+/// versions must choose the same. Other mistakes stay, for the timetable to refuse.
 pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression, String> {
     let mut words: Vec<_> = expression.split(' ').map(str::to_owned).collect();
     let mut warning = None;
@@ -48,7 +49,8 @@ pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression
                 let hash = Sha256::digest(format!("{seed}\n{place}\n{index}"));
                 let hash = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
                 field.choose(from, to, step, hash).ok_or_else(|| {
-                    let (first, last) = (field.first, field.last);
+                    let first = field.first;
+                    let last = field.last;
                     format!("{part:?} is no random value: write ~, or A~B with {first} <= A <= B <= {last}")
                 })?
             } else if step.and_then(|step| step.parse::<u32>().ok()).is_some_and(|step| step > count) {

@@ -85,7 +85,7 @@ pub(super) struct Reader<'a> {
 #[derive(Default)]
 struct FileState {
     path: Arc<str>,
-    /// The number of the present line.
+    /// The number of the current line.
     line: usize,
     variables: Variables,
     defaults: Vec<String>,
@@ -194,7 +194,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// `words` are those of the job's `# leasehold:` comment.
+    /// Adds a job. `words` come from its `# leasehold:` comment.
     fn add(&mut self, job: &JobLine, words: &[String]) -> Result<(), String> {
         let in_comment = |error| format!("in the comment above: {error}");
         // The errors of a timetable quote parts of a field, in which no password can be recognised.
@@ -218,7 +218,8 @@ impl<'a> Reader<'a> {
         let zone = zone.or(self.crontab.tz.as_deref()).filter(|_| !is_interval);
         let timetable = timetable::of_expression(&expression, zone)?;
 
-        let (shell, command) = (Shell::new(&variables), Command::scan(&job.command));
+        let shell = Shell::new(&variables);
+        let command = Command::scan(&job.command);
         if command.comment.is_some_and(is_annotation) {
             return Err(MISPLACED.to_owned());
         }
@@ -243,7 +244,8 @@ impl<'a> Reader<'a> {
         missing_program(&cron).into_iter().chain(ambiguity).for_each(|warning| self.warn(warning));
         let definition =
             Definition { arguments, variables, input: job.input.clone().unwrap_or_default(), user };
-        let (file, line) = (self.file.path.clone(), self.file.line);
+        let file = self.file.path.clone();
+        let line = self.file.line;
         self.jobs.push(Job { file, line, cron, options: shown_options, timing, timetable, definition });
         Ok(())
     }
@@ -257,7 +259,7 @@ impl<'a> Reader<'a> {
             );
             return Ok(None);
         }
-        // By name, so that an edit of the command does not move the slot.
+        // The seed prefers the name, so that an edit of the command does not move the slot.
         let seed = format!("{}{}", self.crontab.prefix, name.unwrap_or(&job.whole_command));
         let fields::ResolvedExpression { expression, warning } = fields::resolve(&job.expression, &seed)?;
         warning.into_iter().for_each(|warning| self.warn(warning));
@@ -305,12 +307,14 @@ impl<'a> Reader<'a> {
         command: &Command<'_>,
     ) -> Result<(), String> {
         let mut words = job.command.split_ascii_whitespace();
-        let (first, second) = (words.next().unwrap_or_default(), words.next().unwrap_or("-"));
+        let first = words.next().unwrap_or_default();
+        let second = words.next().unwrap_or("-");
         let may_be_user =
             job.user.is_none() && !first.contains('/') && !second.starts_with(['-', '>', '&', '|', ';']);
         if job.user.is_none() && first == "root" || may_be_user && matches!(self.account(first), Ok(Some(_)))
         {
-            // Every system has these accounts, also one that only checks the file and lacks the programs of the same name.
+            // Every system has these accounts, also one that only checks the file and lacks the programs of
+            // the same name.
             let may_be_program =
                 ["backup", "ftp", "list", "lp", "mail", "man", "news", "proxy"].contains(&first);
             let is_command = second.contains("bin/") || ["cd", "test", "["].contains(&second);
@@ -372,8 +376,8 @@ fn is_utc(zone: &str) -> bool {
     ["UTC", "Etc/UTC"].contains(&zone)
 }
 
-/// The name of a job that has none: its program, and a hash of its times, command and user. All hosts and versions must agree
-/// about it.
+/// The name of a job that has none: its program, and a hash of its times, command and user. All hosts and
+/// versions must agree about it.
 fn default_name(timetable: &Timetable, job: &JobLine) -> String {
     let JobLine { command, input, user, .. } = job;
     // What follows an assignment may be the rest of a password.

@@ -29,7 +29,7 @@ pub(super) struct JobLine {
 /// The longest line, in bytes. The kernel takes no argument or variable of twice this length.
 const MAX_LINE: usize = 64 * 1024;
 
-/// `has_user`: whether jobs have a column of users.
+/// Parses a line. `has_user` says whether jobs have a user column.
 pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<Line<'_>, &'static str> {
     // Any line may begin with a byte order mark, because files can be joined.
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
@@ -65,12 +65,14 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<Line<'_>, &'static s
 
 const INVISIBLE: &str = "the line has an invisible character, such as a zero-width space: type it again";
 
-/// The soft hyphen, and marks of width, direction and byte order. A word that has one looks like another word.
+/// The soft hyphen, and marks of width, direction and byte order. A word that has one looks like another
+/// word.
 pub(super) const fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// If the text of a comment is a job, all that follows its time. It may have been commented out because its time is wrong.
+/// If the text of a comment is a job, all that follows its time. It may have been commented out because its
+/// time is wrong.
 pub(super) fn commented_job(text: &str) -> Option<String> {
     let words: Vec<_> = text.split_ascii_whitespace().take(6).collect();
     let is_numeric = |word: &&str| word.chars().all(|c| c.is_ascii_digit() || "*,-/~?LW".contains(c));
@@ -92,7 +94,7 @@ pub(super) fn is_reboot(expression: &str) -> bool {
     expression.eq_ignore_ascii_case("@reboot")
 }
 
-/// As in cron, a name may have any characters but `=`, and blanks if it is quoted.
+/// Parses `NAME=value`. As in cron, a name may have any characters but `=`, and blanks if it is quoted.
 fn variable(text: &str) -> Option<Line<'_>> {
     let (name, value) = text.split_once('=').map(|(name, value)| (name.trim_ascii(), value.trim_ascii()))?;
     let is_word = !name.contains(|c: char| c.is_whitespace() || c.is_control());
@@ -154,7 +156,7 @@ fn job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
     })
 }
 
-/// Text from a web page may have them, and they look like the spaces between words.
+/// Refuses no-break spaces, which text from a web page may have. They look like the spaces between words.
 fn refuse_no_break_spaces(words: impl IntoIterator<Item: AsRef<str>>) -> Result<(), &'static str> {
     match words.into_iter().any(|word| word.as_ref().contains(['\u{a0}', '\u{202f}'])) {
         true => Err("the line has a no-break space: replace it by a plain one"),
@@ -162,7 +164,8 @@ fn refuse_no_break_spaces(words: impl IntoIterator<Item: AsRef<str>>) -> Result<
     }
 }
 
-/// Whether a word continues an interval, perhaps in a unit that is then refused. `7z` and `2to3` are commands.
+/// Whether a word continues an interval, perhaps in a unit that is then refused. `7z` and `2to3` are
+/// commands.
 fn is_duration(word: &str) -> bool {
     word.parse::<u64>().is_ok() || humantime::parse_duration(&word.to_ascii_lowercase()).is_ok()
 }
@@ -176,9 +179,11 @@ fn is_field(word: &str) -> bool {
     })
 }
 
-/// The first `%` ends the command, and the rest is its input, with a new line for each further one. `\%` is a plain `%`.
+/// The first `%` ends the command, and the rest is its input, with a new line for each further one. `\%` is a
+/// plain `%`.
 fn split_input(text: &str) -> (String, Option<String>) {
-    let (mut lines, mut chars) = (String::new(), text.chars());
+    let mut lines = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
             '%' => lines.push('\n'),

@@ -40,7 +40,8 @@ impl JobParser {
 
     fn given_options(&self, matches: &ArgMatches) -> Vec<String> {
         let show = |option: &clap::Arg| {
-            let (id, long) = (option.get_id().as_str(), option.get_long()?);
+            let id = option.get_id().as_str();
+            let long = option.get_long()?;
             if ["promise", "schedule", "tz"].contains(&long)
                 || matches.value_source(id)? != ValueSource::CommandLine
             {

@@ -1,4 +1,5 @@
-//! What is known about a command of the shell: its programs, its common mistakes, and how to get its own exit status.
+//! What is known about a command of the shell: its programs, its common mistakes, and how to get its own exit
+//! status.
 //!
 //! This is no full parser. Where it is unsure, it neither warns nor changes the command.
 
@@ -15,15 +16,15 @@ use std::{
 const BUILTINS: &str = ". : [ alias bg break case cd chdir command continue do done echo elif else esac eval exec exit export \
     false fc fg fi for getopts hash if jobs kill local printf pwd read readonly return set shift test then times trap true type \
     ulimit umask unalias unset until wait while";
-/// Those of bash, which dash lacks.
+/// Reserved words and built-in commands of bash that dash lacks.
 const BASH_BUILTINS: &str = "[[ bind builtin caller compgen coproc declare dirs disown enable function help history let logout \
     mapfile popd pushd readarray select shopt source suspend time typeset";
 /// Commands after which the shell has no traps and no functions.
 const PREPARATIONS: [&str; 6] = ["cd", "test", "[", "sleep", "export", "umask"];
 
-/// Lets the shell outlive TERM, which the running command gets too. If that command succeeds, the line goes on; otherwise its
-/// status is the result. A plain `exit` would report success with the rest of the line undone, and an empty action would let
-/// `a; b` hide that `a` was interrupted.
+/// Lets the shell outlive TERM, which the running command gets too. If that command succeeds, the line goes
+/// on; otherwise its status is the result. A plain `exit` would report success with the rest of the line
+/// undone, and an empty action would let `a; b` hide that `a` was interrupted.
 const OUTLIVE_TERM: &str = "trap '_status=$?; [ $_status = 0 ] || exit $_status' TERM; ";
 
 /// The shell of a job, with the variables of its crontab.
@@ -166,7 +167,9 @@ pub(super) struct Command<'a> {
 impl<'a> Command<'a> {
     pub(super) fn scan(text: &'a str) -> Self {
         let mut command = Self { text, ..Self::default() };
-        let (bytes, mut at, mut expects_program) = (text.as_bytes(), 0, true);
+        let bytes = text.as_bytes();
+        let mut at = 0;
+        let mut expects_program = true;
         while at < bytes.len() {
             let length = match bytes[at..] {
                 [b' ' | b'\t', ..] => 1,
@@ -198,11 +201,13 @@ impl<'a> Command<'a> {
         command
     }
 
-    /// A word includes all that is quoted or in brackets, and the operators of redirections.
+    /// Finds the end of the word at `start`. A word includes all that is quoted or in brackets, and the
+    /// operators of redirections.
     fn end_of_word(&mut self, start: usize) -> usize {
         /// Stands for the end of `$'…'`, in which a backslash escapes.
         const ESCAPING_QUOTE: u8 = b'$';
-        let (bytes, mut at) = (self.text.as_bytes(), start);
+        let bytes = self.text.as_bytes();
+        let mut at = start;
         // The characters that will close what is open.
         let mut open = Vec::new();
         while at < bytes.len() {
@@ -246,8 +251,8 @@ impl<'a> Command<'a> {
         Some(word).filter(|word| is_literal(word) && !is_function)
     }
 
-    /// The file to which the first program's output goes, if only plain words come before it. The directory of a later one may
-    /// be created by the line itself.
+    /// The file to which the first program's output goes, if only plain words come before it. The directory
+    /// of a later one may be created by the line itself.
     fn first_output(&self) -> Option<&'a Path> {
         let (before, after) = self.text.split_once('>')?;
         let file = after.trim_start_matches('>').split_ascii_whitespace().next()?;

@@ -23,12 +23,12 @@ pub(super) struct Sources {
     pub(super) warnings: Vec<String>,
     total_bytes: usize,
     /// Whether a file is refused if another user than root could change it.
-    must_be_roots: bool,
+    must_be_root_owned: bool,
 }
 
 /// Reads these files, and the crontabs in these directories. An error begins with the path.
-pub(super) fn read(paths: &[PathBuf], is_reload: bool, must_be_roots: bool) -> Result<Sources, String> {
-    let mut sources = Sources { must_be_roots, ..Sources::default() };
+pub(super) fn read(paths: &[PathBuf], is_reload: bool, must_be_root_owned: bool) -> Result<Sources, String> {
+    let mut sources = Sources { must_be_root_owned, ..Sources::default() };
     for path in paths {
         let failed = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
         let files = match path.is_dir() {
@@ -45,7 +45,7 @@ pub(super) fn read(paths: &[PathBuf], is_reload: bool, must_be_roots: bool) -> R
 impl Sources {
     /// The crontabs of a directory, by name. As in Debian's cron, a dot marks a copy that must not run.
     fn list(&mut self, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        if self.must_be_roots {
+        if self.must_be_root_owned {
             trust::check_directory(directory)?;
         }
         let entries = fs::read_dir(directory)?.take(10 * MAX_FILES + 1).map(|entry| Ok(entry?.path()));
@@ -81,7 +81,7 @@ impl Sources {
         if self.files.len() == MAX_FILES {
             return Err(too_many_files());
         }
-        let file = if self.must_be_roots { trust::open(path) } else { File::open(path) }?;
+        let file = if self.must_be_root_owned { trust::open(path) } else { File::open(path) }?;
         let mut bytes = Vec::new();
         (&file).take((MAX_BYTES - self.total_bytes) as u64 + 1).read_to_end(&mut bytes)?;
         self.total_bytes += bytes.len();

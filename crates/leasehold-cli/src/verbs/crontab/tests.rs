@@ -1,4 +1,4 @@
-//! What holds for any text, tried on random crontabs.
+//! Property tests on random crontabs.
 
 use super::{Reader, Severity, sources::Source};
 use crate::cli::Crontab;

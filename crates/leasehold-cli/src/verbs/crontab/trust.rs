@@ -1,7 +1,7 @@
 //! Checks that only root can change a system crontab, because its jobs may name any user.
 //!
-//! The whole path is checked, with each link on it. Once it has passed, only root can make it lead elsewhere, so the file that is
-//! then opened is still one of root's.
+//! The whole path is checked, with each link on it. Once it has passed, only root can make it lead elsewhere,
+//! so the file that is then opened is still one of root's.
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
@@ -11,7 +11,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// The limit of Linux for one path.
+/// The most symbolic links that Linux follows in one path.
 const MAX_LINKS: u32 = 40;
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
@@ -32,12 +32,15 @@ pub(super) fn check_directory(path: &Path) -> io::Result<()> {
 
 /// Follows a path as the kernel does, and checks each step.
 fn resolve(path: &Path) -> io::Result<PathBuf> {
-    let (mut reached, mut rest, mut links) = (PathBuf::new(), Path::new(".").join(path), 0);
+    let mut reached = PathBuf::new();
+    let mut rest = Path::new(".").join(path);
+    let mut links = 0;
     loop {
         let mut components = rest.components();
         let Some(component) = components.next() else { return Ok(reached) };
-        let (next, after) = (reached.join(component), components.as_path().to_owned());
-        // Its links lead to what is open already, as from /dev/stdin, and need not be paths.
+        let next = reached.join(component);
+        let after = components.as_path().to_owned();
+        // Links in /proc lead to files that are already open, as from /dev/stdin, and need not be paths.
         if next == Path::new("/proc") {
             return Ok(next.join(after));
         }
@@ -46,16 +49,19 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
             check(&next, &found, true)?;
         }
         if !found.is_symlink() {
-            (reached, rest) = (next, after);
+            reached = next;
+            rest = after;
         } else if links < MAX_LINKS {
-            (rest, links) = (fs::read_link(&next)?.join(after), links + 1);
+            rest = fs::read_link(&next)?.join(after);
+            links += 1;
         } else {
             return Err(rustix::io::Errno::LOOP.into());
         }
     }
 }
 
-/// A sticky directory such as /tmp may be `on_the_way`, because others cannot replace what root owns in it.
+/// Checks that only root can change this file or directory. A sticky directory such as /tmp may be
+/// `on_the_way`, because others cannot replace what root owns in it.
 fn check(path: &Path, found: &Metadata, on_the_way: bool) -> io::Result<()> {
     let is_writable = found.mode() & WRITABLE_BY_OTHERS != 0 && !found.is_symlink();
     let is_guarded =
@@ -75,8 +81,9 @@ fn check(path: &Path, found: &Metadata, on_the_way: bool) -> io::Result<()> {
     )))
 }
 
-/// Kubernetes gives the directory of a ConfigMap or a Secret the mode 777, and mounts it read-only. The link `..data` marks it.
-/// A read-only mount alone proves nothing, because a service may see /etc in that way while others write to it.
+/// Kubernetes gives the directory of a ConfigMap or a Secret the mode 777, and mounts it read-only. The link
+/// `..data` marks it. A read-only mount alone proves nothing, because a service may see /etc in that way
+/// while others write to it.
 fn is_kubelet_volume(directory: &Path) -> bool {
     fs::symlink_metadata(directory.join("..data")).is_ok_and(|link| link.is_symlink() && link.uid() == 0)
         && statvfs(directory).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY))

@@ -15,9 +15,9 @@ use tokio::time::timeout;
 /// Another host may be migrating, or the tables may be locked.
 const MIGRATE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What keeps the oldest versions of rows, if that costs each change of a busy row about a hundred pages. Every role sees these
-/// columns. A transaction that has written, in any database, holds back all later snapshots, so it is named before them. Vacuum
-/// has no user, and holds back nothing.
+/// Finds what keeps the oldest row versions alive, if that costs each change of a busy row about a hundred
+/// pages. Every role sees these columns. A transaction that has written, in any database, holds back all
+/// later snapshots, so it is named before them. Vacuum has no user, and holds back nothing.
 const OLD_SNAPSHOT: &str = "SELECT holder, age(id) FROM (
         SELECT format('process %s of the user %s', pid, usename), backend_xid, 0 FROM pg_stat_activity WHERE usename IS NOT NULL
         UNION ALL SELECT format('the prepared transaction %L', gid), transaction, 0 FROM pg_prepared_xacts
@@ -68,7 +68,7 @@ fn marks_sql(config: &Config) -> String {
     marks_schema(config).map_or_else(String::new, |schema| fences::marks_sql(&schema))
 }
 
-/// Every schema of a store is an identifier.
+/// The store's schema as an identifier for fence marks. Every valid schema converts.
 fn marks_schema(config: &Config) -> Option<fences::Identifier> {
     fences::Identifier::new(config.schema().as_str()).ok()
 }
@@ -120,7 +120,8 @@ pub(super) async fn old_snapshot(url: &str, slowed: &str) -> Option<Finding> {
     let session = Session::new(&Config::parse(url).ok().filter(|_| is_postgres(url))?).ok()?;
     let (severity, code, text) = match session.query(&Query::new(OLD_SNAPSHOT.into(), &[], None), &[]).await {
         Ok(rows) => {
-            let (holder, age): (&str, i32) = (rows.first()?.try_get(0).ok()?, rows.first()?.try_get(1).ok()?);
+            let holder: &str = rows.first()?.try_get(0).ok()?;
+            let age: i32 = rows.first()?.try_get(1).ok()?;
             let text = format!(
                 "A snapshot is {age} transactions old. Until it ends, old versions of rows cannot be cleaned up, and {slowed} \
                  become ever slower. It is held by {holder}: end that, unless it is a backup that will finish."

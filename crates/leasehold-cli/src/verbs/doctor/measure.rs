@@ -12,18 +12,18 @@ use tokio::time::sleep;
 #[derive(Debug)]
 pub(super) struct Measurements {
     pub(super) samples: usize,
-    pub(super) read: Spread,
-    pub(super) write: Spread,
-    pub(super) lag: Spread,
+    pub(super) read: Percentiles,
+    pub(super) write: Percentiles,
+    pub(super) lag: Percentiles,
     /// The lags again, to estimate rare stalls.
     pub(super) stalls: Stalls,
-    /// How far the wall clock moved against the clock that leases use. A slew of a few ms is none.
+    /// How far the wall clock moved against the clock that leases use. A slew of a few ms counts as zero.
     pub(super) wall_clock_step_ms: i64,
 }
 
 /// Percentiles of a measurement.
 #[derive(Debug)]
-pub(super) struct Spread {
+pub(super) struct Percentiles {
     pub(super) p50: Duration,
     pub(super) p99: Duration,
     pub(super) max: Duration,
@@ -34,17 +34,21 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// A wall clock that is off by less is being slewed, not stepped.
 const SLEW_MS: i64 = 20;
 
-/// Reads and writes for as long as asked. The write is a candidacy: it expires by itself, and concerns no lease.
+/// Reads and writes for as long as asked. The write is a candidacy: it expires by itself, and concerns no
+/// lease.
 pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measurements, Exit> {
     let clock = BootClock;
-    // A unique name.
+    // The name is random, so that it cannot collide with a real lease.
     let name = LeaseName::new(format!("leasehold doctor {}", AttemptId::random().to_hex()));
     let Ok(name) = name else { unreachable!("hex digits are no control characters") };
     let candidacy =
         Candidacy { name, replica: session.replica.clone(), id: AttemptId::random(), priority: 0 };
-    let (mut reads, mut writes, mut lags) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reads = Vec::new();
+    let mut writes = Vec::new();
+    let mut lags = Vec::new();
     let mut stalls = Stalls::default();
-    let (begun, wall_begun) = (clock.now(), jiff::Timestamp::now());
+    let begun = clock.now();
+    let wall_begun = jiff::Timestamp::now();
     while reads.is_empty() || clock.now().since(begun) < length {
         let sent = clock.now();
         session.ask(Verb::Inspect, session.store.inspect(&candidacy.name)).await?;
@@ -56,7 +60,7 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
 
         let slept = clock.now();
         sleep(PAUSE).await;
-        // Timers are a millisecond coarse; that is no lag.
+        // Lag is the time by which the sleep overran. It includes the timer's resolution of 1 ms.
         let passed = clock.now().since(slept);
         let late = passed.saturating_sub(PAUSE);
         stalls.add(passed, late);
@@ -68,16 +72,16 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
     let step = i64::try_from(wall - passed.as_millis() as i128).unwrap_or(i64::MAX);
     Ok(Measurements {
         samples: reads.len(),
-        read: Spread::of(reads),
-        write: Spread::of(writes),
-        lag: Spread::of(lags),
+        read: Percentiles::of(reads),
+        write: Percentiles::of(writes),
+        lag: Percentiles::of(lags),
         stalls,
         wall_clock_step_ms: if step.abs() < SLEW_MS { 0 } else { step },
     })
 }
 
-impl Spread {
-    /// Needs at least one sample.
+impl Percentiles {
+    /// The percentiles of the samples, or zeros if there are none.
     fn of(mut measures: Vec<Duration>) -> Self {
         measures.sort_unstable();
         let at = |percent: usize| {

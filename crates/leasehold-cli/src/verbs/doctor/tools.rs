@@ -1,4 +1,4 @@
-//! Which tool for which writes, as far as the store decides it: the rows of `docs/choosing.md` that begin with its kind.
+//! Recommends how to fence writes, by kind of store. The advice mirrors the table in `docs/choosing.md`.
 
 /// Where the writes go, and what to use then: the strongest first.
 pub(super) type Tool = (&'static str, &'static str);

@@ -31,7 +31,7 @@ pub(super) async fn elect(
     let node = session.node(observed).await?;
     let duty = duty(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
     let duty = Duty { reports_load: sharding.balance_by_load, ..duty.with_drain(drain) };
-    // Up to half of it is for finding the successor.
+    // The time is doubled, because a handoff may use up to half of it to find a successor.
     let ending = (duty.grace + REAP_TIMEOUT) * 2;
     let move_within = ending.max(Duration::from_secs(30)) + drain.unwrap_or_default();
     let drain = duty.drain.clone();

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often a correction says how far it has come. One that ends sooner says nothing but its result.
+/// How often `keep-history` reports its progress. A shorter run prints only its result.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 impl Operator {
@@ -27,14 +27,14 @@ impl Operator {
         time: Duration,
         shortening: Shortening,
     ) -> Result<(), Exit> {
-        let mut told_at = Instant::now();
-        let tell = |so_far| {
-            if told_at.elapsed() >= PROGRESS_EVERY {
+        let mut reported_at = Instant::now();
+        let report_progress = |so_far| {
+            if reported_at.elapsed() >= PROGRESS_EVERY {
                 say::note(format_args!("so far: {}", summary(so_far)));
-                told_at = Instant::now();
+                reported_at = Instant::now();
             }
         };
-        let retention = self.admin.keep_history(kind, time, shortening, tell).await?;
+        let retention = self.admin.keep_history(kind, time, shortening, report_progress).await?;
         let text = summary(retention) + &note_on_longer(retention.kept_longer);
         report(&self.line(&json!(retention), &text))
     }

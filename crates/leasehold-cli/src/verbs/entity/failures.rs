@@ -38,7 +38,8 @@ impl Operator {
         Ok(())
     }
 
-    /// The failures of an entity if one of its lists is cut, since its only error can be behind the cut.
+    /// The failures of an entity, if one of its lists is truncated. Its only error may be in the part that is
+    /// left out.
     pub(super) async fn causes_if_cut(&self, entity: &Entity, limit: usize) -> Result<Vec<Group>, Exit> {
         if entity.rows.iter().all(|rows| rows.len() <= limit) {
             return Ok(Vec::new());

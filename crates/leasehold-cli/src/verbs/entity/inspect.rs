@@ -86,7 +86,7 @@ impl Operator {
 
 fn stuck_json(stuck: &Stuck) -> String {
     let mut object = json!(stuck);
-    // `since_ms` is released, so it stays beside the name that other instants have.
+    // `since_ms` stays for compatibility. `since_at_ms` is named like the other timestamps.
     object["since_at_ms"] = json!(stuck.since_ms);
     format!("{object}\n")
 }

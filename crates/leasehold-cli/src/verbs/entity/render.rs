@@ -1,4 +1,5 @@
-//! Entities and their messages, for people and as JSON. Stored JSON is never parsed into values, which would round its numbers.
+//! Entities and their messages, for people and as JSON. Stored JSON is never parsed into values, which would
+//! round its numbers.
 
 use crate::{escape, verbs::status::table::none};
 use leasehold_entity::extension::admin::{Alarm, Entity, Group, HistoryRow, Message};
@@ -17,10 +18,10 @@ pub(super) fn object<'a>(fields: &Value, more: impl IntoIterator<Item = (&'a str
     text + "}"
 }
 
-/// A field with a stored text. One that is no JSON becomes a string in the field `damaged`.
+/// A field with a stored text. Text that is not valid JSON becomes a string in the field `damaged`.
 pub(super) fn stored<'a>(name: &'a str, json: &str) -> (&'a str, String) {
     match serde_json::from_str::<IgnoredAny>(json) {
-        // JSON has these only between its tokens.
+        // In valid JSON, these characters occur only between tokens, so replacing them is safe.
         Ok(_) => (name, json.replace(['\n', '\r', '\t'], " ")),
         Err(_) => ("damaged", json!(json).to_string()),
     }

@@ -15,12 +15,13 @@ use tokio::time::Instant;
 
 const NOTHING: &str = "nothing was changed, because this command applies to none of the selected work; `leasehold entity failures` lists what has failed, and `show` the work of a key";
 
-/// A repair that examines so many rows is long. Shorter ones take under a second, and stay silent for scripts.
+/// A repair that examines so many rows is long. Shorter ones take under a second, and stay silent for
+/// scripts.
 const LONG_REPAIR: u64 = 1000;
-/// A person can read the progress at this pace.
+/// How often a long repair reports its progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
-/// What an id must name.
+/// What an id must refer to for this action, as part of an error message.
 const fn needs(action: Action) -> &'static str {
     match action {
         Action::List => "dead letter",
@@ -32,9 +33,9 @@ const fn needs(action: Action) -> &'static str {
 }
 
 impl Operator {
-    /// `retry` or `revive`.
+    /// Runs `retry` or `revive`.
     pub(super) async fn repair_in_order(&self, action: Action, ordered: &OrderedRepair) -> Result<(), Exit> {
-        // The forms without a filter are released, and take all that they select.
+        // Without a filter, the command takes all that it selects, as it did in earlier releases.
         let keeps_order = !ordered.overtake && !filter_of(&ordered.repair.filter).is_empty();
         self.repair(action, &ordered.repair, Options { keeps_order, ..Options::default() }).await
     }
@@ -59,8 +60,8 @@ impl Operator {
             return self.repair_by_ids(action, repair, &options).await;
         }
         let which = Selection { kind, key: repair.filter.key.as_deref(), id: None };
-        let progress = self.go_through(&which, action, &options).await?;
-        self.sum_up(&progress, &options)?;
+        let progress = self.apply_to_all(&which, action, &options).await?;
+        self.report_totals(&progress, &options)?;
         if progress.changed == 0
             && let Some(group) = &repair.filter.group
             && self.lacks_group(kind, group).await?
@@ -77,7 +78,7 @@ impl Operator {
         if progress.changed == 0 && progress.held_back == 0 {
             say::note(NOTHING);
         } else if progress.examined >= LONG_REPAIR {
-            self.say_what_is_left(kind, &progress).await;
+            self.report_remaining(kind, &progress).await;
         }
         Ok(())
     }
@@ -89,14 +90,14 @@ impl Operator {
         Ok(failures.groups.is_empty() && !failures.is_partial)
     }
 
-    /// An id that names nothing fails the command, but not the other ids.
+    /// Repairs each id. An unknown id makes the command fail, but the other ids are still repaired.
     async fn repair_by_ids(&self, action: Action, repair: &Repair, options: &Options) -> Result<(), Exit> {
         let kind = &*repair.kind;
         let mut sum = Progress::default();
         let mut result = Ok(());
         for &id in &repair.ids {
             let which = Selection { kind, key: None, id: Some(id) };
-            let progress = self.go_through(&which, action, options).await?;
+            let progress = self.apply_to_all(&which, action, options).await?;
             sum.changed += progress.changed;
             sum.overtaking += progress.overtaking;
             if progress.changed > 0 {
@@ -107,12 +108,12 @@ impl Operator {
             let hint = if is_dead { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
             result = Err(usage(&format!("the kind `{kind}` has no {} {id}{hint}", needs(action))));
         }
-        self.sum_up(&sum, options)?;
+        self.report_totals(&sum, options)?;
         result
     }
 
-    /// Prints each row that it changes.
-    async fn go_through(
+    /// Applies the action page by page, and prints each row that it changes.
+    async fn apply_to_all(
         &self,
         which: &Selection<'_>,
         action: Action,
@@ -145,7 +146,7 @@ impl Operator {
     }
 
     /// Prints the counts of a dry run, and says what the repair has left out or reordered.
-    fn sum_up(&self, progress: &Progress, options: &Options) -> Result<(), Exit> {
+    fn report_totals(&self, progress: &Progress, options: &Options) -> Result<(), Exit> {
         let Progress { changed, held_back, overtaking, is_partial, .. } = *progress;
         if options.is_dry_run {
             let counts = json!({ "would_change": changed, "held_back": held_back, "overtaking": overtaking });
@@ -169,7 +170,7 @@ impl Operator {
         Ok(())
     }
 
-    async fn say_what_is_left(&self, kind: &str, progress: &Progress) {
+    async fn report_remaining(&self, kind: &str, progress: &Progress) {
         let Progress { examined, changed, .. } = progress;
         let done = format!("done: {examined} examined and {changed} changed");
         // The repair has succeeded, even if this count fails.

@@ -3,7 +3,7 @@
 use crate::cli;
 use leasehold_entity::extension::admin::Filter;
 
-/// The key is not a part of it.
+/// Converts the filter options, except for the key, which callers pass separately.
 pub(super) fn filter_of(options: &cli::Filter) -> Filter {
     Filter {
         prefix: options.prefix.clone(),

@@ -44,7 +44,7 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
-    /// What a record says of the request to the holder of `asked`.
+    /// What the lease record shows about a request that was sent to the holder of `asked`.
     pub(super) fn of(record: &LeaseRecord, asked: &Claim, to: &To) -> Self {
         let Some(claim) = record.claim() else { return Self::Vacated };
         let is_wanted = match to {

@@ -6,7 +6,7 @@ use leasehold::{
     store::{handoff::request::News, name::masked},
 };
 
-/// A leader of an earlier release may name a replica whose id has a password.
+/// Masks passwords. A leader of an earlier release may name a replica whose id has a password.
 pub(in crate::verbs) fn without_passwords(mut news: News) -> News {
     for text in [&mut news.to, &mut news.why].into_iter().flatten() {
         *text = masked(text).into();

@@ -37,7 +37,7 @@ pub(crate) struct Row {
     retry_at: Option<Slot>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     manual: bool,
-    /// The last one first.
+    /// The failed attempts, the latest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     failed_attempts: Vec<Attempt>,
 }
@@ -181,7 +181,8 @@ impl Attempt {
     }
 }
 
-/// A line for each run, and one below it for each earlier attempt. Each has the standard error of its attempt.
+/// A line for each run, and one below it for each earlier attempt. Each has the standard error of its
+/// attempt.
 pub(crate) fn lines(rows: &[Row]) -> Vec<([String; HEADINGS.len()], Option<&str>)> {
     let mut lines = Vec::new();
     for row in rows {

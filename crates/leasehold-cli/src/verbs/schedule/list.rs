@@ -42,7 +42,7 @@ struct Row {
 pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
     let prefix = session.all_existing(asked.starting_with.as_slice()).await?.pop();
-    // Each request has the time limit of the store. The whole has none.
+    // Each request has the store's time limit. The listing as a whole has none.
     let listed = session.store.ledgers(prefix.as_ref().map_or("", LeaseName::as_str)).await;
     let listed = listed.map_err(|error| store_failed(&error))?;
     // A mistyped prefix or address must not look healthy.
@@ -50,7 +50,8 @@ pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, E
         let named = prefix.map(|prefix| format!(" whose name begins with {prefix}")).unwrap_or_default();
         return Err(usage_error(format_args!("there is no schedule{named} at {}", session.address())));
     }
-    let (now, mut unreadable) = (now(), None);
+    let now = now();
+    let mut unreadable = None;
     let readable = listed.into_iter().filter_map(|(name, ledger)| {
         Some((name, ledger.inspect_err(|error| unreadable = Some(store_failed(error))).ok()?))
     });
@@ -146,7 +147,8 @@ fn fit_table(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
     table::render(HEADINGS, lines.into_iter())
 }
 
-/// Shortens names to `width` columns. Those that would look alike show where they begin to differ, or else stay whole.
+/// Shortens names to `width` columns. Those that would look alike show where they begin to differ, or else
+/// stay whole.
 fn shorten_names(names: &[&str], width: usize) -> Vec<String> {
     // The end of a generated name tells it from its neighbours.
     let mut short: Vec<_> = names.iter().map(|name| shorten(name, width, width / 2)).collect();
@@ -154,7 +156,8 @@ fn shorten_names(names: &[&str], width: usize) -> Vec<String> {
         let first = names[group[0]];
         let shared = |at: &usize| first.bytes().zip(names[*at].bytes()).take_while(|(a, b)| a == b).count();
         let common = group.iter().map(shared).min().unwrap_or(0);
-        let (head, rest) = (width / 3, width - width / 3);
+        let head = width / 3;
+        let rest = width - width / 3;
         // A few bytes before the difference make it readable.
         let from = first.floor_char_boundary(common.saturating_sub(4));
         for at in group {

@@ -30,10 +30,19 @@ struct Listing<'a> {
 }
 
 pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), Exit> {
-    let (rosters, lines, groups, parts, semaphores) = Default::default();
-    let mut listing = Listing { session, report, rosters, lines, groups, parts, semaphores };
-    // Each request has the time limit of the store. The whole has none.
-    let (mut pages, progress, mut read) = (session.store.list_pages(""), Progress::new(), 0);
+    let mut listing = Listing {
+        session,
+        report,
+        rosters: Rosters::default(),
+        lines: Vec::new(),
+        groups: BTreeMap::new(),
+        parts: Vec::new(),
+        semaphores: BTreeMap::new(),
+    };
+    // Each request has the store's time limit. The listing as a whole has none.
+    let mut pages = session.store.list_pages("");
+    let progress = Progress::new();
+    let mut read = 0;
     while let Some(page) = progress.next(&mut pages, &format!("{read} leases read")).await {
         for record in page.map_err(|error| store_failed(&error))? {
             read += 1;
@@ -66,7 +75,8 @@ impl Listing<'_> {
         }
     }
 
-    /// JSON keeps the lines of places, as of shards, for programs that look at every lease.
+    /// Adds a lease that is in no group. With `--json`, a semaphore's place also gets its own line, for
+    /// programs that look at every lease.
     fn add_ungrouped(&mut self, record: LeaseRecord) {
         let Some((name, _)) = place(&record) else { return self.lines.push(record) };
         self.lines.extend(self.report.is_json.then(|| record.clone()));

@@ -15,13 +15,13 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// How many shards a line of the table names.
 const MAX_NAMED_SHARDS: usize = 16;
-/// What is said of a member without the setting that others have.
+/// The message for a member that lacks `balance_by_load` while others have it.
 pub(crate) const LACKS_SETTING: &str = "lacks balance-by-load, so the group balances by count";
 
 /// A group, known by the lease that marks its layout.
 pub(crate) struct Group {
     pub(crate) name: String,
-    /// `None` for named partitions.
+    /// The number of shards, or `None` for named partitions.
     pub(super) count: Option<u32>,
     pub(crate) roster: LeaseName,
     /// What the names of its shards' leases begin with.
@@ -36,7 +36,7 @@ pub(crate) struct Row {
     count: Option<u32>,
     pub(crate) replicas: Vec<Member>,
     pub(crate) vacant: Vec<Shard>,
-    /// Those of the vacant shards that wait because their holders have died.
+    /// The vacant shards that are paused because their holders have died.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) paused: Vec<Paused>,
     /// The published loads, if some member balances by load.
@@ -70,13 +70,14 @@ pub(crate) struct Member {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) weight: Option<u16>,
     pub(crate) shards: Vec<Shard>,
-    /// Why it is in quarantine, if it says so. An active member has a cause while its quarantine is suspended.
+    /// Why it is in quarantine, if it says so. An active member has a cause while its quarantine is
+    /// suspended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
     /// Whether it is in quarantine only because no other replica has reached it yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     joining: bool,
-    /// Whether it has that setting, if some member has.
+    /// Whether this member balances by load. `None` if no member does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) balance_by_load: Option<bool>,
     /// The sum over those of its shards that have a load.
@@ -85,7 +86,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// The state for people. JSON keeps the released states.
+    /// The state to display. JSON does not use `joining` as a state, for compatibility.
     pub(crate) const fn shown_state(&self) -> &'static str {
         if self.joining { "joining" } else { self.state }
     }
@@ -172,7 +173,7 @@ impl Group {
     pub(crate) fn row(&self, records: &[LeaseRecord], members: &[Candidacy]) -> Row {
         let mut replicas = BTreeMap::new();
         for entry in members {
-            // Other entries are no members.
+            // The roster also has entries that are not members.
             let (state, weight) = match Share::of(entry) {
                 Some(Share::Active(weight)) => ("active", weight),
                 Some(Share::Draining) => ("draining", 0),
@@ -189,7 +190,8 @@ impl Group {
         let mut holders: BTreeMap<_, _> =
             (0..self.count.unwrap_or(0)).map(|at| (Shard::Index(at), None)).collect();
         for record in records {
-            // The store does not know the names of partitions. One that was released, and did not fail, was probably removed.
+            // The store does not know the names of partitions. One that was released, and did not fail, was
+            // probably removed.
             let is_retired = record.state == LeaseState::Vacant
                 && record.predecessor.has_stopped()
                 && record.predecessor.work() != WorkEnd::Failed;
@@ -218,7 +220,8 @@ impl Group {
         }
     }
 
-    /// The row with the causes of quarantines, pauses and loads. What cannot be read is left out, because the row is true without it.
+    /// The row with the causes of quarantines, pauses and loads. What cannot be read is left out, because the
+    /// row is true without it.
     pub(crate) async fn read_row(
         &self,
         records: &[LeaseRecord],
@@ -260,7 +263,7 @@ impl Group {
     }
 }
 
-/// `None` if none of the shards has a load.
+/// The sum of the shards' loads, or `None` if none has a load.
 fn total_load(loads: &BTreeMap<Shard, Load>, shards: &[Shard]) -> Option<Load> {
     shards.iter().filter_map(|shard| Some(loads.get(shard)?.0)).reduce(|sum, load| sum + load).map(Load::new)
 }
@@ -311,7 +314,8 @@ impl Row {
     }
 }
 
-/// One line a replica, one for the vacant shards, and below them the troubles of shards and members; nothing at all for no groups.
+/// Renders a line for each replica and one for the vacant shards, followed by the problems of shards and
+/// members. Empty if there are no groups.
 pub(super) fn text(rows: &[Row]) -> String {
     let mut lines = Vec::new();
     for row in rows {

@@ -1,4 +1,5 @@
-//! `status NAME…`. It reads leases by their names, because on several stores a listing by prefix goes through all names.
+//! `status NAME…`. It reads leases by their names, because on several stores a listing by prefix goes through
+//! all names.
 
 use super::{Report, Row, groups::Group, schedules, seats, semaphores};
 use crate::{
@@ -21,7 +22,8 @@ const FIRST_PLACES: u32 = 4;
 type Read = Vec<Result<LeaseRecord, StoreError>>;
 
 pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Report) -> Result<(), Exit> {
-    let (store, mut rows) = (&session.store, Vec::new());
+    let store = &session.store;
+    let mut rows = Vec::new();
     for name in names {
         let (record, candidates, ledger, group, places) = tokio::join!(
             store.inspect(name),
@@ -67,12 +69,12 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
 /// A name that stands for several leases. It is shown as a hint at their names.
 pub(crate) enum Composite {
     Group(LeaseName),
-    /// With the places that are held.
+    /// A semaphore, with the places that are held.
     Semaphore(LeaseName, Vec<LeaseName>),
 }
 
 impl Composite {
-    /// `None` also if the store fails.
+    /// Finds the group or semaphore of this name. Returns `None` if there is none, or if the store fails.
     pub(crate) async fn find(name: &LeaseName, session: &Session) -> Option<Self> {
         let read = Box::pin(async {
             Ok(tokio::join!(group(name.as_str(), &session.store), places(name, &session.store)))
@@ -131,7 +133,7 @@ const fn is_out_of_reach(error: &StoreError) -> bool {
     matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Config(_))
 }
 
-/// Those of the leases `NAME/PART` that exist.
+/// Reads the leases `NAME/PART`, and keeps those that exist.
 async fn below(name: &str, parts: impl IntoIterator<Item: Display>, store: &SharedStore) -> Read {
     let names: Vec<_> =
         parts.into_iter().flat_map(|part| LeaseName::from_stored(format!("{name}/{part}"))).collect();
@@ -162,7 +164,8 @@ pub(crate) async fn group(name: &str, store: &SharedStore) -> Result<Option<(Gro
     }
     if marked(&markers).is_none() {
         // The name of the marker has the count. Once all shards were led, it is the number of their leases.
-        let (mut shards, mut asked) = (Vec::new(), 0);
+        let mut shards = Vec::new();
+        let mut asked = 0;
         while shards.len() == asked && asked < MAX_SHARDS as usize {
             let more = asked..asked + asked.clamp(16, 512);
             asked = more.end;

@@ -16,15 +16,22 @@ pub(super) struct Report {
     pub(super) semaphores: Vec<semaphores::Row>,
     pub(super) schedules: Vec<schedules::Row>,
     table: table::Leases,
-    /// A page that is being written. It has the table meanwhile.
+    /// The task that is writing a page. It owns the table until it ends.
     printing: Option<JoinHandle<(table::Leases, Result<(), Unwritten>)>>,
     exit: Exit,
 }
 
 impl Report {
     pub(super) fn new(is_json: bool) -> Self {
-        let (groups, semaphores, schedules, table) = Default::default();
-        Self { is_json, groups, semaphores, schedules, table, printing: None, exit: Exit::Done }
+        Self {
+            is_json,
+            groups: Vec::new(),
+            semaphores: Vec::new(),
+            schedules: Vec::new(),
+            table: table::Leases::default(),
+            printing: None,
+            exit: Exit::Done,
+        }
     }
 
     /// Reports a damaged record and goes on. The exit status shows that the list is incomplete.
@@ -32,10 +39,12 @@ impl Report {
         read.inspect_err(|error| self.exit = store_failed(error)).ok()
     }
 
-    /// Writes on another thread, so that the next page is read meanwhile, and a slow reader does not stall the connection.
+    /// Writes on another thread, so that the next page is read meanwhile, and a slow reader does not stall
+    /// the connection.
     pub(super) async fn print(&mut self, leases: Vec<Row>) -> Result<(), Exit> {
         self.flush().await?;
-        let (is_json, mut table) = (self.is_json, std::mem::take(&mut self.table));
+        let is_json = self.is_json;
+        let mut table = std::mem::take(&mut self.table);
         self.printing = Some(spawn_blocking(move || {
             let written = say::out(&if is_json { json(&leases) } else { table.render_rows(&leases) });
             (table, written)
@@ -44,7 +53,8 @@ impl Report {
         if std::io::stdout().is_terminal() { self.flush().await } else { Ok(()) }
     }
 
-    /// Waits for the page that is being written. An error ends the program, also if the reader has only closed the pipe.
+    /// Waits for the page that is being written. An error ends the program, also if the reader has only
+    /// closed the pipe.
     pub(super) async fn flush(&mut self) -> Result<(), Exit> {
         let Some(printing) = self.printing.take() else { return Ok(()) };
         let (table, written) = printing.await.map_err(|_| Exit::Internal)?;

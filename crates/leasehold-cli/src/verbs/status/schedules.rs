@@ -130,7 +130,7 @@ impl Row {
     }
 }
 
-/// One line a schedule, in columns; nothing at all for no schedules.
+/// Renders a table with a line for each schedule. Empty if there are none.
 pub(super) fn text(rows: &[Row]) -> String {
     table::render(
         ["SCHEDULE", "DUE", "NEXT", "RUNNING", "LAST", "REPLICA", "SUCCEEDED"],

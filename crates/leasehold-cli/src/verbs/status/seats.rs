@@ -12,20 +12,20 @@ const READS_AT_ONCE: usize = 32;
 
 /// Who has joined a shared term. They need not be alive.
 #[derive(Debug, Serialize)]
-pub(crate) struct Seats {
+pub(crate) struct SharerList {
     #[serde(skip)]
     claim: Claim,
     #[serde(rename = "seats")]
     replicas: Vec<String>,
-    /// The replicas of the seats that have not written within their ttl.
+    /// The sharers that have not written within their ttl.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     overdue: Vec<String>,
-    /// Whether others have joined for whom no seat was left.
+    /// Whether there are more sharers than the store lists.
     more: bool,
 }
 
-impl Seats {
-    /// `None` for an exclusive claim. The seats are empty until they are [`read`].
+impl SharerList {
+    /// Returns `None` for an exclusive claim. The list of sharers is empty until [`read`] fills it.
     pub(super) fn of(claim: &Claim) -> Option<Self> {
         claim.replica.is_shared().then(|| Self {
             claim: claim.clone(),
@@ -63,7 +63,7 @@ impl Seats {
     }
 }
 
-/// Reads the seats of those leases that are shared.
+/// Reads the sharers of each shared lease.
 pub(crate) async fn read(rows: &mut [Row], store: &SharedStore) -> Result<(), StoreError> {
     let mut shared = Vec::from_iter(rows.iter_mut().filter_map(|row| row.shared.as_mut()));
     for batch in shared.chunks_mut(READS_AT_ONCE) {

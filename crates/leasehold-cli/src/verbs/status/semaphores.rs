@@ -15,7 +15,7 @@ use serde::Serialize;
 pub(super) struct Row {
     semaphore: String,
     holders: Vec<Holder>,
-    /// In the order of their turns.
+    /// The waiters, in queue order.
     waiters: Vec<Waiting>,
 }
 
@@ -42,7 +42,8 @@ impl Row {
     pub(super) fn of(name: &str, records: &[LeaseRecord], waiters: &[Candidacy]) -> Self {
         let holder = |record| {
             let (_, place) = place(record).filter(|(of, _)| *of == name)?;
-            let (claim, held_for_ms) = (record.claim()?, super::Row::of(record, &[]).held_for_ms);
+            let claim = record.claim()?;
+            let held_for_ms = super::Row::of(record, &[]).held_for_ms;
             Some(Holder { place, replica: claim.replica.to_string(), fence: claim.fence.get(), held_for_ms })
         };
         let mut holders: Vec<_> = records.iter().filter_map(holder).collect();
@@ -51,7 +52,7 @@ impl Row {
     }
 }
 
-/// One line a holder or waiter; nothing at all for no semaphores.
+/// Renders a table with a line for each holder or waiter. Empty if there are no semaphores.
 pub(super) fn text(rows: &[Row]) -> String {
     let mut lines = Vec::new();
     for Row { semaphore, holders, waiters } in rows {

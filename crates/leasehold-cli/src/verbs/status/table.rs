@@ -1,4 +1,4 @@
-//! `status` for people: one line a lease, in columns.
+//! The text output of `status`: a table with a line for each lease.
 
 use super::{Row, Waiting};
 use crate::escape;
@@ -25,7 +25,7 @@ impl Leases {
     }
 }
 
-/// Lines in columns, under their headings; nothing at all without lines.
+/// Renders lines in columns under their headings. Empty if there are no lines.
 pub(crate) fn render<const N: usize>(
     headings: [&str; N],
     lines: impl ExactSizeIterator<Item = [String; N]>,
@@ -48,7 +48,8 @@ fn columns<const N: usize>(
             *width = cell.width().max(*width);
         }
     }
-    let (mut text, blanks) = (String::new(), " ".repeat(widths.iter().sum::<usize>() + 2));
+    let mut text = String::new();
+    let blanks = " ".repeat(widths.iter().sum::<usize>() + 2);
     for line in &lines {
         for (cell, width) in line.iter().zip(*widths) {
             text.extend([cell, &blanks[..width + 2 - cell.width()]]);

@@ -43,8 +43,8 @@ impl Commands {
     fn line(&self, verb: &str, operands: &[&str], options: &str) -> String {
         let address = self.file.as_ref().map(|file| format!("--{} {}", self.option, quote(file)));
         let options = [options, address.as_deref().unwrap_or_default()].join(" ");
-        let (options, quoted) =
-            (options.trim(), Vec::from_iter(operands.iter().map(|word| quote(word))).join(" "));
+        let options = options.trim();
+        let quoted = Vec::from_iter(operands.iter().map(|word| quote(word))).join(" ");
         let words = match operands.iter().any(|word| word.starts_with('-')) {
             true => ["leasehold", verb, options, "--", &quoted],
             false => ["leasehold", verb, &quoted, options, ""],

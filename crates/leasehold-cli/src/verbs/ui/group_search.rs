@@ -1,4 +1,5 @@
-//! Finds the groups of a store that is too large to be read for each page. Only their names are kept, so nothing stale is shown.
+//! Finds the groups of a store that is too large to be read for each page. Only their names are kept, so
+//! nothing stale is shown.
 
 use super::Console;
 use crate::verbs::status::groups::Group;
@@ -46,7 +47,8 @@ impl GroupSearch {
         let mut state = lock(&self.0);
         if !state.is_running && state.next.is_none_or(|next| next <= Instant::now()) {
             state.is_running = true;
-            let (console, store) = (console.clone(), store.clone());
+            let console = console.clone();
+            let store = store.clone();
             tokio::spawn(async move {
                 let found = search(&store, console.sources.time_limit).await;
                 console.group_search.on_end(found);
@@ -63,14 +65,18 @@ impl GroupSearch {
         state.is_running = false;
         state.next = Some(Instant::now() + if found.is_ok() { REPEAT_AFTER } else { RETRY_AFTER });
         match found {
-            Ok(names) => (state.names, state.progress) = (names, Progress::Done),
+            Ok(names) => {
+                state.names = names;
+                state.progress = Progress::Done;
+            }
             Err(why) => state.progress = Progress::Failed(why),
         }
     }
 }
 
 async fn search(store: &SharedStore, limit_of_page: Duration) -> Result<BTreeSet<String>, String> {
-    let (mut pages, mut names) = (store.list_pages(""), BTreeSet::new());
+    let mut pages = store.list_pages("");
+    let mut names = BTreeSet::new();
     while let Some(page) =
         timeout(limit_of_page, pages.next()).await.map_err(|_| "the store did not answer in time")?
     {

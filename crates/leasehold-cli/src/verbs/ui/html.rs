@@ -14,18 +14,18 @@ const MAX_DAMAGED: usize = 5;
 
 pub(super) struct Page {
     /// What is shown, such as `Lease`.
-    sort: &'static str,
+    category: &'static str,
     name: String,
     parts: Vec<Markup>,
     status: StatusCode,
-    /// Taken before any read, so that nothing on the page is older.
+    /// The time before the first read, so that nothing on the page is older.
     began: Timestamp,
 }
 
 impl Page {
-    pub(super) fn new(sort: &'static str, name: &str) -> Self {
+    pub(super) fn new(category: &'static str, name: &str) -> Self {
         Self {
-            sort,
+            category,
             name: escape::line(name),
             parts: Vec::new(),
             status: StatusCode::OK,
@@ -54,7 +54,7 @@ impl Page {
         }
     }
 
-    /// The same under a heading.
+    /// Like [`add_read`](Self::add_read), under a heading.
     pub(super) fn add_section<T>(
         &mut self,
         heading: &str,
@@ -87,7 +87,7 @@ impl Page {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    title { (self.sort) " " (self.name) " · leasehold" }
+                    title { (self.category) " " (self.name) " · leasehold" }
                     link rel="icon" href="data:,";
                     link rel="stylesheet" href="/console.css";
                     script src="/console.js" defer {}
@@ -102,7 +102,7 @@ impl Page {
                     }
                     p #stale role="alert" {}
                     main {
-                        h1 { (self.sort) " " span.name { (self.name) } }
+                        h1 { (self.category) " " span.name { (self.name) } }
                         @for part in &self.parts { (part) }
                     }
                 }
@@ -132,7 +132,7 @@ pub(super) fn damaged(errors: &[String]) -> Markup {
     }
 }
 
-/// Names are parameters, because a browser would change a path that has the key `..`.
+/// Builds a URL. Names go into the query, because a browser would rewrite a path that has the key `..`.
 pub(super) fn href(path: &str, parameters: &[(&str, &str)]) -> String {
     let given = parameters.iter().filter(|(_, value)| !value.is_empty());
     format!("{path}?{}", url::form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish())
@@ -199,7 +199,7 @@ pub(super) fn time(ms: Option<i64>) -> Markup {
     }
 }
 
-/// At most two units.
+/// Formats a duration with at most two units.
 pub(super) fn duration(ms: u64) -> String {
     Vec::from_iter(table::length(ms).split(' ').take(2)).join(" ")
 }

@@ -27,7 +27,7 @@ const MAX_GRIDS: usize = 12;
 type Read = Result<LeaseRecord, StoreError>;
 
 pub(super) struct Listing {
-    /// In the order of [`Concern`], and then of their names.
+    /// The leases, ordered by [`Urgency`] and then by name.
     pub(super) leases: Vec<Row>,
     /// How many leases outside of groups were read.
     pub(super) count: usize,
@@ -36,7 +36,7 @@ pub(super) struct Listing {
     pub(super) grids: Vec<Grid>,
     /// The groups that have no grid. Those with vacant shards come first.
     pub(super) other_groups: Vec<String>,
-    /// Of the search for groups, if this listing has not reached the end of the store.
+    /// The progress of the search for groups, if this listing has not reached the end of the store.
     pub(super) search: Option<Progress>,
     /// Why records could not be read.
     pub(super) damaged: Vec<String>,
@@ -53,7 +53,7 @@ pub(super) struct Grid {
 
 pub(super) struct Shard {
     pub(super) label: String,
-    /// `None` if it was never led, or is damaged.
+    /// The shard's lease, or `None` if it was never led or is damaged.
     pub(super) lease: Option<Row>,
     pub(super) is_damaged: bool,
     pub(super) load: Option<groups::Load>,
@@ -61,14 +61,14 @@ pub(super) struct Shard {
 
 /// Why a lease is of interest. The most urgent reason comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Concern {
+enum Urgency {
     /// Its last term has ended badly, and nobody has taken it since.
     Abandoned,
     InUse,
     Released,
 }
 
-impl Concern {
+impl Urgency {
     fn of(record: &LeaseRecord) -> Self {
         if record.state != LeaseState::Vacant {
             Self::InUse
@@ -100,7 +100,9 @@ impl Listing {
         let mut names = Vec::from_iter(names);
         names.sort_by_key(|name| !with_vacancy.contains(name.as_str()));
 
-        let (mut grids, mut other_groups, mut shards) = (Vec::new(), Vec::new(), 0);
+        let mut grids = Vec::new();
+        let mut other_groups = Vec::new();
+        let mut shards = 0;
         for name in names {
             if grids.len() >= MAX_GRIDS || shards >= MAX_SHARDS as usize {
                 other_groups.push(name);
@@ -125,7 +127,7 @@ impl Listing {
                 })
         };
         let mut records = Vec::from_iter(read.iter().flatten().filter(|record| !is_in_group(record)));
-        records.sort_by_key(|&record| (Concern::of(record), &record.name));
+        records.sort_by_key(|&record| (Urgency::of(record), &record.name));
         let count = records.len();
         records.truncate(MAX_LEASES);
         let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
@@ -138,7 +140,7 @@ impl Listing {
     }
 }
 
-/// A shard that is not in `read` counts as vacant.
+/// The groups that have a vacant shard. A shard that is not in `read` counts as vacant.
 fn groups_with_vacancy<'a>(groups: &'a BTreeMap<String, Group>, read: &[Read]) -> BTreeSet<&'a str> {
     let mut parts = BTreeMap::<&str, Vec<LeaseRecord>>::new();
     for record in read.iter().flatten() {
@@ -155,7 +157,9 @@ fn groups_with_vacancy<'a>(groups: &'a BTreeMap<String, Group>, read: &[Read]) -
 
 /// The first pages of the store, and whether they are all.
 async fn first_leases(store: &SharedStore, prefix: &str) -> Result<(Vec<Read>, bool), StoreError> {
-    let (mut pages, mut read, mut ungrouped) = (store.list_pages(prefix), Vec::new(), 0);
+    let mut pages = store.list_pages(prefix);
+    let mut read = Vec::new();
+    let mut ungrouped = 0;
     while read.len() < MAX_READ && ungrouped < PAGE {
         let Some(page) = pages.next().await.transpose()? else { return Ok((read, true)) };
         let is_ungrouped = |record: &&LeaseRecord| Group::possible_owners(&record.name).next().is_none();
@@ -174,9 +178,10 @@ impl Grid {
         }
     }
 
-    /// `read` has all leases of the group, and may have others.
+    /// Builds the grid. `read` has all leases of the group, and may have others.
     async fn of(store: &SharedStore, group: &Group, read: &[Read]) -> Result<Self, Problem> {
-        let (mut damaged, mut unreadable) = (Vec::new(), BTreeSet::new());
+        let mut damaged = Vec::new();
+        let mut unreadable = BTreeSet::new();
         for error in read.iter().filter_map(|read| read.as_ref().err()) {
             // Shards that were not read must not look vacant.
             if !matches!(error.kind(), StoreErrorKind::Corrupt { .. } | StoreErrorKind::NewerFormat { .. }) {

@@ -14,7 +14,7 @@ use super::sources::Problem;
 use leasehold::LeaseName;
 use std::collections::HashMap;
 
-/// More than any name or key has.
+/// The longest parameter, in bytes. No name or key is this long.
 const MAX_PARAMETER: usize = 1_000;
 
 pub(super) struct Query(HashMap<String, String>);
@@ -29,7 +29,7 @@ impl Query {
         Ok(Self(parameters))
     }
 
-    /// Empty if it is missing.
+    /// The value of a parameter, or the empty string if it is missing.
     fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }

@@ -1,4 +1,5 @@
-//! The colours of replicas. A replica keeps its colour while others come and go, so that only a shard that moves changes.
+//! The colours of replicas. A replica keeps its colour while others come and go, so that only a shard that
+//! moves changes.
 
 use leasehold::store::sync::lock;
 use std::{
@@ -6,7 +7,7 @@ use std::{
     sync::Mutex,
 };
 
-/// As many as the style sheet has classes `c0`, `c1` and so on.
+/// The number of colour classes in the style sheet: `c0`, `c1` and so on.
 const COLOURS: usize = 10;
 
 /// Each replica with its colour, the one that was shown longest ago first.

@@ -16,13 +16,14 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// An [`Admin`] finds out which tables there are when it is opened, and an upgrade or a restore changes that.
+/// How long a connection is reused. An [`Admin`] finds out which tables there are when it is opened, and an
+/// upgrade or a restore changes that.
 const REOPEN_AFTER: Duration = Duration::from_mins(1);
 const MAX_CONNECTIONS: usize = 8;
 /// How long the drivers wait for one answer, unless the address says otherwise.
 const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// To the database, with the time at which it was opened.
+/// A connection to the database, and when it was opened.
 type Connection = (Arc<Admin>, Instant);
 
 /// Why a part of a page cannot be shown.
@@ -56,7 +57,7 @@ impl From<admin::Error> for Problem {
 }
 
 pub(super) struct Source {
-    /// With its secrets.
+    /// The address, including its secrets.
     url: String,
 }
 
@@ -69,7 +70,8 @@ impl Source {
     /// The address without its login and parameters, where all secrets are.
     pub(super) fn shown(&self) -> String {
         let redacted = config::redacted(&self.url);
-        // A password may have a `?`, and a parameter an `@`. If both occur, only the scheme is certain to be neither.
+        // A password may have a `?`, and a parameter an `@`. If both occur, only the scheme is certain to be
+        // neither.
         let (place, query) = redacted.split_once('?').unwrap_or((&redacted, ""));
         match place.split_once("://") {
             Some((scheme, _)) if query.contains('@') => format!("{scheme}://…"),
@@ -78,7 +80,8 @@ impl Source {
         }
     }
 
-    /// The address for a command, if it is that of a file. Others may need a secret, or a role with more rights.
+    /// The address for a command, if it is that of a file. Others may need a secret, or a role with more
+    /// rights.
     pub(super) fn file(&self) -> Option<String> {
         self.url.starts_with("sqlite:").then(|| config::anchored(&self.url))
     }
@@ -103,7 +106,7 @@ pub(super) struct Sources {
     pub(super) database: Option<Source>,
     pub(super) time_limit: Duration,
     open_store: Mutex<Option<SharedStore>>,
-    /// Each read has a connection to itself, so that a slow one holds up no other page.
+    /// The idle connections. Each read has a connection to itself, so that a slow one holds up no other page.
     idle: std::sync::Mutex<Vec<Connection>>,
     connections: Semaphore,
 }
@@ -139,7 +142,7 @@ impl Sources {
         let how = "To see leases, groups and schedules, start the console with --store URL, or set LEASEHOLD_STORE.";
         let source = self.store.as_ref().ok_or(Problem::LeftOut(how))?;
         let read = Box::pin(async { read(open_store(source, &self.open_store).await?).await });
-        timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.silence(source)))
+        timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.timed_out(source)))
     }
 
     pub(super) async fn read_database<T, F>(&self, read: impl FnOnce(Arc<Admin>) -> F) -> Result<T, Problem>
@@ -156,15 +159,15 @@ impl Sources {
             lock(&self.idle).push(connection);
             result
         });
-        let result = timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.silence(source)));
-        // No connection can be trusted then.
+        let result = timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.timed_out(source)));
+        // After an outage, the idle connections may be broken too.
         if matches!(result, Err(Problem::Outage(_))) {
             lock(&self.idle).clear();
         }
         result
     }
 
-    fn silence(&self, source: &Source) -> Problem {
+    fn timed_out(&self, source: &Source) -> Problem {
         let limit = humantime::format_duration(self.time_limit);
         Problem::Outage(format!(
             "{} did not answer within {limit}; if it is only slow, raise --timeout",

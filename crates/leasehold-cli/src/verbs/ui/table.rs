@@ -3,7 +3,8 @@
 use super::html;
 use maud::{Markup, html};
 
-/// The first cell names the row. If there are fewer cells than headings, the last one spans the rest.
+/// A row of a table. The first cell names the row. If there are fewer cells than headings, the last one spans
+/// the rest.
 pub(super) struct TableRow {
     id: Option<String>,
     cells: Vec<Markup>,
@@ -27,7 +28,8 @@ impl TableRow {
         self
     }
 
-    /// The script replaces a row whose id differs, so an open command never turns into that of a neighbour.
+    /// Sets the row's id. The script replaces a row whose id differs, so an open command never turns into
+    /// that of a neighbour.
     pub(super) fn with_id(self, id: String) -> Self {
         Self { id: Some(id), ..self }
     }

@@ -13,7 +13,8 @@ use leasehold::{
 };
 use std::collections::BTreeMap;
 
-/// The most leases whose steps are shown. Each costs its leader a message for each step, and this process one for each term.
+/// The most leases whose steps are shown. Each costs its leader a message for each step, and this process one
+/// for each term.
 const MAX_FOLLOWED: usize = 100;
 
 /// The inbox for steps, and the leaders that were asked to send them.
@@ -67,7 +68,8 @@ impl Steps {
         }
         asked.rotate_right(1);
         asked[0] = Some(term);
-        let (store, to) = (self.store.clone(), claim.replica.clone());
+        let store = self.store.clone();
+        let to = claim.replica.clone();
         let message = follow::encode(&record.name, &self.me);
         // If this is lost, only the steps of this term are missing.
         tokio::spawn(async move {
@@ -89,7 +91,8 @@ impl Steps {
             // Ignore senders that were not asked.
             let asked = self.asked.get(&message.lease).into_iter().flatten().flatten();
             if let Some((leader, fence)) = asked.into_iter().find(|(leader, _)| *leader == message.from) {
-                let (leader, fence) = (leader.clone(), *fence);
+                let leader = leader.clone();
+                let fence = *fence;
                 return LeaderNews { lease: message.lease.clone(), leader, fence, news };
             }
         }

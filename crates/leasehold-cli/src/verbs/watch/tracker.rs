@@ -1,7 +1,7 @@
 //! Derives the events of a lease from its successive states.
 //!
-//! A watch delivers states, and may skip some. Two states still show each term that was seen, how the one before it ended,
-//! and whether the lease is held now.
+//! A watch delivers states, and may skip some. Two states still show each term that was seen, how the one
+//! before it ended, and whether the lease is held now.
 
 use crate::events::{self, Event, Past};
 use jiff::Timestamp;

@@ -1,6 +1,7 @@
-//! Failures by their cause: the table of a kind, the page of one cause, and the commands that repair many keys.
+//! Failures by their cause: the table of a kind, the page of one cause, and the commands that repair many
+//! keys.
 //!
-//! The verbs call the failures of one cause a group. On these pages, a group is one of shards.
+//! The command line calls the failures of one cause a group. These pages use that word only for shards.
 
 use super::Query;
 use crate::verbs::ui::{
@@ -13,9 +14,10 @@ use crate::verbs::ui::{
 use leasehold_entity::extension::admin::{Failures, Filter, Group};
 use maud::{Markup, html};
 
-/// So many causes fill a screen, and each may have an error of 1,000 bytes.
+/// The most causes in a table. This many fill a screen, and each may have an error of 1,000 bytes.
 const MAX_CAUSES: usize = 20;
-/// How many rows of each sort are examined. A page is read every few seconds, so this is less than the verbs examine.
+/// How many rows of each sort are examined. A page is read every few seconds, so this is less than the verbs
+/// examine.
 const MAX_EXAMINED: u64 = 10_000;
 
 /// Selects the keys that begin with `prefix`.
@@ -45,7 +47,7 @@ pub(super) async fn read(
     read.await
 }
 
-/// Such as `message Pay`.
+/// The title of a cause, such as `message Pay`.
 fn title(cause: &Group) -> String {
     match &cause.variant {
         Some(variant) => format!("{} {variant}", cause.trigger),
@@ -53,7 +55,7 @@ fn title(cause: &Group) -> String {
     }
 }
 
-/// The links keep the filter `prefix`.
+/// The table of causes. Its links keep the filter `prefix`.
 pub(super) fn summary(kind: &str, prefix: &str, failures: &Failures) -> Markup {
     let rows = failures.groups.iter().take(MAX_CAUSES).map(|cause| {
         let target = html::href("/cause", &[("kind", kind), ("id", &cause.id), ("prefix", prefix)]);
@@ -107,7 +109,8 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
     }
 }
 
-/// Both commands are always shown, because failing work can become a dead letter before they are run.
+/// The commands `revive` and `retry`. Both are always shown, because failing work can become a dead letter
+/// before they are run.
 pub(super) fn resume(kind: &str, selection: &str, commands: &Commands) -> Markup {
     html! {
         p {

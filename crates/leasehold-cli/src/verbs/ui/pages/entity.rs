@@ -27,8 +27,11 @@ const MAX_STATE: usize = 32 << 10;
 const MAX_INDENTED: usize = 6;
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
-    let (kind, key, before) = (query.required("kind")?, query.required("key")?, query.number("before")?);
-    let (mut page, sources) = (Page::new("Entity", &format!("{kind} {key}")), &console.sources);
+    let kind = query.required("kind")?;
+    let key = query.required("key")?;
+    let before = query.number("before")?;
+    let mut page = Page::new("Entity", &format!("{kind} {key}"));
+    let sources = &console.sources;
     let read = sources
         .read_database(|admin| async move { Ok(admin.entity(kind, key, messages::MAX_ROWS + 1).await?) });
     let entity = match read.await {
@@ -45,7 +48,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     let commands = Commands::of_database(sources);
     page.add(details(&entity, owner.as_ref().ok()));
     page.add_read(&owner, |_| Markup::default());
-    // The lists below are cut, and a failing timer or task can be behind the cut.
+    // The lists below are truncated, and may leave out a failing timer or task.
     if !failures.as_ref().is_ok_and(|failures| failures.groups.is_empty()) {
         let of_key = format!("--key={}", command::quote(key));
         page.add_section("Failures by cause", &failures, |failures| {
@@ -132,19 +135,25 @@ fn state(entity: &Entity, commands: &Commands) -> Markup {
     }
 }
 
-/// Changes only the blanks between tokens, because parsing would round numbers and reorder fields. Other text stays as it is.
+/// Indents JSON. It changes only the blanks between tokens, because parsing would round numbers and reorder
+/// fields. Other text stays as it is.
 fn indent(json: &str) -> String {
     if serde_json::from_str::<serde::de::IgnoredAny>(json).is_err() {
         return json.to_owned();
     }
-    let (mut text, mut depth, mut is_in_string, mut is_escaped) = (String::new(), 0, false, false);
+    let mut text = String::new();
+    let mut depth = 0;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     let mut last = ' ';
     for c in json.chars() {
         if is_in_string {
-            (is_in_string, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\');
+            is_in_string = is_escaped || c != '"';
+            is_escaped = !is_escaped && c == '\\';
             text.push(c);
         } else if !c.is_whitespace() {
-            let (has_opened, closes) = (matches!(last, '{' | '['), matches!(c, '}' | ']'));
+            let has_opened = matches!(last, '{' | '[');
+            let closes = matches!(c, '}' | ']');
             if (has_opened != closes || last == ',') && depth <= MAX_INDENTED {
                 text.push('\n');
                 text.push_str(&"  ".repeat(depth - usize::from(closes)));
@@ -152,7 +161,8 @@ fn indent(json: &str) -> String {
                 text.push(' ');
             }
             depth = depth + usize::from(matches!(c, '{' | '[')) - usize::from(closes);
-            (last, is_in_string) = (c, c == '"');
+            last = c;
+            is_in_string = c == '"';
             text.push(c);
         }
     }

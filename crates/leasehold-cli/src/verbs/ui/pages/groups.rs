@@ -20,7 +20,8 @@ use std::collections::BTreeMap;
 
 /// How long a shard is marked after it has got a new holder.
 const RECENT_MS: u64 = 30_000;
-/// The most shards that have room for their labels, the most moves that are listed, and the most replicas in a legend.
+/// The most shards that have room for their labels, the most moves that are listed, and the most replicas in
+/// a legend.
 const MAX_LABELLED: usize = 128;
 const MAX_MOVES: usize = 4;
 const MAX_REPLICAS: usize = 100;
@@ -65,7 +66,7 @@ fn picture(grid: &Grid, colours: &Colours<'_>) -> Markup {
     let leases = grid.shards.iter().filter_map(|shard| Some((shard, shard.lease.as_ref()?)));
     let mut moves =
         Vec::from_iter(leases.filter_map(|(shard, lease)| Some((age_of_move(lease)?, shard, lease))));
-    // Both lists are cut, so trouble comes first.
+    // Both lists are truncated, so problems come first.
     moves.sort_by_key(|(age, _, lease)| (html::tone(lease.predecessor.past.fate) != "bad", *age));
     let mut members = Vec::from_iter(&grid.row.replicas);
     members.sort_by_key(|member| member.state == "active" && member.balance_by_load != Some(false));
@@ -110,7 +111,8 @@ fn age_of_move(lease: &Row) -> Option<u64> {
     lease.held_for_ms.filter(|age| *age < RECENT_MS && lease.predecessor.past.fence.is_some())
 }
 
-/// Cells are no tab stops, because there may be thousands. The table on the group's page has the same links.
+/// One cell of a grid. Cells are not tab stops, because there may be thousands. The table on the group's page
+/// has the same links.
 fn cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Markup {
     let lease = shard.lease.as_ref();
     let state = if shard.is_damaged { "damaged" } else { lease.map_or("vacant", |lease| lease.state) };
@@ -139,8 +141,8 @@ fn cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Markup {
 }
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
-    let (name, from) =
-        (&query.lease_name()?, query.number("from")?.and_then(|from| usize::try_from(from).ok()));
+    let name = &query.lease_name()?;
+    let from = query.number("from")?.and_then(|from| usize::try_from(from).ok());
     let mut page = Page::new("Group", &masked(name.as_str()));
     let read = console.sources.read_store(|store| async move {
         let grid = Grid::read(&store, name.as_str()).await?;

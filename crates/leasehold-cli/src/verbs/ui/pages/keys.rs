@@ -10,9 +10,9 @@ use leasehold_entity::extension::admin::{self, Admin};
 use maud::{Markup, html};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// So many keys fit into a line or two. The page of the kind has the others.
+/// The most keys that are shown for a kind, which fit into a line or two. The kind's page has the others.
 const KEYS_OF_KIND: usize = 10;
-/// A few failures are enough to fill that line, and every kind is searched.
+/// How many failures of a kind are examined. A few fill its line, and every kind is searched.
 const MAX_EXAMINED: u64 = 20;
 
 /// Each kind that has such keys, with some of them. A key that equals `prefix` is the very first.

@@ -1,4 +1,5 @@
-//! Kinds of entities: their backlogs, and the page of one with its failures, stuck keys, dead letters and keys.
+//! Kinds of entities: their backlogs, and the page of one with its failures, stuck keys, dead letters and
+//! keys.
 
 use super::{Query, causes, messages};
 use crate::verbs::ui::{
@@ -29,7 +30,8 @@ pub(super) struct Kinds {
     counted: usize,
 }
 
-/// Beyond [`MAX_KINDS`], it looks for kinds that fail until half of the `time_limit` is over.
+/// Reads the backlog of each kind. Beyond [`MAX_KINDS`], it looks for kinds that fail until half of the
+/// `time_limit` is over.
 pub(super) async fn read_all(
     admin: Arc<Admin>,
     prefix: &str,
@@ -87,7 +89,9 @@ pub(super) fn href(kind: &str, prefix: &str) -> String {
 }
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
-    let (name, prefix, after) = (query.required("name")?, query.text("prefix"), query.text("after"));
+    let name = query.required("name")?;
+    let prefix = query.text("prefix");
+    let after = query.text("after");
     let (order, order_name) = match query.text("order") {
         "" | "failures" => (Order::Failures, "failures"),
         "age" => (Order::Oldest, "age"),

@@ -92,14 +92,16 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     Ok(page)
 }
 
-/// Runs that overlap hold `NAME~1` and so on. A ledger that cannot be read must not hide the lease.
+/// Whether the lease belongs to a schedule, whose overlapping runs hold `NAME~1` and so on. A read error
+/// counts as false, so that it does not hide the lease.
 async fn is_of_schedule(lease: &LeaseName, store: &SharedStore) -> bool {
     let lane = lease.as_str().rsplit_once('~').filter(|(_, lane)| lane.parse::<u32>().is_ok());
     let schedule = lane.and_then(|(schedule, _)| LeaseName::from_stored(schedule).ok());
     matches!(store.ledger(schedule.as_ref().unwrap_or(lease)).await, Ok(Some(_)))
 }
 
-/// Work that `runs_once` refuses a handoff. The store does not tell a lease of `run` from that of an election.
+/// The commands that end the term. Work that `runs_once` refuses a handoff. The store does not tell a lease
+/// of `run` from that of an election.
 fn repairs(row: &Row, runs_once: bool, commands: &Commands) -> Markup {
     html! {
         @if !runs_once && row.shared.is_none() {
@@ -117,7 +119,7 @@ fn details(row: &Row) -> Markup {
         "shared" => "Sharers",
         _ => "Holder",
     };
-    // They are not clipped, because the size of an entry limits them.
+    // The holders need no clipping, because the size of the store's entry limits them.
     let holders = crate::escape::line(row.holders(usize::MAX).as_deref().unwrap_or("-"));
     html::facts(&[
         ("State", badge(row.shown_state())),

@@ -77,7 +77,7 @@ fn message_row(
     row![id, second, sent, message.failures, wide(&content)].with_id(format!("message-{id}"))
 }
 
-/// A checkpoint sends messages too, but has no page.
+/// The sender of a message. An entity gets a link, and a checkpoint does not, because it has no page.
 pub(super) fn sender(kind: &str, key: &str) -> Markup {
     html! {
         @if kind == leasehold_entity::extension::admin::CHECKPOINTS {

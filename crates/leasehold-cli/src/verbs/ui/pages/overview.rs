@@ -6,7 +6,9 @@ use maud::html;
 use std::sync::Arc;
 
 pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) -> Page {
-    let (mut page, sources, prefix) = (Page::new("Overview", ""), &console.sources, query.text("prefix"));
+    let mut page = Page::new("Overview", "");
+    let sources = &console.sources;
+    let prefix = query.text("prefix");
     let is_filtered = !prefix.is_empty();
     let find_keys = async {
         if is_filtered && sources.database.is_some() {
