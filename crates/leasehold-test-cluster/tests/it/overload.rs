@@ -62,7 +62,11 @@ async fn simulate(cluster: &Cluster, hold: Hold) -> Result<(), BoxError> {
     sleep(WAIT.mul_f64(factor / (factor - 1.0)) + WAIT).await;
     let goodput = callers.goodput(5 * SECOND).await;
     println!("{hold:?} with {limit:?} at {factor} times: {goodput} of {capacity} holds a second");
-    assert!(goodput >= LEAST_GOODPUT * capacity, "I19: {goodput} of {capacity} holds a second in the peak");
+    let ideal = match hold.contended_places() {
+        Some(places) if limit == Limit::Try => capacity * utilisation_without_queue(places, factor),
+        _ => capacity,
+    };
+    assert!(goodput >= LEAST_GOODPUT * ideal, "I19: {goodput} of {ideal} holds a second in the peak");
 
     if limit == Limit::None {
         // Nobody has left, so the backlog would last for a multiple of the peak.
@@ -75,6 +79,14 @@ async fn simulate(cluster: &Cluster, hold: Hold) -> Result<(), BoxError> {
     sleep(TTL).await;
     assert_eq!(terms.load(Relaxed), terms_before, "I21: the election or the group has lost a term");
     Ok(())
+}
+
+/// If nobody waits, even an ideal lock is idle until the next caller comes. Erlang's loss formula says for how long.
+fn utilisation_without_queue(places: u32, factor: f64) -> f64 {
+    let offered = factor * f64::from(places);
+    let refused = (1..=places)
+        .fold(1.0, |refused, place| offered * refused / offered.mul_add(refused, f64::from(place)));
+    factor * (1.0 - refused)
 }
 
 /// Sharers of one name cost the store almost nothing, so it takes a writer to hold them up.

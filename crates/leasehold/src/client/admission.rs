@@ -125,6 +125,10 @@ impl Admission {
     /// If many callers leave before their answers come, the target of the latency is too long for them.
     pub(super) fn on_acquire_done(&self, has_caller_left: bool) {
         let mut state = lock(&self.state);
+        if has_caller_left && !state.backlog.is_empty() {
+            // Otherwise each caller would be admitted just too late, until the backlog is longer than a whole wait.
+            state.backlog.on_caller_left(Instant::now());
+        }
         state.waste =
             if has_caller_left { state.waste + WASTE_OF_AN_ANSWER } else { state.waste.saturating_sub(1) };
         if state.waste >= MAX_WASTE {
@@ -135,7 +139,7 @@ impl Admission {
         }
     }
 
-    /// Whether callers keep leaving the backlog in vain although the store answers quickly.
+    /// Whether callers keep giving up although the store answers quickly.
     pub(crate) fn is_overloaded(&self) -> bool {
         let now = Instant::now();
         let state = lock(&self.state);

@@ -21,6 +21,7 @@ use tokio::{
 
 pub(super) const WAIT: Duration = Duration::from_secs(2);
 pub(super) const HOT: &str = "hot";
+const PLACES: u32 = 3;
 /// So many loops on each replica saturate the store.
 const LOOPS: usize = 3;
 
@@ -43,8 +44,18 @@ impl Hold {
     pub(super) const fn store_capacity(self) -> u32 {
         match self {
             Self::HotName | Self::HotSemaphore => 1000,
-            Self::HotShared => 100,
+            // Three nodes with a stream of readers need about half of that.
+            Self::HotShared => 400,
             _ => 200,
+        }
+    }
+
+    /// `None` if callers do not keep each other out.
+    pub(super) const fn contended_places(self) -> Option<u32> {
+        match self {
+            Self::HotName => Some(1),
+            Self::HotSemaphore => Some(PLACES),
+            _ => None,
         }
     }
 
@@ -197,7 +208,7 @@ impl Callers {
             Some(Ok(())) if begun.elapsed() <= SECOND => return,
             Some(Ok(())) => format!("it took {:?}", begun.elapsed()),
             Some(Err(HoldError::NotAcquired { defeat: leasehold::Defeat::Busy(_), .. }))
-                if matches!(self.hold, Hold::HotName | Hold::HotSemaphore) =>
+                if self.hold.contended_places().is_some() =>
             {
                 return;
             }
@@ -227,10 +238,15 @@ impl Callers {
             Hold::HotName => node.lease(HOT),
             Hold::HotShared => node.lease(HOT).shared(),
             Hold::NewSemaphore => {
-                return node.semaphore(name, 3).wait(wait).hold(|_, term| work(term)).await.map(drop);
+                return node.semaphore(name, PLACES).wait(wait).hold(|_, term| work(term)).await.map(drop);
             }
             Hold::HotSemaphore => {
-                return node.semaphore(HOT, 3).wait(wait).hold_scoped(|_, term| work(term)).await.map(drop);
+                return node
+                    .semaphore(HOT, PLACES)
+                    .wait(wait)
+                    .hold_scoped(|_, term| work(term))
+                    .await
+                    .map(drop);
             }
         };
         if number.is_multiple_of(4) {

@@ -62,9 +62,13 @@ impl Backlog {
     /// Does nothing if the caller has been started.
     pub(super) fn give_up(&mut self, arrival: u64, now: Instant) {
         self.leave_queue(arrival);
-        if self.callers.remove(&arrival).is_none() {
-            return;
+        if self.callers.remove(&arrival).is_some() {
+            self.on_caller_left(now);
         }
+    }
+
+    /// A caller has given up, here or during its request.
+    pub(super) fn on_caller_left(&mut self, now: Instant) {
         if !self.are_callers_leaving(now) {
             self.newest_first_since = Some(now);
         }

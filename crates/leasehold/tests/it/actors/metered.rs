@@ -95,6 +95,11 @@ impl Metered {
         Self { slow: Some((cost, limits)), ..self.queued() }
     }
 
+    /// Declares a time limit, as the driver of a server does.
+    pub(super) fn with_time_limit(self, time_limit: Duration) -> Self {
+        Self { busy_until: None, ..self.with_cost_and_limit(Duration::ZERO, time_limit) }
+    }
+
     pub(super) fn with_entry_cost(self, entry_cost: Duration) -> Self {
         Self { entry_cost, ..self }
     }

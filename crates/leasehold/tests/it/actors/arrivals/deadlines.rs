@@ -57,7 +57,8 @@ async fn on_a_slow_store_the_shortest_waits_of_readers_succeed() {
 async fn forty_distant_nodes_that_try_together_all_join() {
     for (latency, wait) in [(60 * MS, Duration::ZERO), (200 * MS, Duration::ZERO), (120 * MS, SECOND)] {
         let stage = Stage::new();
-        let nodes = start_nodes(&stage, &Metered::new(&stage).distant(latency), 40).await;
+        let nodes =
+            start_nodes(&stage, &Metered::new(&stage).distant(latency).with_time_limit(TTL), 40).await;
         let read = |node: &Node| Limit::Wait(wait).hold(node.lease("l").shared(), SECOND);
         // The second caller of a node waits for the join of the first.
         let reads = join_all(nodes.iter().chain(&nodes).map(read)).await;

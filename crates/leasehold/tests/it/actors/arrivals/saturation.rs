@@ -61,8 +61,8 @@ async fn short_waits_for_fifty_names_keep_their_goodput() {
     };
     let ends = arrive(&nodes, 300, 15 * SECOND, call).await;
     let served = ends.iter().flatten().filter(|end| late.contains(end)).count();
-    // A hold takes three requests, so the store allows 166 in that time.
-    assert!(served >= 133, "{served}");
+    // A hold takes three requests, so the store allows 166 in that time. Callers that meet also need entries.
+    assert!(served >= 110, "{served}");
 }
 
 #[tokio::test(start_paused = true)]
