@@ -233,6 +233,9 @@ impl ElectionBuilder {
         let name = self.name.map_err(ConfigError::from)?;
         let ctx = self.node.context();
         let settings = self.options.settings(ctx)?;
+        if self.warm_up_pool.is_some() && self.warm_up.is_none() {
+            tracing::warn!(lease = %name, "`keep_warm` does nothing without `warm_up`, so each term starts cold");
+        }
         let options = AcquireOptions {
             name: name.clone(),
             timing: settings.timing,

@@ -192,6 +192,8 @@ impl GroupOptions {
         let warm_up_pool = (keeps_warm && warms_up).then(|| WarmUpPool::new(move_within));
         if warm_up_pool.is_some() {
             view.keep_warm();
+        } else if keeps_warm {
+            tracing::warn!(target: TARGET, group = %names.group, "`keep_warm` does nothing without `warm_up`, so each term starts cold");
         }
         let elect = {
             let warm_up_pool = warm_up_pool.clone();
