@@ -47,6 +47,14 @@ fn a_verb_for_one_lease_or_schedule_points_to_the_members() {
             ("schedule run NAME -- true", 64),
             ("fence check door 1 --lease=NAME", 64),
         ] {
+            if name == "grp" && line == "resume NAME" {
+                assert_eq!(
+                    output(&mut store.leasehold(["resume", name])).0,
+                    0,
+                    "this verb takes a group too"
+                );
+                continue;
+            }
             let (code, stdout, stderr) = output(&mut store.leasehold(line.replace("NAME", name).split(' ')));
             assert!(!stdout.contains("no replica holds it"), "{line}: {stdout}");
             assert_eq!(
