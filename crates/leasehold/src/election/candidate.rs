@@ -315,7 +315,7 @@ impl HeadStart {
             match ctx.store.inspect(&name).await {
                 Ok(record) if record.state == LeaseState::Vacant => break record.predecessor,
                 Err(error) if error.retry() == Retry::Soon && begun.elapsed() < self.reads_for => {
-                    sleep(self.length).await
+                    sleep(self.length).await;
                 }
                 // The request learns of the holder, or reports the error.
                 _ => return,

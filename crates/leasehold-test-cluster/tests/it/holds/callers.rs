@@ -142,7 +142,7 @@ impl Workload {
         match timeout(plan.cancel_after.unwrap_or(Duration::MAX), hold).await {
             Ok(Ok(result)) => self.check_result(call, plan, &result),
             Ok(Err(_)) => {
-                assert!(plan.method != Method::Hold && plan.ending == Ending::Panic, "{plan:?} panics")
+                assert!(plan.method != Method::Hold && plan.ending == Ending::Panic, "{plan:?} panics");
             }
             Err(_) => {}
         }
