@@ -1,6 +1,5 @@
 //! A store that serves one request at a time.
 
-use crate::world::TICK;
 use std::{
     collections::BTreeSet,
     sync::{Mutex, PoisonError},
@@ -13,6 +12,8 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) struct Capacity {
     origin: Instant,
     slot_length: Duration,
+    /// The length of a process's turn.
+    tick: Duration,
     taken: Mutex<TakenSlots>,
 }
 
@@ -24,9 +25,9 @@ struct TakenSlots {
 }
 
 impl Capacity {
-    pub(crate) fn new(requests_per_second: u32) -> Self {
+    pub(crate) fn new(requests_per_second: u32, tick: Duration) -> Self {
         let slot_length = Duration::from_secs(1) / requests_per_second;
-        Self { origin: Instant::now(), slot_length, taken: Mutex::default() }
+        Self { origin: Instant::now(), slot_length, tick, taken: Mutex::default() }
     }
 
     /// Waits until a request is served. It costs its slot even if the caller leaves, as on a real server.
@@ -38,7 +39,7 @@ impl Capacity {
         let slot_at = |time: Duration| time.div_duration_f64(self.slot_length) as u32;
         let now = self.origin.elapsed();
         let taken = &mut *self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        taken.first_free = taken.first_free.max(slot_at(now.saturating_sub(TICK)));
+        taken.first_free = taken.first_free.max(slot_at(now.saturating_sub(self.tick)));
         taken.later = taken.later.split_off(&taken.first_free);
         while taken.later.remove(&taken.first_free) {
             taken.first_free += 1;

@@ -111,7 +111,7 @@ pub fn set_round_trips(round_trips: impl IntoIterator<Item = Duration>) {
 /// Lets the store serve only so many requests of the replicas that start from now on. Only the first call of a run counts.
 pub fn set_store_capacity(requests_per_second: u32) {
     if let Some(world) = world::current() {
-        world.store_capacity.get_or_init(|| Arc::new(Capacity::new(requests_per_second)));
+        world.store_capacity.get_or_init(|| Arc::new(Capacity::new(requests_per_second, world::TICK)));
     }
 }
 
