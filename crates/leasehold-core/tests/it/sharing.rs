@@ -101,6 +101,8 @@ async fn swaps_of_a_renewal(ttl: Duration, writes_before: &[usize]) -> usize {
             assert_eq!(renew(&store, &neighbour, TTL).await, Renew::Renewed { remaining: TTL });
         }
         swaps += 1;
+        // The swap is polled again only after the runtime has woken it.
+        tokio::task::yield_now().await;
     }
 }
 

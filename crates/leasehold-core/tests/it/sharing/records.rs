@@ -81,6 +81,8 @@ async fn a_renewal_does_not_rely_on_the_ttl_of_a_neighbour() {
     let mut renewal = pin!(renew(&distant, &claim, 2 * TTL));
     for _ in 0..5 {
         assert_eq!(renewal.as_mut().now_or_never(), None);
+        // The swap is polled again only after the runtime has woken it.
+        tokio::task::yield_now().await;
         assert_eq!(renew(&store, &neighbour, TTL).await, Renew::Renewed { remaining: TTL });
     }
     assert_eq!(renewal.await, Renew::Renewed { remaining: 2 * TTL });
