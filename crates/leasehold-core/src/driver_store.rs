@@ -60,6 +60,7 @@ pub struct DriverStore<D: Driver> {
     driver: Arc<D>,
 }
 
+/// The future of [`DriverStore::open_shared`].
 #[doc(hidden)]
 pub type Opening<'a> = BoxFuture<'a, Result<SharedStore, StoreError>>;
 
@@ -74,9 +75,11 @@ struct ErasedStore {
 struct Shared {
     driver: Arc<dyn DynDriver>,
     cache: LeaseCache,
+    /// The gates that callers in this process hold or wait for together.
     gates: SharedGates,
     /// Serializes this process's joins and releases of each shared lease.
-    sharers: NameLocks,
+    sharer_locks: NameLocks,
+    /// The renewals of shared leases that are in flight.
     overlaps: Overlaps,
 }
 
@@ -141,7 +144,7 @@ impl ErasedStore {
             driver,
             cache: LeaseCache::default(),
             gates: SharedGates::default(),
-            sharers: NameLocks::default(),
+            sharer_locks: NameLocks::default(),
             overlaps: Overlaps::default(),
         });
         Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
@@ -155,6 +158,7 @@ impl fmt::Debug for ErasedStore {
 }
 
 impl Shared {
+    /// Adds the operation, the store's address and the lease to a driver's error.
     fn error(&self, error: DriverError, verb: Verb, lease: Option<&LeaseName>) -> StoreError {
         error.into_store_error(verb, self.driver.address(), lease)
     }
@@ -167,10 +171,12 @@ impl Shared {
         if is_unknown { A::unknown(error) } else { A::refused(error) }
     }
 
+    /// Reads a single entry.
     async fn find(&self, key: &Key) -> Found {
         self.driver.get(std::slice::from_ref(key)).await.pop().unwrap_or(Ok(None))
     }
 
+    /// Sends a single swap. If the driver omits the answer, the outcome is unknown.
     async fn swap(&self, swap: Swap) -> Result<Swapped, DriverError> {
         let mut answers = self.driver.compare_and_swap(std::slice::from_ref(&swap)).await;
         answers.pop().unwrap_or_else(|| Err(DriverError::unknown(crate::StoreErrorKind::Other)))
@@ -181,17 +187,25 @@ impl Shared {
         self.driver.pages(collection, prefix).try_concat().await
     }
 
-    /// Returns the expiring entries of at least these groups, and whether they are the whole collection.
+    /// Returns the expiring entries of at least these groups.
     async fn list_groups(
         &self,
         collection: Collection,
         groups: &[&str],
-    ) -> Result<(Listed, bool), DriverError> {
-        Ok(match self.driver.list_groups(collection, groups).await? {
-            Some(entries) => (entries, false),
-            None => (self.driver.list(collection, Selection::Prefix("")).await?, true),
-        })
+    ) -> Result<GroupListing, DriverError> {
+        if let Some(entries) = self.driver.list_groups(collection, groups).await? {
+            return Ok(GroupListing { entries, is_complete: false });
+        }
+        let entries = self.driver.list(collection, Selection::Prefix("")).await?;
+        Ok(GroupListing { entries, is_complete: true })
     }
+}
+
+/// The result of [`Shared::list_groups`].
+struct GroupListing {
+    entries: Listed,
+    /// Whether `entries` is the whole collection, and not only the requested groups.
+    is_complete: bool,
 }
 
 /// An answer that can report a failure.
@@ -200,7 +214,7 @@ trait Outcome: Sized {
     fn unknown(error: StoreError) -> Self;
 }
 
-macro_rules! outcome {
+macro_rules! impl_outcome {
     ($($answer:ident),*) => {$(
         impl Outcome for $answer {
             fn refused(error: StoreError) -> Self { Self::Refused(error) }
@@ -208,4 +222,4 @@ macro_rules! outcome {
         }
     )*};
 }
-outcome!(Acquire, Renew, Release, Force, Admit, WriteLedger);
+impl_outcome!(Acquire, Renew, Release, Force, Admit, WriteLedger);

@@ -35,7 +35,7 @@ pub enum StoreErrorKind {
     /// The store accepts no writes.
     #[error("the store is read-only; make it writable, or use another one")]
     ReadOnly,
-    /// The store has no room.
+    /// The store is out of space.
     #[error("the store is full; free some space")]
     Full,
     /// The server's certificate is not accepted; the text says why, and what to do.
@@ -94,8 +94,8 @@ pub enum StoreErrorKind {
     /// sent twice. It is never granted again. A new acquisition needs a new attempt id.
     #[error("the term of this attempt has already ended; ask again with a new attempt id")]
     SpentAttempt,
-    /// The claim was made with a crash witness, but the store does not see the session of this process now,
-    /// and does not extend the claim. The store client opens the session again by itself.
+    /// The claim is tied to the session of this process, so that it ends with a crash, but the store does not
+    /// see that session now, and does not extend the claim. The store client reopens the session by itself.
     #[error(
         "the store has lost the session of this process; the session is being reopened. If this lasts, run `leasehold doctor`"
     )]
@@ -369,9 +369,12 @@ pub fn causes(message: &str, error: &(dyn Error + 'static)) -> String {
     let mut text = String::new();
     for (index, cause) in causes.iter().enumerate() {
         // Many errors already include the text of their cause.
-        let contains_cause = |other: &String| other.contains(cause.as_str());
-        let is_repeated = message_words.contains(&words(cause)) || causes[..index].iter().any(contains_cause);
-        if !is_repeated && !causes[index + 1..].iter().any(|o| contains_cause(o) && o != cause) {
+        let is_already_shown = message_words.contains(&words(cause))
+            || causes[..index].iter().any(|outer| outer.contains(cause.as_str()));
+        // Of two equal causes, the first is shown, so only a longer one replaces this cause.
+        let is_shown_later =
+            causes[index + 1..].iter().any(|inner| inner.contains(cause.as_str()) && inner != cause);
+        if !is_already_shown && !is_shown_later {
             text.extend([": ", cause]);
         }
     }

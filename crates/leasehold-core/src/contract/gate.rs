@@ -2,6 +2,9 @@
 //!
 //! A *gate* is a lock that the store keeps for a resource that cannot compare fencing tokens itself. It is
 //! *closed* while a writer holds it, and *open* otherwise.
+//!
+//! A gate on a server expires unless it is extended. Its holder *trusts* it, that is, relies on it to exclude
+//! other writers, only until a deadline shortly before that expiry.
 
 use crate::{BootClock, Clock, Fence, Moment};
 use std::{
@@ -14,6 +17,10 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{oneshot, watch};
+
+/// The longest sleep between two checks of the deadline. Timers do not count the time that the host is
+/// suspended, so a single long sleep could end far too late.
+const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Holds the gate of a resource, and keeps other writers out.
 ///
@@ -64,6 +71,7 @@ impl GateGuard {
         Self { highest: Some(highest), ..self }
     }
 
+    /// Adds the source of [`is_removed`](Self::is_removed).
     pub(crate) fn with_removed(self, removed: watch::Receiver<bool>) -> Self {
         Self { removed: Some(removed), ..self }
     }
@@ -121,11 +129,15 @@ impl GateGuard {
             if remaining.is_zero() {
                 return;
             }
-            let removed = async { self.removed.clone()?.wait_for(|removed| *removed).await.ok().map(drop) };
+            // `None` if no removal can be reported, which disables the branch below.
+            let removal = async {
+                let mut removed_rx = self.removed.clone()?;
+                removed_rx.wait_for(|is_removed| *is_removed).await.ok()?;
+                Some(())
+            };
             tokio::select! {
-                // Timers do not count the time that the host is suspended.
-                () = tokio::time::sleep(remaining.min(Duration::from_secs(1))) => {}
-                Some(()) = removed => return,
+                () = tokio::time::sleep(remaining.min(DEADLINE_CHECK_INTERVAL)) => {}
+                Some(()) = removal => return,
             }
         }
     }

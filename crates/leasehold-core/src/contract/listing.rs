@@ -1,4 +1,7 @@
 //! Reading and pruning a large store, page by page.
+//!
+//! A *roster* is the list of the candidates for one lease. A *fence mark* is the highest fencing token of a
+//! lease that a resource has accepted.
 
 use crate::{Candidacy, LeaseName, StoreError};
 use futures_util::stream::BoxStream;

@@ -38,7 +38,8 @@ impl fmt::Debug for Message {
 #[derive(Debug)]
 pub struct Inbox {
     messages: mpsc::Receiver<Message>,
-    /// Notifies the store. Declared last, so that the receiver is dropped first.
+    /// Tells the store that the inbox was dropped. Declared last, so that the channel is already closed when
+    /// the store looks at it.
     #[allow(dead_code, reason = "held for its drop")]
     left: Option<NotifyOnDrop>,
 }
@@ -51,9 +52,9 @@ impl Inbox {
         (message_tx, Self { messages, left: None })
     }
 
-    /// Notifies `left` when the inbox is dropped.
-    pub(crate) fn notify_on_drop(self, left: Arc<Notify>) -> Self {
-        Self { left: Some(NotifyOnDrop(left)), ..self }
+    /// Notifies `on_drop` when the inbox is dropped.
+    pub(crate) fn notify_on_drop(self, on_drop: Arc<Notify>) -> Self {
+        Self { left: Some(NotifyOnDrop(on_drop)), ..self }
     }
 
     /// Receives the next message, or `None` once the store is closed. Cancel safe.

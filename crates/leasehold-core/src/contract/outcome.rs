@@ -1,5 +1,8 @@
 //! The answers of a store. Every operation that writes has four possible answers: yes, no, refused, and
 //! unknown.
+//!
+//! A *claim* is the store's record that a replica holds a lease under one fencing token. A *term* is the time
+//! for which that claim lasts.
 
 use crate::{Claim, Fence, Note, Predecessor, ReplicaId, StoreError};
 use std::{fmt, time::Duration};

@@ -1,4 +1,7 @@
 //! The state of a lease, as operators and candidates see it.
+//!
+//! A *term* is the time during which one replica holds the lease under one fencing token, and a *claim* is
+//! the store's record of that.
 
 use crate::{Claim, Fence, LeaseName, Predecessor, ReplicaId};
 use std::time::Duration;
@@ -71,19 +74,20 @@ impl LeaseRecord {
     /// term does.
     #[must_use]
     pub fn same_standing(&self, other: &Self) -> bool {
-        let key = |record: &Self| {
-            let successor = match &record.state {
-                LeaseState::Reserved { successor, .. } => Some(successor.clone()),
-                _ => None,
-            };
-            (
-                record.counter,
-                record.claim().map(|claim| (claim.fence, claim.attempt)),
-                successor,
-                record.predecessor.fence(),
-                record.predecessor.end_reason(),
-            )
-        };
-        self.name == other.name && key(self) == key(other)
+        let claim_id = |record: &Self| record.claim().map(|claim| (claim.fence, claim.attempt));
+        self.name == other.name
+            && self.counter == other.counter
+            && claim_id(self) == claim_id(other)
+            && self.reserved_for() == other.reserved_for()
+            && self.predecessor.fence() == other.predecessor.fence()
+            && self.predecessor.end_reason() == other.predecessor.end_reason()
+    }
+
+    /// Returns the successor, if the lease is reserved for one.
+    const fn reserved_for(&self) -> Option<&ReplicaId> {
+        match &self.state {
+            LeaseState::Reserved { successor, .. } => Some(successor),
+            LeaseState::Held { .. } | LeaseState::Vacant => None,
+        }
     }
 }

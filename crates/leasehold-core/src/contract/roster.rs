@@ -21,7 +21,7 @@ pub struct Candidacy {
 }
 
 /// Sorts candidates by priority, highest first; then by the time of their announcement; then by id, so that
-/// all replicas agree.
+/// all replicas agree. The number beside each candidacy orders the announcements: lower is earlier.
 ///
 /// Stores return [`Roster::candidates`](crate::Roster::candidates) in this order.
 pub fn rank(candidates: &mut [(Candidacy, u64)]) {

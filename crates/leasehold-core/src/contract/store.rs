@@ -1,5 +1,10 @@
 //! The contract of a store. The conformance suite in `leasehold-testkit` tests every rule.
 //!
+//! A *claim* is the store's record that a replica holds a lease under one fencing token, and a *term* is the
+//! time for which it lasts. A term may leave a *note*, some bytes, for the next one. The *floor* of a request
+//! is the highest token that its sender has seen. *Sharers* hold one term together, like the readers of a
+//! read-write lock.
+//!
 //! # Rules for implementations
 //!
 //! 1. **acquire is one atomic step** on the server: it writes record and fencing token together. The token is
@@ -104,6 +109,7 @@ impl ShareMode {
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sharers {
+    /// The fencing token of the shared term.
     pub fence: Fence,
     /// The replica of each seat, in order.
     pub seats: Vec<ReplicaId>,
@@ -123,7 +129,9 @@ pub struct Sharers {
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct SharedRecord {
+    /// The state of the lease.
     pub record: LeaseRecord,
+    /// `None` if the lease has no live shared term.
     pub sharers: Option<Sharers>,
 }
 

@@ -1,4 +1,7 @@
 //! Subscriptions to leases. A watch delivers states, not changes, so a missed event only costs time.
+//!
+//! A [`WatchFeed`] and its [`Watch`] share a buffer with at most one unread state for each lease. A newer
+//! state replaces an unread one, so a slow reader never blocks the store.
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
@@ -80,21 +83,43 @@ pub struct WatchFeed {
 struct Channel {
     // A std mutex: it is never held across an await, and is also locked by threads of stores.
     buffer: Mutex<Buffer>,
+    /// Wakes the reader after each change of the buffer.
     news: Notify,
 }
 
+/// The events that the reader has not received yet.
 #[derive(Debug, Default)]
 struct Buffer {
-    // Names in the order of their first unread change. Their states are in `latest`.
+    /// Names in the order of their first unread change.
     order: VecDeque<LeaseName>,
+    /// The unread state of each name in `order`.
     latest: HashMap<LeaseName, LeaseRecord>,
     /// The last delivered state of each lease, to suppress duplicates.
     shown: HashMap<LeaseName, LeaseRecord>,
-    // Whether delivered states are forgotten. Otherwise the names that leave a live scope would accumulate.
+    /// Whether `shown` stays empty. Set for a live scope, whose former names would otherwise accumulate
+    /// there.
     forgets: bool,
+    /// The latest unread error.
     trouble: Option<StoreError>,
+    /// Whether the watch was dropped.
     reader_gone: bool,
+    /// Whether the last feed was dropped.
     closed: bool,
+}
+
+impl Buffer {
+    /// Removes the next unread event. An error comes before all states.
+    fn pop_event(&mut self) -> Option<WatchEvent> {
+        if let Some(error) = self.trouble.take() {
+            return Some(WatchEvent::Trouble(error));
+        }
+        let name = self.order.pop_front()?;
+        let record = self.latest.remove(&name)?;
+        if !self.forgets {
+            self.shown.insert(name, record.clone());
+        }
+        Some(WatchEvent::State(record))
+    }
 }
 
 /// Closes the channel when it is dropped.
@@ -112,32 +137,32 @@ impl Watch {
     /// Creates a watch and its feed.
     #[must_use]
     pub fn open() -> (WatchFeed, Self) {
-        Self::with(false)
+        Self::with_buffer(Buffer::default())
     }
 
     /// Creates a watch for a scope, and its feed. For a [live](Scope::Live) scope, it delivers repeated
     /// states too.
     #[must_use]
     pub fn of(scope: &Scope) -> (WatchFeed, Self) {
-        Self::with(scope.is_live())
+        Self::with_buffer(Buffer { forgets: scope.is_live(), ..Buffer::default() })
     }
 
-    fn with(forgets: bool) -> (WatchFeed, Self) {
-        let buffer = Mutex::new(Buffer { forgets, ..Buffer::default() });
-        let channel = Arc::new(Channel { buffer, news: Notify::new() });
-        (
-            WatchFeed { channel: channel.clone(), alive: Arc::new(FeedAlive(channel.clone())) },
-            Self { channel, left: None, dropped: None },
-        )
+    fn with_buffer(buffer: Buffer) -> (WatchFeed, Self) {
+        let channel = Arc::new(Channel { buffer: Mutex::new(buffer), news: Notify::new() });
+        let feed = WatchFeed { channel: channel.clone(), alive: Arc::new(FeedAlive(channel.clone())) };
+        (feed, Self { channel, left: None, dropped: None })
     }
 
-    /// Adds `id` to `dropped`, and notifies `left`, when the watch is dropped.
-    pub(crate) fn notify_on_drop(self, left: Arc<Notify>, dropped: Arc<Mutex<Vec<u64>>>, id: u64) -> Self {
-        // `Watch` implements `Drop`, so it must be changed in place.
-        let mut watch = self;
-        watch.left = Some(NotifyOnDrop(left));
-        watch.dropped = Some((dropped, id));
-        watch
+    /// Adds `id` to `dropped_ids`, and notifies `on_drop`, when the watch is dropped.
+    pub(crate) fn notify_on_drop(
+        mut self,
+        on_drop: Arc<Notify>,
+        dropped_ids: Arc<Mutex<Vec<u64>>>,
+        id: u64,
+    ) -> Self {
+        self.left = Some(NotifyOnDrop(on_drop));
+        self.dropped = Some((dropped_ids, id));
+        self
     }
 
     /// Receives the next event, or `None` once the store is closed. Cancel safe.
@@ -145,16 +170,8 @@ impl Watch {
         loop {
             {
                 let mut buffer = lock(&self.channel.buffer);
-                if let Some(trouble) = buffer.trouble.take() {
-                    return Some(WatchEvent::Trouble(trouble));
-                }
-                if let Some(name) = buffer.order.pop_front()
-                    && let Some(record) = buffer.latest.remove(&name)
-                {
-                    if !buffer.forgets {
-                        buffer.shown.insert(name, record.clone());
-                    }
-                    return Some(WatchEvent::State(record));
+                if let Some(event) = buffer.pop_event() {
+                    return Some(event);
                 }
                 if buffer.closed {
                     return None;
@@ -181,8 +198,8 @@ impl WatchFeed {
         let mut buffer = lock(&self.channel.buffer);
         let name = record.name.clone();
 
-        let before = buffer.latest.get(&name).or_else(|| buffer.shown.get(&name));
-        if before.is_some_and(|before| before.same_standing(&record)) {
+        let previous = buffer.latest.get(&name).or_else(|| buffer.shown.get(&name));
+        if previous.is_some_and(|previous| previous.same_standing(&record)) {
             return;
         }
 

@@ -28,6 +28,8 @@ use std::{sync::Arc, time::Duration};
 
 /// The longest time to connect to a store, or to wait for its answer.
 pub const MAX_PATIENCE: Duration = Duration::from_secs(60);
+/// The longest part of an address that an error quotes, in bytes.
+const MAX_WORD_BYTES: usize = 64;
 
 /// Checks that a timeout is between 1 ms and [`MAX_PATIENCE`].
 ///
@@ -53,7 +55,8 @@ pub fn duration(parameter: &str, text: &str) -> Result<Duration, StoreErrorKind>
 /// Returns whether `text` is a short, plain word, which an error may quote. Other text may contain a
 /// password.
 fn is_word(text: &str) -> bool {
-    text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'))
+    text.len() <= MAX_WORD_BYTES
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'))
 }
 
 /// Undoes the percent-encoding of a part of an address.

@@ -159,6 +159,7 @@ impl Content {
             place: self.place,
             attachment: self.attachment.as_ref().map(|bytes| BASE64_STANDARD.encode(bytes)),
         };
+        // Serializing strings and integers cannot fail.
         serde_json::to_vec(&json).unwrap_or_default()
     }
 
@@ -168,16 +169,20 @@ impl Content {
     /// A short description of why the JSON is invalid.
     pub fn from_json(json: &[u8]) -> Result<Self, String> {
         crate::format::check(json)?;
-        let json: Json = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        let attachment = json.attachment.map(|text| BASE64_STANDARD.decode(text)).transpose();
+        let stored: Json = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+        let attachment = stored
+            .attachment
+            .map(|text| BASE64_STANDARD.decode(text))
+            .transpose()
+            .map_err(|error| format!("its attachment: {error}"))?;
         Ok(Self {
-            value: json.value,
-            version: json.version,
-            ttl: json.ttl_ms.map(Duration::from_millis),
-            writes: json.writes,
-            written: json.written_ms,
-            place: json.place,
-            attachment: attachment.map_err(|error| format!("its attachment: {error}"))?.map(Arc::from),
+            value: stored.value,
+            version: stored.version,
+            ttl: stored.ttl_ms.map(Duration::from_millis),
+            writes: stored.writes,
+            written: stored.written_ms,
+            place: stored.place,
+            attachment: attachment.map(Arc::from),
         })
     }
 }

@@ -1,4 +1,7 @@
 //! Detects silent connections early enough to save a lease.
+//!
+//! To *doubt* a connection is to suspect that it is dead, and to send no new requests over it. The *patience*
+//! is how long a request may go unanswered before that happens.
 
 use std::{pin::pin, time::Duration};
 use tokio::time::timeout;
@@ -15,8 +18,9 @@ pub fn renewal_patience(ttl: Duration) -> Duration {
     (ttl / TTL_DIVISOR).max(MIN_WAIT)
 }
 
-/// Waits for the answer to a request, and calls `doubt` once that takes longer than `patience`. The next
-/// request must then use another connection.
+/// Waits for the answer to a request, and calls `doubt` once that takes longer than `patience`. `doubt` must
+/// make the next request use another connection. This request is not cancelled, because the server may only
+/// be slow. If `patience` is `None`, `doubt` is never called.
 ///
 /// A firewall that has dropped its state for a connection discards all packets on it, but lets new
 /// connections through. The connection's own timeout would be too late for a renewal.
@@ -28,7 +32,7 @@ pub async fn or_doubt<T>(
     let mut answer = pin!(answer);
     if let Some(patience) = patience {
         match timeout(patience, &mut answer).await {
-            Ok(answer) => return answer,
+            Ok(output) => return output,
             Err(_) => doubt(),
         }
     }

@@ -74,7 +74,8 @@ impl DriverError {
     /// Converts this into the error that the store returns to its callers.
     #[must_use]
     pub fn into_store_error(mut self, verb: Verb, store: &str, lease: Option<&LeaseName>) -> StoreError {
-        // A driver sees only that connecting took too long, and would blame the server.
+        // If a DNS lookup is stuck, name it as the cause. The driver sees only that connecting took too long,
+        // and would blame the server.
         if matches!(self.kind, StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable)
             && let Some(lookup) = slow_lookup(store)
         {

@@ -14,17 +14,20 @@ struct LayoutMarker {
 
 /// Refuses a store whose entries a newer version keeps elsewhere: this program would find every lease vacant.
 ///
-/// That version leaves `{"layout":2}` in the place of a fence mark. A real mark there is a number, and is
-/// ignored.
+/// Such a version writes a marker, such as `{"layout":2}`, under a fixed key of [`Collection::FenceMark`].
+/// The ordinary entries of that collection are plain numbers, so one that happens to have this key is not
+/// mistaken for a marker.
 ///
 /// # Errors
 /// [`StoreErrorKind::NewerSchema`], or the failure of the read.
 pub async fn check_layout<D: Driver>(driver: D) -> Result<D, DriverError> {
-    let result = driver.get(&[Key::new(Collection::FenceMark, "leasehold", "layout")]).await.pop();
+    let marker_key = Key::new(Collection::FenceMark, "leasehold", "layout");
+    let result = driver.get(&[marker_key]).await.pop();
     let entry = match result.transpose() {
         // Credentials that are limited to single leases cannot read the marker, and must keep working.
         Err(error) if *error.kind() == StoreErrorKind::Denied => None,
-        result => result?.flatten(),
+        Err(error) => return Err(error),
+        Ok(entry) => entry.flatten(),
     };
     match entry.and_then(|entry| serde_json::from_str(&entry.value).ok()) {
         Some(LayoutMarker { layout }) if layout > LAYOUT => {

@@ -26,7 +26,8 @@ use std::time::Duration;
 /// Creates a back-off with a random seed, so that processes do not retry in step.
 #[must_use]
 pub fn backoff(base: Duration, cap: Duration) -> Backoff {
-    let [a, b, c, d, e, f, g, h, ..] = *AttemptId::random().as_bytes();
+    let mut seed = [0; size_of::<u64>()];
+    seed.copy_from_slice(&AttemptId::random().as_bytes()[..size_of::<u64>()]);
     // The process id would be a poor seed, because it is the same in every container.
-    Backoff::new(base, cap, u64::from_ne_bytes([a, b, c, d, e, f, g, h]))
+    Backoff::new(base, cap, u64::from_ne_bytes(seed))
 }

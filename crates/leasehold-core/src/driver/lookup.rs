@@ -28,23 +28,50 @@ static NAMES: Mutex<BTreeMap<String, NameState>> = Mutex::new(BTreeMap::new());
 
 type Answer = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
+/// What is known about one host name.
 #[derive(Default)]
 struct NameState {
     running: Option<RunningLookup>,
     cached: Option<CachedAnswer>,
 }
 
+impl NameState {
+    /// Subscribes to the running lookup, or starts one. A slow lookup gets an additional thread.
+    fn join_or_start_lookup(
+        &mut self,
+        host: &str,
+        resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
+    ) -> io::Result<watch::Receiver<Option<Answer>>> {
+        let now = BootClock.now();
+        if let Some(running) = &mut self.running {
+            // One sender belongs to `running`, and each of the others to a thread.
+            let needs_thread = now.since(running.last_spawned_at) >= SLOW_THRESHOLD
+                && running.answer_tx.sender_count() <= MAX_THREADS_PER_NAME;
+            if needs_thread && spawn_resolver(host.to_owned(), running.answer_tx.clone(), resolve).is_ok() {
+                running.last_spawned_at = now;
+            }
+            return Ok(running.answer_tx.subscribe());
+        }
+
+        let answer_tx = watch::Sender::new(None);
+        spawn_resolver(host.to_owned(), answer_tx.clone(), resolve)?;
+        let running = self.running.insert(RunningLookup { started_at: now, last_spawned_at: now, answer_tx });
+        Ok(running.answer_tx.subscribe())
+    }
+}
+
 struct RunningLookup {
-    since: Moment,
+    started_at: Moment,
     /// When the latest thread for this lookup was started.
     last_spawned_at: Moment,
     /// Each thread has a clone, and the first answer counts.
-    answer: watch::Sender<Option<Answer>>,
+    answer_tx: watch::Sender<Option<Answer>>,
 }
 
+/// The result of a slow lookup.
 struct CachedAnswer {
     addresses: Vec<SocketAddr>,
-    until: Moment,
+    expires_at: Moment,
 }
 
 /// A lookup for which connections are waiting.
@@ -75,12 +102,19 @@ pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// Returns a slow lookup that keeps a store from connecting to one of the hosts in its address.
 #[must_use]
 pub fn slow_lookup(address: &str) -> Option<SlowLookup> {
-    lock(&NAMES).iter().find_map(|(host, name)| {
-        let waited = BootClock.now().since(name.running.as_ref()?.since);
+    let names = lock(&NAMES);
+    for (host, state) in names.iter() {
+        let now = BootClock.now();
+        let Some(running) = &state.running else { continue };
+        let waited = now.since(running.started_at);
+        // Skip the scheme, which may equal a host name.
         let is_in_address = address.split(['/', ',', ':', '@']).skip(1).any(|part| part == host);
-        (is_in_address && waited >= SLOW_THRESHOLD && name.cached.is_none())
-            .then(|| SlowLookup { host: host.clone(), waited })
-    })
+        // With a cached answer, no connection waits for the lookup.
+        if is_in_address && waited >= SLOW_THRESHOLD && state.cached.is_none() {
+            return Some(SlowLookup { host: host.clone(), waited });
+        }
+    }
+    None
 }
 
 /// Returns the cached addresses of `host`, or else waits for a lookup. `resolve` is the blocking resolver,
@@ -89,44 +123,25 @@ async fn lookup_with(
     host: &str,
     resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
 ) -> io::Result<Vec<SocketAddr>> {
-    let mut answer = {
+    let mut answer_rx = {
         let mut names = lock(&NAMES);
-        names.retain(|_, name| {
-            name.cached.take_if(|cached| cached.until <= BootClock.now());
-            name.running.is_some() || name.cached.is_some()
+        names.retain(|_, state| {
+            state.cached.take_if(|cached| cached.expires_at <= BootClock.now());
+            state.running.is_some() || state.cached.is_some()
         });
 
-        // Join the running lookup, or start one. This also refreshes a cached answer.
-        let name = names.entry(host.to_owned()).or_default();
-        let now = BootClock.now();
-        let answer = match &mut name.running {
-            Some(running) => {
-                if now.since(running.last_spawned_at) >= SLOW_THRESHOLD
-                    && running.answer.sender_count() <= MAX_THREADS_PER_NAME
-                    && spawn_resolver(host.to_owned(), running.answer.clone(), resolve).is_ok()
-                {
-                    running.last_spawned_at = now;
-                }
-                running.answer.subscribe()
-            }
-            None => {
-                let answer = watch::Sender::new(None);
-                spawn_resolver(host.to_owned(), answer.clone(), resolve)?;
-                name.running
-                    .insert(RunningLookup { since: now, last_spawned_at: now, answer })
-                    .answer
-                    .subscribe()
-            }
-        };
-
-        if let Some(cached) = &name.cached {
+        // Look the name up even if an answer is cached, so that the cache is refreshed.
+        let state = names.entry(host.to_owned()).or_default();
+        let answer_rx = state.join_or_start_lookup(host, resolve)?;
+        if let Some(cached) = &state.cached {
             return Ok(cached.addresses.clone());
         }
-        answer
+        answer_rx
     };
 
-    let answer = answer.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
-    answer.transpose().map(Option::unwrap_or_default).map_err(|error| io::Error::new(error.kind(), error))
+    let answer = answer_rx.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+    let addresses = answer.transpose().map_err(|error| io::Error::new(error.kind(), error))?;
+    Ok(addresses.unwrap_or_default())
 }
 
 /// Resolves `host` on a new thread, and publishes the answer unless another thread was faster.
@@ -141,7 +156,7 @@ fn spawn_resolver(
         let now = BootClock.now();
         let cached = match &answer {
             Ok(addresses) if now.since(started_at) >= SLOW_THRESHOLD => {
-                Some(CachedAnswer { addresses: addresses.clone(), until: now.after(CACHE_TTL) })
+                Some(CachedAnswer { addresses: addresses.clone(), expires_at: now.after(CACHE_TTL) })
             }
             _ => None,
         };

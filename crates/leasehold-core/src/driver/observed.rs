@@ -58,8 +58,22 @@ struct DocumentEntry {
 impl DocumentEntry {
     /// Returns the entry, unless it counts as absent because it expired and is not permanent.
     fn visible_entry(&self, key: &Key) -> Option<&Entry> {
-        Some(&self.entry).filter(|entry| key.collection.is_permanent() || entry.liveness.is_live())
+        let is_visible = key.collection.is_permanent() || self.entry.liveness.is_live();
+        if is_visible { Some(&self.entry) } else { None }
     }
+
+    /// Returns whether the document has `content`. The encodings are compared, as storing rounds the ttl.
+    fn has_content(&self, content: &Content) -> bool {
+        content.to_json() == self.document.content.to_json()
+    }
+}
+
+/// The expected state of a document that has not been read.
+enum Guess {
+    /// There is no basis for a guess, so the document must be read.
+    Unknown,
+    Absent,
+    Present(DocumentEntry),
 }
 
 impl<D: Documents> Shared<D> {
@@ -68,7 +82,7 @@ impl<D: Documents> Shared<D> {
         let liveness = self
             .observations
             .liveness(key, &document, self.documents.time(), || self.documents.renewed(&document));
-        // A message is removed after it was read, and never changed in between.
+        // A message never changes, so caching it saves a read when it is removed.
         if key.collection == Collection::Message && liveness.is_live() {
             self.observations.cache_document(key, document.clone());
         }
@@ -77,6 +91,7 @@ impl<D: Documents> Shared<D> {
         DocumentEntry { document, entry: Entry { version, value, liveness, session: None } }
     }
 
+    /// Reads and observes a document, even an expired one.
     async fn read(&self, key: &Key) -> Result<Option<DocumentEntry>, DriverError> {
         let read = self.documents.read(key).await.map_err(|error| error.with_unknown(false))?;
         if read.is_none() {
@@ -85,16 +100,32 @@ impl<D: Documents> Shared<D> {
         Ok(read.map(|document| self.observe(key, document)))
     }
 
+    /// Reads an entry as callers of the driver see it.
     async fn find(&self, key: &Key) -> Found {
         Ok(self.read(key).await?.and_then(|read| read.visible_entry(key).cloned()))
+    }
+
+    /// Removes expired documents, and ignores failures. Any process may do this: a document that was written
+    /// again meanwhile stays, because its revision has changed.
+    async fn remove_expired(&self, expired: &[(Key, Document)]) {
+        let mut removals = Vec::with_capacity(expired.len());
+        for (key, document) in expired {
+            removals.push(async move {
+                if self.documents.remove(key, document).await.is_ok_and(|is_removed| is_removed) {
+                    self.observations.forget(key);
+                }
+            });
+        }
+        stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect::<()>().await;
     }
 
     /// Returns the next position in the order of creation. Two concurrent calls may get the same one.
     async fn next_position(&self, key: &Key) -> Result<u64, DriverError> {
         match (key.collection, self.documents.time()) {
             // The order of messages matters only if the same process sent them.
-            (Collection::Message, Some(now)) => return Ok(self.observations.next_place(now)),
+            (Collection::Message, Some(now)) => return Ok(self.observations.next_position(now)),
             (Collection::Candidate | Collection::Message, _) => {}
+            // The order does not matter in the other collections.
             _ => return Ok(0),
         }
         let documents = self.documents.list(key.collection, Selection::Group(&key.group)).await;
@@ -109,36 +140,34 @@ impl<D: Documents> Shared<D> {
         let key = &swap.key;
         let new_version = Version::from(AttemptId::random().to_hex());
         let mut was_tried = false;
+        // The error of a write that may have taken effect. Only one such write is retried.
         let mut unknown_error = None;
         // The content of the last try.
-        let mut last_content = None;
+        let mut last_content: Option<Content> = None;
         let mut guess = self.guess_document(swap);
 
         for _ in 0..MAX_ATTEMPTS {
-            let is_guessed = guess.is_some();
-            let read = match guess.take() {
-                Some(read) => read,
-                None => self.read(key).await.map_err(|error| {
-                    // An earlier try may have succeeded even if it was refused, because a client may have
-                    // sent it twice. But if the document is damaged, nothing of that try is left.
-                    let is_damaged = matches!(error.kind(), StoreErrorKind::Corrupt { .. });
-                    error.with_unknown(was_tried && !is_damaged)
-                })?,
+            // The guess serves only the first iteration.
+            let is_guessed = !matches!(guess, Guess::Unknown);
+            let read = match std::mem::replace(&mut guess, Guess::Unknown) {
+                Guess::Present(cached) => Some(cached),
+                Guess::Absent => None,
+                Guess::Unknown => self.read(key).await.map_err(|error| swap_read_error(error, was_tried))?,
             };
             let entry = read.as_ref().and_then(|observed| observed.visible_entry(key));
+            // A guess may be outdated, so read the document before reporting a conflict.
             if is_guessed && !swap.condition.holds(entry) {
                 continue;
             }
 
-            // An earlier try has succeeded, whatever its answer was.
-            if let Some(DocumentEntry { document, entry }) = &read
-                && (was_tried && entry.version == new_version
-                    || last_content.as_ref().is_some_and(|last_content: &Content| {
-                        last_content.to_json() == document.content.to_json()
-                    }))
-            {
-                self.observations.cache_document(key, document.clone());
-                return Ok(Swapped::Done(entry.version.clone()));
+            if let Some(current) = &read {
+                // If the document shows an earlier try, that try has succeeded, whatever its answer was. An
+                // extension keeps the version, and is recognized by its content.
+                let has_new_version = was_tried && current.entry.version == new_version;
+                if has_new_version || last_content.as_ref().is_some_and(|sent| current.has_content(sent)) {
+                    self.observations.cache_document(key, current.document.clone());
+                    return Ok(Swapped::Done(current.entry.version.clone()));
+                }
             }
             if let Some(result) = swap.settle(&new_version, entry, unknown_error.as_ref()) {
                 return result;
@@ -171,8 +200,8 @@ impl<D: Documents> Shared<D> {
     }
 
     /// Returns whether a slow renewal has lost against another write of this process, such as the holder's
-    /// previous attempt. A retry could make the holder's next attempt fail, which would have given it more
-    /// trust.
+    /// previous attempt. Such a renewal is not retried. The retry could make the holder's next attempt fail,
+    /// which began later, and so would let the holder rely on the lease for longer.
     fn is_superseded(&self, swap: &Swap, read: Option<&DocumentEntry>, sent_at: Instant) -> bool {
         let is_slow = swap.ttl.is_some_and(|ttl| sent_at.elapsed() > renewal_patience(ttl));
         let has_other_revision = |cached_document: Document| {
@@ -187,16 +216,21 @@ impl<D: Documents> Shared<D> {
     /// detects a wrong guess.
     ///
     /// The guess is what this process last wrote, or a message that it has read. A new message has a random
-    /// name, so it is guessed to be absent: `Some(None)`. Returns `None` if there is no guess.
-    fn guess_document(&self, swap: &Swap) -> Option<Option<DocumentEntry>> {
+    /// name, so it is guessed to be absent.
+    fn guess_document(&self, swap: &Swap) -> Guess {
         if swap.key.collection == Collection::Message && swap.condition == Condition::Absent {
-            return Some(None);
+            return Guess::Absent;
         }
-        self.observations.cached_document(&swap.key).map(|document| Some(self.observe(&swap.key, document)))
+        match self.observations.cached_document(&swap.key) {
+            Some(document) => Guess::Present(self.observe(&swap.key, document)),
+            None => Guess::Unknown,
+        }
     }
 
     /// Makes a change, unless the document was written since it was read. `previous` is the previous entry,
     /// or `None` if it counts as absent. Returns whether the change was made.
+    ///
+    /// The content that is sent is left in `last_content`, so that a later read can be compared with it.
     async fn try_write(
         &self,
         swap: &Swap,
@@ -241,6 +275,15 @@ impl<D: Documents> Shared<D> {
         self.observations.on_written(key, Document { revision, content });
         Ok(true)
     }
+}
+
+/// Converts the failure of a read within a swap into the failure of that swap.
+///
+/// Once a write `was_tried`, the outcome is unknown even if that write was refused, because the store's
+/// client may have sent it twice. But if the document is damaged, nothing of that write is left.
+fn swap_read_error(error: DriverError, was_tried: bool) -> DriverError {
+    let is_damaged = matches!(error.kind(), StoreErrorKind::Corrupt { .. });
+    error.with_unknown(was_tried && !is_damaged)
 }
 
 impl<D: Documents> ObservedDriver<D> {
@@ -336,6 +379,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
             let document = match document {
                 Ok(document) => document,
                 Err(error) => {
+                    // An unreadable document has no known position, so it sorts first.
                     listed.push((0, (key, Err(error))));
                     continue;
                 }
@@ -348,14 +392,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
             }
         }
 
-        // Any process may remove expired entries. An entry that was written again meanwhile stays, because
-        // its revision has changed.
-        let removals = expired.iter().map(async |(key, document)| {
-            if self.shared.documents.remove(key, document).await.is_ok_and(|is_removed| is_removed) {
-                self.shared.observations.forget(key);
-            }
-        });
-        stream::iter(removals.collect::<Vec<_>>()).buffer_unordered(MAX_IN_FLIGHT).collect::<()>().await;
+        self.shared.remove_expired(&expired).await;
 
         // Sort by order of creation, and break ties by key.
         listed.sort_by(|(a_place, (a, _)), (b_place, (b, _))| (a_place, a).cmp(&(b_place, b)));
@@ -376,7 +413,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
     }
 
     async fn subscribe(&self) -> Result<ObservedSubscription<D>, DriverError> {
-        // Removes expired messages to replicas that are gone.
+        // Listing removes expired entries, so this cleans up the messages to replicas that are gone.
         self.list(Collection::Message, Selection::Prefix("")).await?;
         Ok(ObservedSubscription::new(self.shared.clone(), self.shared.documents.changes().await?))
     }

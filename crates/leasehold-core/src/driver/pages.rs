@@ -16,7 +16,7 @@ pub type Pages<'a, T = Entry> = BoxStream<'a, Result<Page<T>, DriverError>>;
 type Page<T> = Vec<(Key, Result<T, DriverError>)>;
 
 /// Creates the stream of pages for a store that lists with a cursor. `read` returns a page, and where the
-/// next one begins.
+/// next one begins, or `None` after the last page.
 pub fn pages_by_cursor<'a, C, T, F>(first: C, read: impl Fn(C) -> F + Send + 'a) -> Pages<'a, T>
 where
     C: Send + 'a,

@@ -21,7 +21,10 @@ pub fn read(path: &str) -> Option<Key> {
     let collection = Collection::named(parts.next()?)?;
     let group = decode(parts.next()?)?;
     let item = if collection.has_items() { decode(parts.next()?)? } else { String::new() };
-    parts.next().is_none().then(|| Key::new(collection, &group, &item))
+    if parts.next().is_some() {
+        return None;
+    }
+    Some(Key::new(collection, &group, &item))
 }
 
 /// Percent-encodes everything except ASCII letters, digits, `-`, `_`, and dots after the first character.
@@ -34,10 +37,10 @@ pub fn encode(name: &str) -> String {
     }
 }
 
-/// Returns the name that [`encode`] turns into this text.
+/// Returns the name that [`encode`] turns into this text, or `None` if there is no such name.
 #[must_use]
 pub fn decode(name: &str) -> Option<String> {
     let decoded = percent_decode_str(name).decode_utf8().ok()?.into_owned();
-    // Another program may have written the same name in another encoding.
-    (encode(&decoded) == name).then_some(decoded)
+    // Accept only the canonical encoding, so that a path of another program cannot map to one of our keys.
+    if encode(&decoded) == name { Some(decoded) } else { None }
 }

@@ -7,7 +7,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-const MS: Duration = Duration::from_millis(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
+const NANOS_PER_MILLI: u64 = 1_000_000;
+/// Stands for `None` in the atomic offset, until the server has reported a time.
+const UNKNOWN_OFFSET: i64 = i64::MIN;
 
 /// A server's clock: the time that it last reported, plus the time since. For
 /// [`Driver::time`](super::Driver::time).
@@ -16,13 +19,13 @@ const MS: Duration = Duration::from_millis(1);
 /// tokens could issue them again. It is ahead by at most the round trip of the request, and a millisecond.
 #[derive(Debug)]
 pub struct ServerClock {
-    /// Nanoseconds by which the server's time since 1970 is ahead of [`BootClock`]; `i64::MIN` if unknown.
+    /// Nanoseconds by which the server's time since 1970 is ahead of [`BootClock`], or [`UNKNOWN_OFFSET`].
     ahead: AtomicI64,
 }
 
 impl Default for ServerClock {
     fn default() -> Self {
-        Self { ahead: AtomicI64::new(i64::MIN) }
+        Self { ahead: AtomicI64::new(UNKNOWN_OFFSET) }
     }
 }
 
@@ -30,9 +33,10 @@ impl ServerClock {
     /// Records the time since 1970 that the server reported in answer to a request sent at `sent_at`, by
     /// [`BootClock`].
     pub fn learn(&self, time: Duration, sent_at: Moment) {
-        // The server read its clock after `sent_at`, and may have cut off a fraction of a millisecond.
-        let latest = i64::try_from(time.saturating_add(MS).as_nanos()).unwrap_or(i64::MAX);
-        self.ahead.store(latest.saturating_sub_unsigned(sent_at.as_nanos()), Ordering::Relaxed);
+        // The server read its clock after `sent_at`, and may have cut off a fraction of a millisecond. So its
+        // time at `sent_at` was at most one millisecond more than it reported.
+        let upper_bound = i64::try_from(time.saturating_add(MILLISECOND).as_nanos()).unwrap_or(i64::MAX);
+        self.ahead.store(upper_bound.saturating_sub_unsigned(sent_at.as_nanos()), Ordering::Relaxed);
     }
 
     /// Like [`Self::learn`], for a server that reports whole seconds, as in the `Date` header. The known time
@@ -52,13 +56,15 @@ impl ServerClock {
         self.learn_seconds_at(time, sent_at, received_at);
     }
 
+    /// Keeps the estimate if it was within the reported second at some moment of the request. Otherwise
+    /// resets it to the end of that second, which cannot be behind the server.
     fn learn_seconds_at(&self, time: Duration, sent_at: Moment, received_at: Moment) {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let latest = time + Duration::from_secs(1);
+        let upper_bound = time + Duration::from_secs(1);
         let agrees = self.time_at(received_at).is_some_and(|estimate| estimate >= ms(time))
-            && self.time_at(sent_at).is_some_and(|estimate| estimate <= ms(latest));
+            && self.time_at(sent_at).is_some_and(|estimate| estimate <= ms(upper_bound));
         if !agrees {
-            self.learn(latest, sent_at);
+            self.learn(upper_bound, sent_at);
         }
     }
 
@@ -69,8 +75,11 @@ impl ServerClock {
     }
 
     fn time_at(&self, now: Moment) -> Option<u64> {
-        let ahead = Some(self.ahead.load(Ordering::Relaxed)).filter(|ahead| *ahead != i64::MIN)?;
-        Some(now.as_nanos().saturating_add_signed(ahead) / 1_000_000)
+        let ahead = self.ahead.load(Ordering::Relaxed);
+        if ahead == UNKNOWN_OFFSET {
+            return None;
+        }
+        Some(now.as_nanos().saturating_add_signed(ahead) / NANOS_PER_MILLI)
     }
 }
 
@@ -96,22 +105,22 @@ mod tests {
             let answered = asked.after(answering * tenth);
             clock.learn(Duration::from_millis(servers(part, answered)), asked);
             let now = answered.after(later * tenth);
-            let (told, is) = (clock.time_at(now).unwrap(), servers(part, now));
-            assert!((is..=is + 2).contains(&told), "{told} at {is}");
+            let (estimate, is) = (clock.time_at(now).unwrap(), servers(part, now));
+            assert!((is..=is + 2).contains(&estimate), "{estimate} at {is}");
         }
     }
 
     #[test]
     fn a_new_process_takes_the_fraction_of_a_second_from_a_host_that_agrees() {
         let host = || SystemWallClock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap();
-        let told = |ahead: u64| {
+        let estimate = |ahead: u64| {
             let (clock, asked) = (ServerClock::default(), BootClock.now());
             clock.learn_seconds(Duration::from_secs(host().as_secs() + ahead), asked);
             Duration::from_millis(clock.time().unwrap())
         };
         // Not every time: a second may end between two readings.
-        assert!((0..10).any(|_| told(0) <= host() + 2 * MS));
-        assert!(told(3_600) > host() + Duration::from_secs(3_000));
+        assert!((0..10).any(|_| estimate(0) <= host() + 2 * MILLISECOND));
+        assert!(estimate(3_600) > host() + Duration::from_secs(3_000));
     }
 
     #[test]
@@ -130,8 +139,8 @@ mod tests {
         // Somebody has set the server's clock.
         for is in [Duration::from_hours(30), Duration::from_hours(20)] {
             clock.learn_seconds_at(is, at(20_000), at(20_000));
-            let told = Duration::from_millis(clock.time_at(at(20_000)).unwrap());
-            assert!(told >= is && told - is < Duration::from_millis(1_100), "{told:?} at {is:?}");
+            let estimate = Duration::from_millis(clock.time_at(at(20_000)).unwrap());
+            assert!(estimate >= is && estimate - is < Duration::from_millis(1_100), "{estimate:?} at {is:?}");
         }
     }
 }

@@ -106,15 +106,25 @@ impl Swap {
         entry: Option<&Entry>,
         earlier_error: Option<&DriverError>,
     ) -> Option<Result<Swapped, DriverError>> {
-        let holds = self.condition.holds(entry);
+        let condition_holds = self.condition.holds(entry);
         let Some(earlier_error) = earlier_error else {
-            return (!holds).then(|| Ok(Swapped::Conflict(entry.cloned())));
+            return if condition_holds { None } else { Some(Ok(Swapped::Conflict(entry.cloned()))) };
         };
-        if entry.map_or(self.write == Write::Delete, |entry| entry.version == *new_version) {
+
+        let has_taken_effect = match entry {
+            Some(entry) => entry.version == *new_version,
+            None => self.write == Write::Delete,
+        };
+        if has_taken_effect {
             return Some(Ok(Swapped::Done(new_version.clone())));
         }
-        // A message may have been sent, read and removed already, so it is not sent again.
-        (!holds || self.sends_message()).then(|| Err(earlier_error.clone()))
+
+        // If the condition no longer holds, another client may have overwritten the earlier attempt. A
+        // message may have been delivered and removed already. In both cases the outcome stays unknown.
+        if !condition_holds || self.sends_message() {
+            return Some(Err(earlier_error.clone()));
+        }
+        None
     }
 
     pub(super) fn sends_message(&self) -> bool {

@@ -34,13 +34,19 @@ impl Snapshot {
         Self { lease, version, liveness, is_ours: false, taken_at: BootClock.now() }
     }
 
+    /// Returns the state of a lease that has no entry.
+    fn absent() -> Self {
+        Self::new(Arc::default(), None, Liveness::Expired)
+    }
+
+    /// Marks the lease as held by this process, which protects it from eviction.
     pub(super) fn into_ours(self) -> Self {
         Self { is_ours: true, ..self }
     }
 
     /// Parses an entry. The error says what is wrong with it.
-    pub(super) fn read(entry: Option<&Entry>) -> Result<Self, String> {
-        let Some(entry) = entry else { return Ok(Self::new(Arc::default(), None, Liveness::Expired)) };
+    pub(super) fn parse(entry: Option<&Entry>) -> Result<Self, String> {
+        let Some(entry) = entry else { return Ok(Self::absent()) };
         let lease = Lease::from_text(&entry.value)?;
         Ok(Self::new(Arc::new(lease), Some(entry.version.clone()), entry.liveness))
     }
@@ -87,7 +93,7 @@ impl LeaseCache {
     /// entry; the store detects a wrong guess.
     pub(super) fn recall(&self, name: &LeaseName) -> Snapshot {
         let Some(mut snapshot) = lock(&self.leases).by_name.get(name).cloned() else {
-            return Snapshot::new(Arc::default(), None, Liveness::Expired);
+            return Snapshot::absent();
         };
         if let Liveness::Live(left) = snapshot.liveness
             && BootClock.now().since(snapshot.taken_at) >= left
@@ -109,13 +115,15 @@ impl LeaseCache {
         Some((snapshot.lease.clone(), snapshot.version.clone()?))
     }
 
+    /// Stores the state of a lease. If the cache is full, first evicts all leases that this process does not
+    /// hold.
     pub(super) fn remember(&self, name: &LeaseName, mut snapshot: Snapshot) {
         let mut leases = lock(&self.leases);
         let attempt = |snapshot: &Snapshot| snapshot.lease.holder().map(|holder| holder.attempt);
         if let Some(previous) = leases.by_name.get_mut(name) {
-            // A report of our own term from the subscription does not say that the term is ours.
-            snapshot.is_ours =
-                snapshot.is_ours || (previous.is_ours && attempt(previous) == attempt(&snapshot));
+            // A state that was read from the store is never marked as ours, so keep the mark for as long as
+            // the holder's attempt id is the same.
+            snapshot.is_ours |= previous.is_ours && attempt(previous) == attempt(&snapshot);
             *previous = snapshot;
             return;
         }
@@ -129,9 +137,9 @@ impl LeaseCache {
     }
 
     /// Returns whether this process holds the lease under this id, as far as it knows.
-    pub(super) fn is_held_here(&self, name: &LeaseName, me: &ReplicaId) -> bool {
+    pub(super) fn is_held_here(&self, name: &LeaseName, replica: &ReplicaId) -> bool {
         let snapshot = self.recall(name);
-        snapshot.is_ours && snapshot.lease.holder().is_some_and(|holder| holder.replica == *me)
+        snapshot.is_ours && snapshot.lease.holder().is_some_and(|holder| holder.replica == *replica)
     }
 
     pub(super) fn forget(&self, name: &LeaseName) {

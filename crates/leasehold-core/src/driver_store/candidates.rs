@@ -1,7 +1,10 @@
 //! Implements [`Roster`]. Each candidate has its own entry, so that a thousand candidates do not contend for
 //! one.
+//!
+//! The *roster* of a lease lists the replicas that want it. An entry expires unless its candidate announces
+//! itself again.
 
-use super::ErasedStore;
+use super::{ErasedStore, GroupListing};
 use crate::{
     AttemptId, BoxFuture, Candidacy, LeaseName, ReplicaId, Roster, StoreError, Verb,
     driver::{Collection, Condition, DriverError, Entry, Key, Listed, Selection, Swap},
@@ -18,21 +21,23 @@ struct StoredCandidacy {
     priority: i32,
 }
 
-fn key(candidacy: &Candidacy) -> Key {
+fn candidacy_key(candidacy: &Candidacy) -> Key {
     Key::new(Collection::Candidate, candidacy.name.as_str(), &candidacy.id.to_hex())
 }
 
 fn encode(candidacy: &Candidacy) -> String {
-    let text = StoredCandidacy { replica: candidacy.replica.clone(), priority: candidacy.priority };
-    serde_json::to_string(&text).unwrap_or_default()
+    let stored = StoredCandidacy { replica: candidacy.replica.clone(), priority: candidacy.priority };
+    serde_json::to_string(&stored).unwrap_or_default()
 }
 
+/// Returns the swap that adds a candidacy, or refreshes it for `ttl`.
 pub(super) fn announce_swap(candidacy: &Candidacy, ttl: Duration) -> Swap {
-    Swap::put(key(candidacy), Condition::Always, encode(candidacy), Some(ttl))
+    Swap::put(candidacy_key(candidacy), Condition::Always, encode(candidacy), Some(ttl))
 }
 
+/// Returns the swap that removes a candidacy.
 pub(super) fn withdraw_swap(candidacy: &Candidacy) -> Swap {
-    Swap::delete(key(candidacy), Condition::Always)
+    Swap::delete(candidacy_key(candidacy), Condition::Always)
 }
 
 /// Parses a candidacy. Returns `None` for an unreadable entry: a candidacy grants nothing, so skipping a
@@ -49,7 +54,7 @@ fn parse_candidacy(key: Key, entry: &Entry) -> Option<Candidacy> {
 
 /// Groups entries by lease, each group in the order of rank.
 fn group_by_lease(entries: Listed) -> HashMap<LeaseName, Vec<Candidacy>> {
-    // The driver lists the entries in the order of their creation.
+    // The driver lists the entries in the order of their creation, so the index tells `rank` who came first.
     let mut ranked: Vec<_> =
         entries.into_iter().filter_map(|(key, entry)| parse_candidacy(key, &entry.ok()?)).zip(0..).collect();
     rank(&mut ranked);
@@ -61,7 +66,8 @@ fn group_by_lease(entries: Listed) -> HashMap<LeaseName, Vec<Candidacy>> {
 }
 
 impl ErasedStore {
-    async fn change(&self, swap: Swap, verb: Verb, name: &LeaseName) -> Result<(), StoreError> {
+    /// Sends an unconditional swap, which cannot meet a conflict.
+    async fn change_roster(&self, swap: Swap, verb: Verb, name: &LeaseName) -> Result<(), StoreError> {
         let result = self.shared.swap(swap).await;
         result.map(drop).map_err(|error| self.shared.error(error, verb, Some(name)))
     }
@@ -73,7 +79,7 @@ impl Roster for ErasedStore {
         candidacy: &'a Candidacy,
         ttl: Duration,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(self.change(announce_swap(candidacy, ttl), Verb::Announce, &candidacy.name))
+        Box::pin(self.change_roster(announce_swap(candidacy, ttl), Verb::Announce, &candidacy.name))
     }
 
     fn announce_all<'a>(
@@ -86,18 +92,20 @@ impl Roster for ErasedStore {
             let results = self.shared.driver.compare_and_swap(&swaps).await;
 
             // If any swap may have succeeded, an error must not claim that nothing was changed.
-            let is_partial =
+            let may_have_changed =
                 results.iter().any(|result| result.as_ref().err().is_none_or(DriverError::is_unknown));
             for ((candidacy, _), result) in candidacies.iter().zip(results) {
-                let result = result.map_err(|error| error.with_unknown(is_partial));
-                result.map_err(|error| self.shared.error(error, Verb::Announce, Some(&candidacy.name)))?;
+                if let Err(error) = result {
+                    let error = error.with_unknown(may_have_changed);
+                    return Err(self.shared.error(error, Verb::Announce, Some(&candidacy.name)));
+                }
             }
             Ok(())
         })
     }
 
     fn withdraw<'a>(&'a self, candidacy: &'a Candidacy) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(self.change(withdraw_swap(candidacy), Verb::Withdraw, &candidacy.name))
+        Box::pin(self.change_roster(withdraw_swap(candidacy), Verb::Withdraw, &candidacy.name))
     }
 
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>> {
@@ -113,7 +121,7 @@ impl Roster for ErasedStore {
         Box::pin(async move {
             let groups: Vec<_> = names.iter().map(LeaseName::as_str).collect();
             let listing = self.shared.list_groups(Collection::Candidate, &groups).await;
-            let (entries, is_complete) =
+            let GroupListing { entries, is_complete } =
                 listing.map_err(|error| self.shared.error(error, Verb::Candidates, None))?;
             Ok(Rosters { candidates: group_by_lease(entries), is_complete })
         })

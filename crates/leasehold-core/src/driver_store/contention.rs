@@ -2,7 +2,7 @@
 //!
 //! A swap succeeds only if no other client writes during its round trip. Back-off alone therefore cannot help
 //! a caller with high latency against busy clients with low latency. Such a caller adds a *lull* to the
-//! roster: an entry that asks the others to pause.
+//! lease's roster, the list of its waiters. A lull is an entry that asks the others to pause.
 
 use super::{Shared, candidates};
 use crate::{Candidacy, LeaseName, driver::link::backoff, roster::LULL_TTL, sync::spawn};
@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 const CONFLICTS_IN_A_ROUND: u32 = 3;
 /// How long a change tries before it asks for a lull, which costs two writes and delays all other callers.
 const LULL_AFTER: Duration = Duration::from_millis(250);
-/// How long an answer waits for the withdrawal of its lull, because the process may end next.
+/// How long a finished change waits for the withdrawal of its lull. Without any wait, a process that exits
+/// next would leave the lull behind.
 const WITHDRAWAL_WAIT: Duration = Duration::from_millis(50);
 
 /// Tracks the conflicts of one change. If this is dropped without `finish`, the lull stays until it expires,
@@ -25,6 +26,7 @@ pub(super) struct Contention<'a> {
     /// When the change, or else its last lull, began.
     since: Instant,
     conflicts: u32,
+    /// The lull that this change has asked for, if any.
     lull: Option<Box<Candidacy>>,
 }
 
@@ -33,10 +35,11 @@ impl<'a> Contention<'a> {
         Self { store, name, since: Instant::now(), conflicts: 0, lull: None }
     }
 
-    /// Counts a lost swap. After a round of them, it pauses or asks for a lull, and returns `true`: the known
-    /// state is outdated then.
+    /// Counts a lost swap. After every [`CONFLICTS_IN_A_ROUND`] of them, pauses for up to `max_pause`, or
+    /// asks for a lull. Returns whether a round has ended, in which case the caller's state of the lease may
+    /// be outdated.
     ///
-    /// Without pauses, n sharers that arrive together would send n² / 2 swaps. Without a cap on the pause,
+    /// Without pauses, n callers that arrive together would send n² / 2 swaps. Without a cap on the pause,
     /// the longest waiter would try least often.
     pub(super) async fn on_conflict(&mut self, max_pause: Duration) -> bool {
         self.conflicts += 1;
@@ -55,6 +58,7 @@ impl<'a> Contention<'a> {
         true
     }
 
+    /// Adds the lull to the roster, or refreshes it.
     async fn ask_for_lull(&mut self) {
         self.since = Instant::now();
         let lull = self.lull.get_or_insert_with(|| Box::new(Candidacy::lull(self.name)));

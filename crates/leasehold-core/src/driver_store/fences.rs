@@ -1,11 +1,11 @@
 //! Implements [`FenceChecks`], for resources that cannot compare fencing tokens themselves.
 //!
 //! For each resource and lease, the store keeps a *mark*, the highest accepted token, and a *gate*, a lock
-//! for the current writer.
+//! for the current writer. The gate is *closed* while a writer holds it.
 
 use super::{
     ErasedStore, Shared,
-    gate::{self, GateRefusal, IfHeld, Mode},
+    gate::{self, CloseError, IfHeld, Mode},
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
@@ -26,6 +26,13 @@ impl FenceRequest<'_> {
     }
 }
 
+/// Parses the value of a mark. The error says what is wrong with it.
+fn parse_mark(value: &str) -> Result<Fence, String> {
+    crate::format::check(value.as_bytes())?;
+    let number = value.parse::<u64>().map_err(|error| error.to_string())?;
+    Fence::new(number).map_err(|error| error.to_string())
+}
+
 impl Shared {
     /// Parses a mark: the highest fencing token that a resource has accepted.
     pub(super) fn accepted_fence(
@@ -34,10 +41,10 @@ impl Shared {
         key: &Key,
     ) -> Result<Option<Fence>, DriverError> {
         let Some(mark) = mark else { return Ok(None) };
-        let number = crate::format::check(mark.value.as_bytes())
-            .and_then(|()| mark.value.parse::<u64>().map_err(|error| error.to_string()));
-        let fence = number.and_then(|number| Fence::new(number).map_err(|error| error.to_string()));
-        fence.map(Some).map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))
+        match parse_mark(&mark.value) {
+            Ok(fence) => Ok(Some(fence)),
+            Err(problem) => Err(DriverError::corrupt(self.driver.name(key), problem)),
+        }
     }
 
     /// Returns `Some`, and logs the refusal, if the resource has accepted a higher fencing token before.
@@ -46,23 +53,26 @@ impl Shared {
         request: &FenceRequest<'_>,
         mark: Option<&Entry>,
     ) -> Result<Option<Stale>, DriverError> {
-        let accepted = self.accepted_fence(mark, &request.mark_key())?;
-        let highest = accepted.filter(|highest| *highest > request.fence);
-        let stale = |highest| Stale { presented: request.fence, highest }.logged(request.resource);
-        Ok(highest.map(stale))
+        match self.accepted_fence(mark, &request.mark_key())? {
+            Some(highest) if highest > request.fence => {
+                Ok(Some(Stale { presented: request.fence, highest }.logged(request.resource)))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Reads the mark, and checks that the lease has issued this fencing token. The lease's counter only
     /// grows, so the check stays valid.
     async fn read_mark(&self, request: &FenceRequest<'_>) -> Result<Option<Entry>, DriverError> {
         let keys = [Key::lease(request.lease), request.mark_key()];
+        let [lease_key, mark_key] = &keys;
         let mut entries = self.driver.get(&keys).await;
         let mark = entries.pop().transpose()?.flatten();
         let lease_entry = entries.pop().transpose()?.flatten();
 
         // An accepted fencing token was also issued, even if the store has lost the lease since.
-        let accepted = self.accepted_fence(mark.as_ref(), &keys[1])?;
-        let highest = self.read(&keys[0], lease_entry.as_ref())?.lease.fence.max(accepted);
+        let accepted = self.accepted_fence(mark.as_ref(), mark_key)?;
+        let highest = self.parse_lease(lease_key, lease_entry.as_ref())?.lease.fence.max(accepted);
         if highest.is_some_and(|highest| request.fence <= highest) {
             return Ok(mark);
         }
@@ -72,6 +82,7 @@ impl Shared {
         Err(StoreErrorKind::NeverIssued { fence, highest, resource }.into())
     }
 
+    /// Raises the mark to the request's token, unless that is stale. Retries after each conflict.
     async fn admit(&self, request: &FenceRequest<'_>) -> Result<Admit, DriverError> {
         let mut mark = self.read_mark(request).await?;
         loop {
@@ -79,7 +90,7 @@ impl Shared {
                 return Ok(Admit::Stale(stale));
             }
 
-            // Writes the mark even if it is equal: a replica of the store that cannot write must not accept a
+            // Write the mark even if it is equal: a replica of the store that cannot write must not accept a
             // fencing token.
             let condition = mark.map_or(Condition::Absent, |mark| Condition::Unchanged {
                 live: mark.liveness.is_live(),
@@ -88,7 +99,8 @@ impl Shared {
             let raise = Swap::put(request.mark_key(), condition, request.fence.to_string(), None);
             match self.swap(Swap { confirmed: true, ..raise }).await? {
                 Swapped::Done(_) => return Ok(Admit::Accepted),
-                // A failover could lower the mark again.
+                // Too few copies of the store have the mark, and a failover could lower it again, so the
+                // token does not count as accepted.
                 Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),
                 Swapped::Conflict(other) => mark = other,
             }
@@ -104,51 +116,64 @@ impl Shared {
         if_held: IfHeld,
     ) -> Result<GateGuard, Admit> {
         let to_outcome = |error| self.failure_outcome::<Admit>(error, Verb::CheckFence, request.lease);
-        // Checks before waiting: a fencing token that is stale now stays stale.
+        // Check before waiting: a fencing token that is stale now stays stale.
         let mark = self.read_mark(request).await.map_err(to_outcome)?;
         if let Some(stale) = self.check_stale(request, mark.as_ref()).map_err(to_outcome)? {
             return Err(Admit::Stale(stale));
         }
 
-        let admit = || async {
-            match self.admit(request).await.map_err(to_outcome)? {
-                Admit::Accepted => Ok(()),
-                refusal => Err(refusal),
-            }
-        };
-        let key = request.mark_key();
-        let fence = request.fence;
-        let close = async {
-            // Raise the mark before waiting, so that sharers with a lower token cannot keep the gate closed.
-            if mode == Mode::Shared
-                && self.accepted_fence(mark.as_ref(), &key).map_err(to_outcome)? < Some(fence)
-            {
-                admit().await?;
-            }
-
-            let close_result =
-                gate::close(self.clone(), key.clone(), fence, mode, if_held).await.map_err(to_outcome)?;
-            let guard = close_result.map_err(|reason| match reason {
-                GateRefusal::Stale(stale) => Admit::Stale(stale.logged(request.resource)),
-                GateRefusal::Held => Admit::Accepted,
-            })?;
-
-            // Checks again: a higher fencing token may have been accepted in the meantime.
-            if let Err(refusal) = admit().await {
-                // Wait until the gate is open, because the caller's process may exit after the refusal.
-                guard.open().await;
-                return Err(refusal);
-            }
-            Ok(guard)
-        };
-
+        let close = self.close_gate(request, mark.as_ref(), mode, if_held);
         if mode == Mode::Shared && if_held == IfHeld::Wait {
-            self.gates.join(key.clone(), fence, close).await
+            // Callers in this process share one guard, so only the first of them runs `close`.
+            self.gates.join(request.mark_key(), request.fence, close).await
         } else {
             close.await
         }
     }
 
+    /// Closes the gate in the store, and admits the token. `mark` is the mark as it was read before. Errors
+    /// are as for [`enter_gate`](Self::enter_gate).
+    async fn close_gate(
+        self: &Arc<Self>,
+        request: &FenceRequest<'_>,
+        mark: Option<&Entry>,
+        mode: Mode,
+        if_held: IfHeld,
+    ) -> Result<GateGuard, Admit> {
+        let to_outcome = |error| self.failure_outcome::<Admit>(error, Verb::CheckFence, request.lease);
+        let key = request.mark_key();
+        // Raise the mark before waiting, so that sharers with a lower token cannot keep the gate closed.
+        if mode == Mode::Shared && self.accepted_fence(mark, &key).map_err(to_outcome)? < Some(request.fence)
+        {
+            self.require_admission(request).await?;
+        }
+
+        let close_result = gate::close(self.clone(), key, request.fence, mode, if_held).await;
+        let guard = close_result.map_err(|error| match error {
+            CloseError::Stale(stale) => Admit::Stale(stale.logged(request.resource)),
+            CloseError::Held => Admit::Accepted,
+            CloseError::Driver(error) => to_outcome(error),
+        })?;
+
+        // Check again: a higher fencing token may have been accepted in the meantime.
+        if let Err(refusal) = self.require_admission(request).await {
+            // Wait until the gate is open, because the caller's process may exit after the refusal.
+            guard.open().await;
+            return Err(refusal);
+        }
+        Ok(guard)
+    }
+
+    /// Like [`admit`](Self::admit), but every answer other than `Accepted` is an error.
+    async fn require_admission(&self, request: &FenceRequest<'_>) -> Result<(), Admit> {
+        match self.admit(request).await {
+            Ok(Admit::Accepted) => Ok(()),
+            Ok(refusal) => Err(refusal),
+            Err(error) => Err(self.failure_outcome(error, Verb::CheckFence, request.lease)),
+        }
+    }
+
+    /// Acquires the gate without waiting. Returns `None` if it has holders that the caller cannot join.
     async fn try_gate(
         self: &Arc<Self>,
         request: FenceRequest<'_>,

@@ -4,6 +4,9 @@
 //! The entry's value is `HOLDER`, or `FENCE HOLDER HOLDER…` if it is shared. Every write gives it the whole
 //! ttl, so no holder shortens the time that another one trusts. The last holder deletes it. If one has
 //! crashed, it expires after the others have left.
+//!
+//! A holder *trusts* the gate, that is, relies on it, for the ttl less a margin from when its last successful
+//! write was sent. The *mark* of a resource is the highest fencing token that it has accepted.
 
 use super::Shared;
 use crate::{
@@ -59,14 +62,16 @@ pub(super) enum IfHeld {
     GiveUp,
 }
 
-/// Why a caller does not wait for a gate.
-pub(super) enum GateRefusal {
+/// Why a caller did not get the gate.
+pub(super) enum CloseError {
     /// Holders with a higher fencing token share the gate, so it may never open.
     Stale(Stale),
+    /// The gate is held, and the caller chose not to wait.
     Held,
+    Driver(DriverError),
 }
 
-type CloseResult<T> = Result<Result<T, GateRefusal>, DriverError>;
+type CloseResult<T> = Result<T, CloseError>;
 
 /// Waits until the gate that belongs to a mark is open, and keeps it closed until the guard is dropped.
 pub(super) async fn close(
@@ -81,7 +86,7 @@ pub(super) async fn close(
     let (reply_tx, reply_rx) = oneshot::channel();
     // Spawn a task, so that the gate opens again even if the caller stops waiting.
     tokio::spawn(holder.run(reply_tx));
-    reply_rx.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into()))
+    reply_rx.await.unwrap_or_else(|_| Err(CloseError::Driver(StoreErrorKind::Closed.into())))
 }
 
 /// The entry, as last seen.
@@ -99,7 +104,8 @@ impl From<Entry> for Gate {
 impl Gate {
     /// Returns the holders' fencing token, if the gate is shared.
     fn shared_fence(&self) -> Option<Fence> {
-        Fence::new(self.value.split_once(' ')?.0.parse().ok()?).ok()
+        let (fence, _holders) = self.value.split_once(' ')?;
+        Fence::new(fence.parse().ok()?).ok()
     }
 
     fn holders(&self) -> impl Iterator<Item = &str> {
@@ -109,6 +115,34 @@ impl Gate {
     fn condition(&self) -> Condition {
         Condition::Unchanged { version: self.version.clone(), live: true }
     }
+}
+
+/// The ttl of a gate, which grows if the server is slow.
+#[derive(Clone, Copy)]
+struct Ttl {
+    /// The ttl of the last write that is known to have succeeded.
+    current: Duration,
+    /// The ttl for the next extension. It is never lowered, because an extension whose answer is lost must
+    /// not shorten the time that is trusted.
+    next: Duration,
+}
+
+impl Ttl {
+    fn must_grow(self) -> bool {
+        self.next > self.current
+    }
+
+    /// Returns how long the gate is trusted after the last successful write was sent.
+    fn trusted_for(self) -> Duration {
+        self.current - TRUST_MARGIN
+    }
+}
+
+/// The answer to an extension.
+enum Extension {
+    Extended,
+    /// The entry is gone, or no longer lists this holder.
+    Lost,
 }
 
 /// One holder of a gate, which runs as a task.
@@ -126,22 +160,27 @@ impl Holder {
     /// gate is lost.
     async fn run(self, reply_tx: oneshot::Sender<CloseResult<GateGuard>>) {
         let (mut gate, mut sent_at) = match self.enter(|| reply_tx.is_closed()).await {
-            Ok(Ok(entered)) => entered,
-            Ok(Err(refusal)) => return drop(reply_tx.send(Ok(Err(refusal)))),
-            Err(error) => return drop(reply_tx.send(Err(error))),
+            Ok(entered) => entered,
+            Err(error) => {
+                reply_tx.send(Err(error)).ok();
+                return;
+            }
         };
 
-        let mut ttl = GATE_TTL;
-        let mut next_ttl = self.needed_ttl(sent_at);
-        let extension_sent = BootClock.now();
-        // Too little trust may be left for the first extension.
-        if next_ttl > ttl {
-            match self.extend(&mut gate, ttl, next_ttl).await {
-                Ok(true) => {
-                    sent_at = extension_sent;
-                    ttl = next_ttl;
+        let mut ttl = Ttl { current: GATE_TTL, next: self.needed_ttl(sent_at) };
+        let extension_sent_at = BootClock.now();
+        // On a slow server, trust could end before the first regular extension, so raise the ttl now.
+        if ttl.must_grow() {
+            match self.extend(&mut gate, ttl).await {
+                Ok(Extension::Extended) => {
+                    sent_at = extension_sent_at;
+                    ttl.current = ttl.next;
                 }
-                Ok(false) => return drop(reply_tx.send(Err(StoreErrorKind::TimedOut(GATE_TTL).into()))),
+                Ok(Extension::Lost) => {
+                    reply_tx.send(Err(CloseError::Driver(StoreErrorKind::TimedOut(GATE_TTL).into()))).ok();
+                    return;
+                }
+                // The regular extensions try again.
                 Err(_) => {}
             }
         }
@@ -149,7 +188,7 @@ impl Holder {
         // Nothing is sent on these two channels. Each signals by dropping its sender.
         let (guard_tx, mut guard_rx) = oneshot::channel::<()>();
         let (_opened_tx, opened_rx) = oneshot::channel();
-        let trusted_until = Arc::new(AtomicU64::new(sent_at.after(ttl - TRUST_MARGIN).as_nanos()));
+        let trusted_until = Arc::new(AtomicU64::new(sent_at.after(ttl.trusted_for()).as_nanos()));
         let removed = watch::Sender::new(false);
         let highest = watch::Sender::new(self.fence);
         let mut guard =
@@ -158,41 +197,60 @@ impl Holder {
             guard = guard.with_highest(highest.subscribe());
         }
         // If the caller has stopped waiting, this drops the guard, and the gate is opened below.
-        drop(reply_tx.send(Ok(Ok(guard))));
+        drop(reply_tx.send(Ok(guard)));
 
-        // Extend the gate until the guard is dropped or the gate is lost.
+        let was_held_to_the_end = self.keep_closed(gate, ttl, &mut guard_rx, &trusted_until, &highest).await;
+        if was_held_to_the_end {
+            return;
+        }
+
+        // The gate is lost, so end the trust now. If the trust was over already, the gate has merely expired,
+        // and does not count as removed.
+        let now = BootClock.now().as_nanos();
+        removed.send_modify(|is_removed| {
+            let previous_deadline = trusted_until.fetch_min(now, Ordering::Relaxed);
+            *is_removed = now < previous_deadline;
+        });
+    }
+
+    /// Extends the gate until the guard is dropped, and then leaves it. Returns `false` as soon as the gate
+    /// turns out to be lost.
+    async fn keep_closed(
+        &self,
+        mut gate: Gate,
+        mut ttl: Ttl,
+        guard_rx: &mut oneshot::Receiver<()>,
+        trusted_until: &AtomicU64,
+        highest: &watch::Sender<Fence>,
+    ) -> bool {
         let mut pause = EXTEND_EVERY;
         loop {
             tokio::select! {
-                _ = &mut guard_rx => if self.leave(gate).await { return } else { break },
+                _ = &mut *guard_rx => return self.leave(gate).await,
                 () = sleep(pause) => {}
             }
 
             let sent_at = BootClock.now();
             pause = EXTEND_EVERY;
-            match tokio::join!(self.extend(&mut gate, ttl, next_ttl), self.follow_mark(&highest)).0 {
-                Ok(true) => {
-                    trusted_until.store(sent_at.after(next_ttl - TRUST_MARGIN).as_nanos(), Ordering::Relaxed);
-                    ttl = next_ttl;
-                    // A write that ends after the trust would only keep the gate closed behind a holder that
-                    // has given up.
-                    if BootClock.now().since(sent_at) * 2 < ttl - TRUST_MARGIN {
-                        // Never lower the ttl: an extension whose answer is lost must not shorten what is
-                        // trusted.
-                        next_ttl = ttl.max(self.needed_ttl(sent_at));
-                    }
-                    if next_ttl > ttl {
-                        pause = Duration::ZERO;
-                    }
-                }
-                Ok(false) => break,
-                Err(_) => {}
+            let (extension, ()) = tokio::join!(self.extend(&mut gate, ttl), self.follow_mark(highest));
+            match extension {
+                Ok(Extension::Extended) => ttl.current = ttl.next,
+                Ok(Extension::Lost) => return false,
+                // Try again after the pause. If the failures last, the trust runs out by itself.
+                Err(_) => continue,
+            }
+            trusted_until.store(sent_at.after(ttl.trusted_for()).as_nanos(), Ordering::Relaxed);
+
+            // Raise the ttl only if another write of this latency would end within the trust. A later one
+            // would only keep the gate closed behind a holder that has given up.
+            let latency = BootClock.now().since(sent_at);
+            if latency * 2 < ttl.trusted_for() {
+                ttl.next = ttl.current.max(self.needed_ttl(sent_at));
+            }
+            if ttl.must_grow() {
+                pause = Duration::ZERO;
             }
         }
-
-        let now = BootClock.now().as_nanos();
-        // A gate that vanishes after the end of trust has merely expired, and does not count as removed.
-        removed.send_modify(|removed| *removed = now < trusted_until.fetch_min(now, Ordering::Relaxed));
     }
 
     /// Returns the ttl that suits the latency of a write that was sent at `sent`, and has just been answered.
@@ -214,6 +272,18 @@ impl Holder {
             && gate.holders().count() < MAX_HOLDERS
     }
 
+    /// Returns the value that makes `self` a holder of `gate`, or of a new gate.
+    fn value_to_enter(&self, gate: Option<&Gate>) -> Arc<str> {
+        match (gate, self.mode) {
+            // An attempt whose answer was lost has closed the gate. Write it again, because the store's
+            // replicas may not have it.
+            (Some(gate), _) if self.holds(gate) => gate.value.clone(),
+            (Some(gate), _) => format!("{} {}", gate.value, self.id).into(),
+            (None, Mode::Shared) => format!("{} {}", self.fence, self.id).into(),
+            (None, Mode::Exclusive) => self.id.as_str().into(),
+        }
+    }
+
     /// Becomes a holder. Returns the gate, and the time since when it is surely closed.
     async fn enter(&self, is_cancelled: impl Fn() -> bool) -> CloseResult<(Gate, Moment)> {
         let poll_interval = POLL_EVERY.max(self.shared.driver.capabilities().wake_up / POLLS_PER_WAKE_UP);
@@ -223,23 +293,15 @@ impl Holder {
         // A failed attempt may have closed the gate. Keep trying until that is known, because it must be
         // opened again.
         while !is_cancelled() || failures > 0 {
-            let value: Arc<str> = match (&current_gate, self.mode) {
-                // An attempt whose answer was lost has closed the gate. Write it again, because the store's
-                // replicas may not have it.
-                (Some(gate), _) if self.holds(gate) => gate.value.clone(),
-                (Some(gate), _) => format!("{} {}", gate.value, self.id).into(),
-                (None, Mode::Shared) => format!("{} {}", self.fence, self.id).into(),
-                (None, Mode::Exclusive) => self.id.as_str().into(),
-            };
-
+            let value = self.value_to_enter(current_gate.as_ref());
             let condition = current_gate.take().map_or(Condition::Absent, |gate| gate.condition());
             let put = Swap::put(self.key.clone(), condition, value.clone(), Some(GATE_TTL));
             let sent_at = BootClock.now();
             match self.shared.swap(Swap { confirmed: true, ..put }).await {
-                Ok(Swapped::Done(version)) => return Ok(Ok((Gate { version, value }, sent_at))),
+                Ok(Swapped::Done(version)) => return Ok((Gate { version, value }, sent_at)),
                 Ok(Swapped::Unconfirmed(version, kind)) => {
                     self.leave(Gate { version, value }).await;
-                    return Err(DriverError::unknown(kind));
+                    return Err(CloseError::Driver(DriverError::unknown(kind)));
                 }
                 Ok(Swapped::Conflict(entry)) => match entry.map(Gate::from) {
                     Some(gate) if self.holds(&gate) || self.may_join(&gate) => {
@@ -248,48 +310,43 @@ impl Holder {
                     }
                     Some(gate) => match gate.shared_fence().filter(|highest| *highest > self.fence) {
                         Some(highest) => {
-                            return Ok(Err(GateRefusal::Stale(Stale { presented: self.fence, highest })));
+                            return Err(CloseError::Stale(Stale { presented: self.fence, highest }));
                         }
-                        None if self.if_held == IfHeld::GiveUp => return Ok(Err(GateRefusal::Held)),
+                        None if self.if_held == IfHeld::GiveUp => return Err(CloseError::Held),
                         None => failures = 0,
                     },
                     // The gate's last holder has just left.
                     None => continue,
                 },
-                Err(error) if failures == MAX_FAILURES => return Err(error),
+                Err(error) if failures == MAX_FAILURES => return Err(CloseError::Driver(error)),
                 Err(_) => failures += 1,
             }
             sleep(poll_interval).await;
         }
-        Err(StoreErrorKind::Closed.into())
+        Err(CloseError::Driver(StoreErrorKind::Closed.into()))
     }
 
-    /// Extends the gate by `ttl` from now. Returns whether `self` still holds the gate.
-    async fn extend(
-        &self,
-        gate: &mut Gate,
-        previous_ttl: Duration,
-        ttl: Duration,
-    ) -> Result<bool, DriverError> {
+    /// Extends the gate by `ttl.next` from now.
+    async fn extend(&self, gate: &mut Gate, ttl: Ttl) -> Result<Extension, DriverError> {
         let mut newer_versions = 0;
         // After a conflict, another holder has written, or the answer to an earlier extension was lost.
         while self.holds(gate) {
             if self.mode == Mode::Shared && newer_versions == VERSIONS_AS_EXTENSION {
-                return Ok(true);
+                return Ok(Extension::Extended);
             }
-            let swap = if ttl == previous_ttl && gate.holders().count() == 1 {
-                Swap::extend(self.key.clone(), gate.version.clone(), ttl)
+            let swap = if ttl.next == ttl.current && gate.holders().count() == 1 {
+                Swap::extend(self.key.clone(), gate.version.clone(), ttl.next)
             } else {
                 // Write a new version, so that a delayed write fails instead of shortening the time. That
                 // write may carry the shorter ttl, or come from another holder, and etcd counts a ttl from
                 // before the write arrives.
-                Swap::put(self.key.clone(), gate.condition(), gate.value.clone(), Some(ttl))
+                Swap::put(self.key.clone(), gate.condition(), gate.value.clone(), Some(ttl.next))
             };
 
             match self.shared.swap(swap).await? {
                 Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
                     gate.version = version;
-                    return Ok(true);
+                    return Ok(Extension::Extended);
                 }
                 Swapped::Conflict(Some(entry)) if entry.liveness.is_live() => {
                     newer_versions += usize::from(entry.version != gate.version);
@@ -298,7 +355,7 @@ impl Holder {
                 Swapped::Conflict(_) => break,
             }
         }
-        Ok(false)
+        Ok(Extension::Lost)
     }
 
     /// Reads the resource's mark, and publishes it if it has risen above this holder's token.
@@ -337,7 +394,8 @@ impl Holder {
                 _ => return true,
             }
         }
-        // An attempt that failed may have been carried out.
+        // This holder is not listed. After a failed attempt that proves no loss, because the attempt itself
+        // may have removed it.
         failures > 0
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! Each change is decided by a pure function of [`Lease`], on the last known state, and written by
 //! compare-and-swap. After a conflict, it is decided again on the state that the store returned.
+//!
+//! A *term* is the time for which one fencing token holds the lease, and a *note* is the bytes that it leaves
+//! for the next term. Terms with several holders, the *sharers*, are changed in the `sharing` module.
 
 use super::{ErasedStore, Outcome, Shared, cache::Snapshot, contention::Contention, prune};
 use crate::{
@@ -47,6 +50,7 @@ impl Shared {
             .unwrap_or_else(|error| self.failure_outcome(error, verb, name))
     }
 
+    /// Like [`change`](Self::change), but returns a failure as an error.
     async fn try_to_change<A>(
         &self,
         name: &LeaseName,
@@ -78,7 +82,7 @@ impl Shared {
                 Decision::Answer(answer) if is_fresh => return Ok(answer),
                 Decision::Refuse(kind) if is_fresh => return Err(kind.into()),
                 Decision::Answer(_) | Decision::Refuse(_) => {
-                    snapshot = self.get(name, &key).await?;
+                    snapshot = self.fetch_lease(name, &key).await?;
                     is_fresh = true;
                     continue;
                 }
@@ -97,10 +101,7 @@ impl Shared {
             match result {
                 Ok(Swapped::Done(version)) => {
                     let lease = next.map_or_else(|| snapshot.lease.clone(), |next| Arc::new(next.lease));
-                    let is_held = lease.holder().is_some();
-                    let liveness = ttl.map_or(Liveness::Expired, Liveness::Live);
-                    let snapshot = Snapshot::new(lease, Some(version), liveness);
-                    self.cache.remember(name, if is_held { snapshot.into_ours() } else { snapshot });
+                    self.cache_write(name, lease, version, ttl);
                     return Ok(answer);
                 }
                 Ok(Swapped::Unconfirmed(version, kind)) => {
@@ -109,11 +110,12 @@ impl Shared {
                     return Err(self.revoke_grant(&key, &snapshot, version, fence, kind).await);
                 }
                 Ok(Swapped::Conflict(entry)) => {
-                    snapshot = self.read(&key, entry.as_ref())?;
+                    snapshot = self.parse_lease(&key, entry.as_ref())?;
                     self.cache.remember(name, snapshot.clone());
                     is_fresh = true;
-                    // If whole terms pass within its round trip, a caller is never refused, and so never
-                    // queues.
+                    // The lease is vacant again, so a whole term may have passed within one round trip. A
+                    // caller this slow is never told that the lease is held, and so never joins the queue.
+                    // Count the conflict, so that it eventually asks the others to pause.
                     if verb == Verb::Acquire && !snapshot.liveness.is_live() {
                         Box::pin(contention.on_conflict(Duration::ZERO)).await;
                     }
@@ -127,7 +129,16 @@ impl Shared {
         Err(DriverError::refused(StoreErrorKind::Locked(Duration::ZERO)))
     }
 
-    /// Prepares the first term of a lease that has no entry.
+    /// Caches the state that this process has just written. If it has a holder, that is this process.
+    fn cache_write(&self, name: &LeaseName, lease: Arc<Lease>, version: Version, ttl: Option<Duration>) {
+        let is_held = lease.holder().is_some();
+        let liveness = ttl.map_or(Liveness::Expired, Liveness::Live);
+        let snapshot = Snapshot::new(lease, Some(version), liveness);
+        self.cache.remember(name, if is_held { snapshot.into_ours() } else { snapshot });
+    }
+
+    /// Before a lease without an entry is acquired, sets the counter in `snapshot` to the highest token that
+    /// a resource has accepted. This is needed only if tokens do not follow a clock.
     pub(super) async fn recover_counter(
         &self,
         name: &LeaseName,
@@ -157,15 +168,17 @@ impl Shared {
         let mut lease = before.lease.settled(before.liveness);
         lease.fence = fence;
         let ttl = matches!(lease.owner, Owner::Successor(_)).then(|| before.liveness.left());
-        let swap = |live| {
+        let revocation = |live| {
             let condition = Condition::Unchanged { version: version.clone(), live };
             Swap::put(key.clone(), condition, lease.to_text(), ttl)
         };
 
-        let mut result = self.swap(swap(true)).await;
+        let if_live = revocation(true);
+        let mut result = self.swap(if_live).await;
         if matches!(&result, Ok(Swapped::Conflict(Some(entry))) if entry.version == version) {
             // The claim expired while the store waited for its copies.
-            result = self.swap(swap(false)).await;
+            let if_expired = revocation(false);
+            result = self.swap(if_expired).await;
         }
         // A conflict means that another client changed the lease, so this grant is over too.
         let is_over = matches!(result, Ok(Swapped::Done(_) | Swapped::Conflict(_)));
@@ -173,13 +186,13 @@ impl Shared {
     }
 
     /// Parses a lease's entry. This sends no request.
-    pub(super) fn read(&self, key: &Key, entry: Option<&Entry>) -> Result<Snapshot, DriverError> {
-        Snapshot::read(entry).map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))
+    pub(super) fn parse_lease(&self, key: &Key, entry: Option<&Entry>) -> Result<Snapshot, DriverError> {
+        Snapshot::parse(entry).map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))
     }
 
     /// Reads a lease from the store, and updates the cache.
-    pub(super) async fn get(&self, name: &LeaseName, key: &Key) -> Result<Snapshot, DriverError> {
-        let snapshot = self.read(key, self.find(key).await?.as_ref())?;
+    pub(super) async fn fetch_lease(&self, name: &LeaseName, key: &Key) -> Result<Snapshot, DriverError> {
+        let snapshot = self.parse_lease(key, self.find(key).await?.as_ref())?;
         self.cache.remember(name, snapshot.clone());
         Ok(snapshot)
     }
@@ -207,8 +220,12 @@ impl Shared {
     /// because the clock may have been set back by hours.
     pub(super) async fn pace(&self, snapshot: &Snapshot, next: &Next) {
         let is_new_term = next.lease.holder().is_some() && next.lease.fence > snapshot.lease.fence;
-        let is_ahead = |(fence, floor): (Fence, Fence)| fence.get() > floor.get() + 1 + MAX_LEAD_MILLIS;
-        if is_new_term && next.lease.fence.zip(self.clock_floor()).is_some_and(is_ahead) {
+        // The floor is one millisecond behind the server's clock.
+        if is_new_term
+            && let Some(floor) = self.clock_floor()
+            && let Some(fence) = next.lease.fence
+            && fence.get() > floor.get() + 1 + MAX_LEAD_MILLIS
+        {
             // Box the timer, so that it does not enlarge the future of every operation.
             Box::pin(tokio::time::sleep(Duration::from_millis(1))).await;
         }
@@ -270,7 +287,7 @@ impl Shared {
         let key = Key::lease(&claim.name);
         let request = self.prepare(request).ok()?;
         let snapshot = self.cache.recall(name);
-        let (released, next, granted) = snapshot.lease.release_and_acquire(
+        let (released_lease, next, granted) = snapshot.lease.release_and_acquire(
             snapshot.liveness,
             self.driver.time(),
             (claim, options),
@@ -291,11 +308,11 @@ impl Shared {
             // Only the grant must be replicated, so the release stays.
             Ok(Swapped::Unconfirmed(version, kind)) => {
                 self.cache.forget(name);
-                let released = Snapshot::new(Arc::new(released), None, Liveness::Expired);
-                Err(self.revoke_grant(&key, &released, version, next.lease.fence, kind).await)
+                let before_grant = Snapshot::new(Arc::new(released_lease), None, Liveness::Expired);
+                Err(self.revoke_grant(&key, &before_grant, version, next.lease.fence, kind).await)
             }
             Ok(Swapped::Conflict(entry)) => {
-                self.cache.remember(name, self.read(&key, entry.as_ref()).ok()?);
+                self.cache.remember(name, self.parse_lease(&key, entry.as_ref()).ok()?);
                 return None;
             }
             Err(error) if error.is_unknown() => {
@@ -314,8 +331,8 @@ impl Shared {
     /// Adds the inherited note to a grant.
     async fn with_note(&self, mut answer: Acquire) -> Result<Acquire, DriverError> {
         if let Acquire::Granted(granted) = &mut answer {
-            // The lease is already granted, so the outcome is unknown, and the caller repeats the same
-            // attempt.
+            // The lease is already granted, so a failure here is reported as unknown. The caller then repeats
+            // the same attempt.
             granted.inherited =
                 self.inherited_note(&granted.claim).await.map_err(|error| error.with_unknown(true))?;
         }
@@ -328,7 +345,7 @@ impl Shared {
         let mut snapshot = self.cache.recall(&claim.name);
         if snapshot.lease.fence != Some(claim.fence) {
             // An outdated state was remembered in the meantime.
-            snapshot = self.get(&claim.name, &key).await?;
+            snapshot = self.fetch_lease(&claim.name, &key).await?;
         }
 
         let Some(from) = snapshot.lease.holder().and_then(|holder| holder.inherited) else { return Ok(None) };
@@ -353,14 +370,19 @@ impl Shared {
             }
         }
 
-        let sharers = join_all(shared.iter().map(|(name, renewals)| self.renew_shared(name, renewals)));
-        let (exclusive, sharers) = join(self.renew_exclusive(&exclusive), sharers).await;
+        let shared_writes = join_all(shared.iter().map(|(name, renewals)| self.renew_shared(name, renewals)));
+        let (exclusive_answers, shared_answers) = join(self.renew_exclusive(&exclusive), shared_writes).await;
 
-        let mut exclusive = exclusive.into_iter();
-        let mut sharers: BTreeMap<_, _> =
-            shared.into_keys().cloned().zip(sharers.into_iter().map(Vec::into_iter)).collect();
+        // Merge the answers back into the order of `renewals`.
+        let mut exclusive_answers = exclusive_answers.into_iter();
+        let mut shared_answers: BTreeMap<_, _> =
+            shared.into_keys().cloned().zip(shared_answers.into_iter().map(Vec::into_iter)).collect();
         let answer = |renewal: &Renewal| {
-            if is_shared(renewal) { sharers.get_mut(&renewal.claim.name)?.next() } else { exclusive.next() }
+            if is_shared(renewal) {
+                shared_answers.get_mut(&renewal.claim.name)?.next()
+            } else {
+                exclusive_answers.next()
+            }
         };
         renewals.iter().map_while(answer).collect()
     }
@@ -370,23 +392,24 @@ impl Shared {
     async fn renew_exclusive(&self, renewals: &[&Renewal]) -> Vec<Renew> {
         let mut answers: Vec<Option<Renew>> = vec![None; renewals.len()];
         let mut swaps = Vec::with_capacity(renewals.len());
-        let mut indices = Vec::with_capacity(renewals.len());
-        let mut batched = HashSet::with_capacity(renewals.len());
+        let mut batched_leases = Vec::with_capacity(renewals.len());
+        let mut batched_names = HashSet::with_capacity(renewals.len());
         for (index, Renewal { claim, ttl }) in renewals.iter().enumerate() {
             if let Err(error) = self.check_ttl(*ttl) {
                 answers[index] = Some(self.failure_outcome(error, Verb::Renew, &claim.name));
                 continue;
             }
+            // A batch must not have a key twice, so a second renewal of one lease is left for later.
             if let Some((lease, version)) = self.cache.held_by(claim)
-                && batched.insert(&claim.name)
+                && batched_names.insert(&claim.name)
             {
                 swaps.push(Swap::extend(Key::lease(&claim.name), version, *ttl));
-                indices.push((index, lease));
+                batched_leases.push((index, lease));
             }
         }
 
-        let swapped = if swaps.is_empty() { Vec::new() } else { self.driver.compare_and_swap(&swaps).await };
-        for ((index, lease), swapped) in indices.into_iter().zip(swapped) {
+        let results = if swaps.is_empty() { Vec::new() } else { self.driver.compare_and_swap(&swaps).await };
+        for ((index, lease), swapped) in batched_leases.into_iter().zip(results) {
             let Renewal { claim, ttl } = &renewals[index];
             match swapped {
                 Ok(Swapped::Done(version) | Swapped::Unconfirmed(version, _)) => {
@@ -403,37 +426,39 @@ impl Shared {
         // Usually none remain. Each of these futures takes a kilobyte, so none is created for an answered
         // renewal.
         let unanswered: Vec<usize> = (0..answers.len()).filter(|index| answers[*index].is_none()).collect();
-        let reads = unanswered.iter().map(|index| {
+        let changes = unanswered.iter().map(|index| {
             let Renewal { claim, ttl } = &renewals[*index];
             self.change(&claim.name, Verb::Renew, |lease, liveness| lease.renew(liveness, claim, *ttl))
         });
-        for (index, answer) in unanswered.iter().zip(join_all(reads).await) {
+        for (index, answer) in unanswered.iter().zip(join_all(changes).await) {
             answers[*index] = Some(answer);
         }
         answers.into_iter().flatten().collect()
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Result<LeaseRecord, StoreError>>, DriverError> {
-        Ok(self.records(self.list_all(Collection::Lease, prefix).await?))
+        Ok(self.parse_records(self.list_all(Collection::Lease, prefix).await?))
     }
 
     async fn inspect_all(&self, names: &[LeaseName]) -> Vec<Result<LeaseRecord, StoreError>> {
         let keys: Vec<_> = names.iter().map(Key::lease).collect();
         let entries = names.iter().zip(&keys).zip(self.driver.get(&keys).await);
-        entries.map(|((name, key), entry)| self.record(name, key, entry, Verb::Inspect)).collect()
+        entries.map(|((name, key), entry)| self.parse_record(name, key, entry, Verb::Inspect)).collect()
     }
 
-    fn records(&self, mut entries: Listed) -> Vec<Result<LeaseRecord, StoreError>> {
+    /// Converts a listing into records, ordered by name.
+    fn parse_records(&self, mut entries: Listed) -> Vec<Result<LeaseRecord, StoreError>> {
         entries.sort_by(|(a, _), (b, _)| a.group.cmp(&b.group));
         let records = entries.into_iter().filter_map(|(key, entry)| {
             // An entry whose key is not a valid lease name is not a lease.
             let name = LeaseName::from_stored(key.group.clone()).ok()?;
-            Some(self.record(&name, &key, entry.map(Some), Verb::List))
+            Some(self.parse_record(&name, &key, entry.map(Some), Verb::List))
         });
         records.collect()
     }
 
-    fn record(
+    /// Converts the result of a read into a record, without caching it.
+    fn parse_record(
         &self,
         name: &LeaseName,
         key: &Key,
@@ -461,36 +486,47 @@ impl Shared {
             records => records.unwrap_or_default(),
         };
 
-        // The driver reports data of an earlier layout.
-        let has_current_layout = |error: &StoreError| !matches!(error.kind(), StoreErrorKind::NotLaidOut(_));
-        let is_newer = |error: &StoreError| matches!(error.kind(), StoreErrorKind::NewerFormat { .. });
-        let (newer, others): (Vec<_>, Vec<_>) =
-            records.into_iter().filter_map(Result::err).filter(has_current_layout).partition(is_newer);
-        // Report only corrupt leases as damaged. An operator who removed a sound lease on our advice would
-        // let in a second holder.
-        let (damaged, unread): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|error| matches!(error.kind(), StoreErrorKind::Corrupt { .. }));
-
-        if let [first, ..] = &unread[..] {
-            let text = format!("Not all leases were checked for damage: {first}.");
-            findings.push(Finding { severity: Severity::Info, code: "unread-leases", text });
-        }
-        if let [first, ..] = &newer[..] {
-            let text = format!("Leases of a later version: {}. The first: {first}.", newer.len());
-            findings.push(Finding { severity: Severity::Warning, code: "newer-leases", text });
-        }
-        if let [first, ..] = &damaged[..] {
-            let text = format!(
-                "Leases that cannot be read: {}. No replica can acquire them; other leases are not affected. Repair or \
-                 remove them. The first: {first}.",
-                damaged.len()
-            );
-            findings.push(Finding { severity: Severity::Warning, code: "damaged-leases", text });
-        }
-
+        findings.extend(findings_for(records.into_iter().filter_map(Result::err)));
         findings.sort_by_key(|finding| Reverse(finding.severity));
         Ok(findings)
     }
+}
+
+/// Summarizes the errors of a listing, in one finding for each kind of problem.
+fn findings_for(errors: impl Iterator<Item = StoreError>) -> Vec<Finding> {
+    let mut newer = Vec::new();
+    let mut damaged = Vec::new();
+    let mut unread = Vec::new();
+    for error in errors {
+        match error.kind() {
+            // The driver has its own finding for data of an earlier layout.
+            StoreErrorKind::NotLaidOut(_) => {}
+            StoreErrorKind::NewerFormat { .. } => newer.push(error),
+            // Report only corrupt leases as damaged. An operator who removed a sound lease on our advice
+            // would let in a second holder.
+            StoreErrorKind::Corrupt { .. } => damaged.push(error),
+            _ => unread.push(error),
+        }
+    }
+
+    let mut findings = Vec::new();
+    if let [first, ..] = &unread[..] {
+        let text = format!("Not all leases were checked for damage: {first}.");
+        findings.push(Finding { severity: Severity::Info, code: "unread-leases", text });
+    }
+    if let [first, ..] = &newer[..] {
+        let text = format!("Leases of a later version: {}. The first: {first}.", newer.len());
+        findings.push(Finding { severity: Severity::Warning, code: "newer-leases", text });
+    }
+    if let [first, ..] = &damaged[..] {
+        let text = format!(
+            "Leases that cannot be read: {}. No replica can acquire them; other leases are not affected. Repair or \
+             remove them. The first: {first}.",
+            damaged.len()
+        );
+        findings.push(Finding { severity: Severity::Warning, code: "damaged-leases", text });
+    }
+    findings
 }
 
 impl LeaseStore for ErasedStore {
@@ -539,7 +575,7 @@ impl LeaseStore for ErasedStore {
 
     fn inspect_shared<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<SharedRecord, StoreError>> {
         Box::pin(async move {
-            let snapshot = self.shared.get(name, &Key::lease(name)).await;
+            let snapshot = self.shared.fetch_lease(name, &Key::lease(name)).await;
             let snapshot = snapshot.map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))?;
             let sharers = snapshot.lease.sharers(snapshot.liveness, self.shared.change_time());
             Ok(SharedRecord { record: self.shared.to_record(name, &snapshot), sharers })
@@ -603,7 +639,7 @@ impl LeaseStore for ErasedStore {
 
     fn inspect<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<LeaseRecord, StoreError>> {
         Box::pin(async move {
-            let snapshot = self.shared.get(name, &Key::lease(name)).await;
+            let snapshot = self.shared.fetch_lease(name, &Key::lease(name)).await;
             snapshot
                 .map(|snapshot| self.shared.to_record(name, &snapshot))
                 .map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))
@@ -627,8 +663,11 @@ impl LeaseStore for ErasedStore {
     }
 
     fn list_pages<'a>(&'a self, prefix: &'a str) -> Paged<'a, Vec<Result<LeaseRecord, StoreError>>> {
-        let pages =
-            self.shared.driver.pages(Collection::Lease, prefix).map_ok(|page| self.shared.records(page));
+        let pages = self
+            .shared
+            .driver
+            .pages(Collection::Lease, prefix)
+            .map_ok(|page| self.shared.parse_records(page));
         Box::pin(pages.map_err(|error| self.shared.error(error, Verb::List, None)))
     }
 
@@ -638,11 +677,12 @@ impl LeaseStore for ErasedStore {
             let mut names = Vec::new();
             let mut steps = self.prune_pages(&options);
             while let Some(step) = steps.try_next().await.transpose() {
-                // The error cannot name the leases that are removed already.
-                let partial =
-                    |error: StoreError| if names.is_empty() { error } else { error.with_unknown(true) };
-                let step = step.map_err(partial)?;
-                names.extend(step.leases);
+                match step {
+                    Ok(pruned) => names.extend(pruned.leases),
+                    Err(error) if names.is_empty() => return Err(error),
+                    // Some leases are removed already, so the error must not claim that nothing changed.
+                    Err(error) => return Err(error.with_unknown(true)),
+                }
             }
             names.sort();
             Ok(names)

@@ -1,4 +1,7 @@
 //! Implements [`Ledgers`]. The ledger of each schedule is one permanent entry.
+//!
+//! A *slot* is a time at which a schedule is due. The *ledger* records which slots were run or skipped, and a
+//! replica claims a slot by writing the ledger with a compare-and-swap.
 
 use super::{ErasedStore, Shared, dyn_driver::DynDriver};
 use crate::{
@@ -11,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 /// The largest allowed difference between the clocks of a host and of its store.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
-fn key(schedule: &LeaseName) -> Key {
+fn ledger_key(schedule: &LeaseName) -> Key {
     Key::new(Collection::Schedule, schedule.as_str(), "")
 }
 
@@ -28,19 +31,23 @@ fn check_clock(
     before: Option<&StoredLedger>,
     next: &Ledger,
 ) -> Result<(), DriverError> {
-    let Some(time) = driver.time() else { return Ok(()) };
+    let Some(now_ms) = driver.time() else { return Ok(()) };
+    // A local store has no clock other than this host's, so there is nothing to compare.
     if driver.capabilities().reach != Reach::Network {
         return Ok(());
     }
 
-    let now = Slot::from_unix(i64::try_from(time / 1_000).unwrap_or(i64::MAX));
+    let now = Slot::from_unix(i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX));
     let ahead = Duration::from_secs((next.through.unix() - now.unix()).max(0).unsigned_abs());
-    if ahead <= MAX_CLOCK_SKEW || before.is_some_and(|before| before.ledger.through >= next.through) {
+    // A write that claims no further slots does no harm, however far ahead the ledger already is.
+    let claims_new_slots = before.is_none_or(|before| before.ledger.through < next.through);
+    if ahead <= MAX_CLOCK_SKEW || !claims_new_slots {
         return Ok(());
     }
     Err(StoreErrorKind::ClockAhead(ahead).into())
 }
 
+/// Writes `next`, if the stored ledger is still `before`.
 async fn write_ledger(
     shared: &Shared,
     schedule: &LeaseName,
@@ -49,9 +56,10 @@ async fn write_ledger(
 ) -> Result<WriteLedger, DriverError> {
     check_clock(&*shared.driver, before, next)?;
 
-    let key = key(schedule);
+    let key = ledger_key(schedule);
     let condition = match before {
         None => Condition::Absent,
+        // A ledger has no ttl, so its entry is never live.
         Some(before) => Condition::Unchanged { version: before.version.clone(), live: false },
     };
     let mut swap = Swap::put(key.clone(), condition, next.to_text(), None);
@@ -77,7 +85,7 @@ impl Ledgers for ErasedStore {
         schedule: &'a LeaseName,
     ) -> BoxFuture<'a, Result<Option<StoredLedger>, StoreError>> {
         Box::pin(async move {
-            let key = key(schedule);
+            let key = ledger_key(schedule);
             let result = self.shared.find(&key).await;
             let result = result.and_then(|entry| {
                 entry.map(|entry| parse_ledger(&*self.shared.driver, &key, &entry)).transpose()
@@ -100,7 +108,7 @@ impl Ledgers for ErasedStore {
 
     fn remove_ledger<'a>(&'a self, schedule: &'a LeaseName) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            let result = self.shared.swap(Swap::delete(key(schedule), Condition::Always)).await;
+            let result = self.shared.swap(Swap::delete(ledger_key(schedule), Condition::Always)).await;
             result.map(drop).map_err(|error| self.shared.error(error, Verb::WriteSchedule, Some(schedule)))
         })
     }
@@ -116,8 +124,8 @@ impl Ledgers for ErasedStore {
                 let name = LeaseName::from_stored(key.group.clone()).ok()?;
                 let stored = entry.and_then(|entry| parse_ledger(&*self.shared.driver, &key, &entry));
                 let ledger = stored.map(|stored| Arc::unwrap_or_clone(stored.ledger));
-                let error = |error| self.shared.error(error, Verb::ReadSchedule, Some(&name));
-                Some((name.clone(), ledger.map_err(error)))
+                let to_store_error = |error| self.shared.error(error, Verb::ReadSchedule, Some(&name));
+                Some((name.clone(), ledger.map_err(to_store_error)))
             };
             Ok(entries.into_iter().filter_map(parse_entry).collect())
         })

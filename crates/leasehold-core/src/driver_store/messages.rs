@@ -70,13 +70,13 @@ async fn send(shared: &Shared, to: &ReplicaId, message: &Message) -> Result<(), 
     shared.swap(Swap::put(key, Condition::Absent, encode(message), Some(MAX_MESSAGE_AGE))).await.map(drop)
 }
 
-/// Takes the waiting messages of a replica.
+/// Lists the waiting messages of a replica, and [takes](take) them.
 pub(super) async fn fetch(
     shared: &Shared,
-    me: &ReplicaId,
+    recipient: &ReplicaId,
     interest: &Interest,
 ) -> Result<Vec<Message>, DriverError> {
-    let entries = shared.driver.list(Collection::Message, Selection::Group(me.as_str())).await?;
+    let entries = shared.driver.list(Collection::Message, Selection::Group(recipient.as_str())).await?;
     let mut waiting = Vec::with_capacity(entries.len());
     for (key, entry) in entries {
         match entry {
@@ -86,40 +86,47 @@ pub(super) async fn fetch(
             Err(error) => return Err(error),
         }
     }
-    take(shared, me, interest, waiting).await
+    take(shared, recipient, interest, waiting).await
 }
 
-/// Takes these messages, except those that another process has taken or should take. If there are too many,
-/// the oldest are dropped. Unreadable ones are dropped too, because messages only speed things up.
+/// Removes the `waiting` messages from the store and returns them, except those that another process has
+/// taken or should take. Beyond [`MAX_MESSAGES`], the oldest are dropped. Unreadable ones are dropped too,
+/// because delivery is best effort.
 pub(super) async fn take(
     shared: &Shared,
-    me: &ReplicaId,
+    recipient: &ReplicaId,
     interest: &Interest,
     waiting: Vec<(Key, Entry)>,
 ) -> Result<Vec<Message>, DriverError> {
+    // Several processes may share one replica id. Each takes only the messages about its own leases.
     let is_ours = |Message { lease, .. }: &Message| {
         interest.as_ref().is_none_or(|sets| sets.iter().any(|set| set.contains(lease)))
-            || shared.cache.is_held_here(lease, me)
+            || shared.cache.is_held_here(lease, recipient)
     };
-    let waiting = waiting.into_iter().map(|(key, entry)| (decode(&entry.value), key, entry));
-    let waiting: Vec<_> = waiting.filter(|(message, ..)| message.as_ref().is_none_or(is_ours)).collect();
-    if waiting.is_empty() {
+    let mut deletions = Vec::new();
+    // The message of each deletion, or `None` if it is unreadable.
+    let mut decoded_messages = Vec::new();
+    for (key, entry) in waiting {
+        let message = decode(&entry.value);
+        if message.as_ref().is_none_or(is_ours) {
+            deletions.push(Swap::delete(key, Condition::Unchanged { version: entry.version, live: true }));
+            decoded_messages.push(message);
+        }
+    }
+    if deletions.is_empty() {
         return Ok(Vec::new());
     }
 
-    let deletions = waiting.iter().map(|(_, key, entry)| {
-        let condition = Condition::Unchanged { version: entry.version.clone(), live: true };
-        Swap::delete(key.clone(), condition)
-    });
-    let results = shared.driver.compare_and_swap(&deletions.collect::<Vec<_>>()).await;
-
-    let excess = waiting.len().saturating_sub(MAX_MESSAGES);
-    let messages =
-        waiting.into_iter().zip(results).skip(excess).filter_map(|((message, ..), result)| match result {
-            Ok(Swapped::Done(_)) => message,
-            _ => None,
-        });
-    Ok(messages.collect())
+    let results = shared.driver.compare_and_swap(&deletions).await;
+    let excess = deletions.len().saturating_sub(MAX_MESSAGES);
+    let mut messages = Vec::new();
+    for (message, result) in decoded_messages.into_iter().zip(results).skip(excess) {
+        // Unless this process has certainly removed the entry, another one may deliver the message.
+        if let (Some(message), Ok(Swapped::Done(_))) = (message, result) {
+            messages.push(message);
+        }
+    }
+    Ok(messages)
 }
 
 impl Messages for ErasedStore {
@@ -130,20 +137,20 @@ impl Messages for ErasedStore {
         })
     }
 
-    fn inbox<'a>(&'a self, me: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>> {
+    fn inbox<'a>(&'a self, recipient: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>> {
         Box::pin(async move {
-            let inbox = self.subscribers.inbox(me, None).await;
+            let inbox = self.subscribers.inbox(recipient, None).await;
             inbox.map_err(|error| self.shared.error(error, Verb::Inbox, None))
         })
     }
 
     fn inbox_about<'a>(
         &'a self,
-        me: &'a ReplicaId,
+        recipient: &'a ReplicaId,
         leases: NameSet,
     ) -> BoxFuture<'a, Result<Inbox, StoreError>> {
         Box::pin(async move {
-            let inbox = self.subscribers.inbox(me, Some(leases)).await;
+            let inbox = self.subscribers.inbox(recipient, Some(leases)).await;
             inbox.map_err(|error| self.shared.error(error, Verb::Inbox, None))
         })
     }

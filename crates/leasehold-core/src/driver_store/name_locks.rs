@@ -1,7 +1,7 @@
 //! An async mutex for each lease name.
 //!
-//! The sharers of one process take it to join and leave one at a time. Each then finds the current entry in
-//! the cache, and needs a single swap.
+//! The holders of a shared lease all write the same entry of the store. Those in one process take this mutex
+//! to join and leave one at a time. Each then finds the current entry in the cache, and needs a single swap.
 
 use crate::{LeaseName, sync::lock};
 use std::{
@@ -14,11 +14,13 @@ use tokio::sync::OwnedMutexGuard;
 pub(super) struct NameLocks(Mutex<HashMap<LeaseName, Arc<tokio::sync::Mutex<()>>>>);
 
 impl NameLocks {
+    /// Waits for the mutex of `name`, which is created on first use.
     pub(super) fn lock(&self, name: &LeaseName) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
         let mut locks = lock(&self.0);
-        // Unused locks are dropped before the map would grow.
+        // Before the map would grow, drop the mutexes that nobody holds or waits for. Then reserve as many
+        // slots as are in use, so that the cost of this scan is amortized.
         if locks.len() == locks.capacity() {
-            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            locks.retain(|_, mutex| Arc::strong_count(mutex) > 1);
             let live_count = locks.len();
             locks.reserve(live_count);
         }

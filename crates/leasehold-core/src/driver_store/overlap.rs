@@ -2,6 +2,9 @@
 //!
 //! A holder sends its next attempt while a late one is still in flight. Both expect the same version, so the
 //! second would lose, and need another round trip to learn what this process already knows.
+//!
+//! So the renewals of a lease are numbered, and share a `watch` channel. A renewal publishes its successful
+//! write there, and the renewals that began before that write was sent can take it as their answer.
 
 use crate::{LeaseName, lease::Lease, sync::lock};
 use std::{
@@ -18,7 +21,8 @@ pub(super) struct Overlaps(Mutex<HashMap<LeaseName, watch::Sender<State>>>);
 #[derive(Default)]
 struct State {
     /// How many renewals have begun.
-    renewals: u64,
+    renewals_begun: u64,
+    /// The latest write that was passed to [`Overlap::confirm`].
     confirmed: Option<Arc<RenewalWrite>>,
 }
 
@@ -26,12 +30,12 @@ struct State {
 pub(super) struct RenewalWrite {
     pub(super) lease: Lease,
     /// How many renewals had begun before this write was sent.
-    renewals: u64,
+    renewals_begun: u64,
 }
 
 /// The handle of one renewal. The renewals of a lease are numbered in the order in which they began.
 pub(super) struct Overlap {
-    state: watch::Sender<State>,
+    state_tx: watch::Sender<State>,
     number: u64,
 }
 
@@ -42,48 +46,51 @@ impl Overlaps {
     /// Registers a new renewal of the lease `name`.
     pub(super) fn begin(&self, name: &LeaseName) -> (Overlap, Confirmations) {
         let mut leases = lock(&self.0);
-        // Unused entries are dropped before the map would grow.
+        // Before the map would grow, drop the leases without a renewal in progress. Then reserve as many
+        // slots as are in use, so that the cost of this scan is amortized.
         if leases.len() == leases.capacity() {
-            leases.retain(|_, state| !state.is_closed());
+            leases.retain(|_, state_tx| !state_tx.is_closed());
             let live_count = leases.len();
             leases.reserve(live_count);
         }
 
         // Count the renewal without waking the receivers, which wait only for confirmed writes.
-        let state = leases.entry(name.clone()).or_default().clone();
-        state.send_if_modified(|state| {
-            state.renewals += 1;
+        let state_tx = leases.entry(name.clone()).or_default().clone();
+        state_tx.send_if_modified(|state| {
+            state.renewals_begun += 1;
             false
         });
-        let number = state.borrow().renewals;
-        let confirmations = Confirmations(state.subscribe());
-        (Overlap { state, number }, confirmations)
+        let number = state_tx.borrow().renewals_begun;
+        let confirmations = Confirmations(state_tx.subscribe());
+        (Overlap { state_tx, number }, confirmations)
     }
 }
 
 impl Overlap {
     /// Records which renewals a write can answer. Call this before the write is sent.
     pub(super) fn begin_write(&self, lease: Lease) -> RenewalWrite {
-        RenewalWrite { lease, renewals: self.state.borrow().renewals }
+        RenewalWrite { lease, renewals_begun: self.state_tx.borrow().renewals_begun }
     }
 
     /// Tells the other renewals that the store has accepted `write`.
     pub(super) fn confirm(&self, write: RenewalWrite) {
-        self.state.send_modify(|state| state.confirmed = Some(write.into()));
+        self.state_tx.send_modify(|state| state.confirmed = Some(write.into()));
     }
 
-    /// Returns whether this renewal began before `write` was sent. Trust counts from the beginning of a
-    /// renewal, so an earlier write cannot answer it.
+    /// Returns whether this renewal began before `write` was sent. A holder counts its ttl from the beginning
+    /// of the renewal, so an earlier write may not extend the lease far enough.
     pub(super) const fn precedes(&self, write: &RenewalWrite) -> bool {
-        self.number <= write.renewals
+        self.number <= write.renewals_begun
     }
 
+    /// Returns whether no renewal of this lease has begun after this one.
     pub(super) fn is_latest(&self) -> bool {
-        self.number == self.state.borrow().renewals
+        self.number == self.state_tx.borrow().renewals_begun
     }
 }
 
 impl Confirmations {
+    /// Waits for the next confirmed write. Never returns if the channel is closed. Cancel safe.
     pub(super) async fn next(&mut self) -> Arc<RenewalWrite> {
         if self.0.changed().await.is_ok()
             && let Some(write) = self.0.borrow_and_update().confirmed.clone()

@@ -1,5 +1,10 @@
 //! Removes leases that have long been unused, and all entries of *retired* names, which the caller promises
 //! never to use again.
+//!
+//! A run first goes through the leases, page by page. For retired names, it then goes through the *marks*,
+//! the highest fencing tokens that resources have accepted, and removes each with its *gate*, the resource's
+//! write lock. Where pruning by age is possible, tokens follow the store's clock, and so can be compared with
+//! a time.
 
 use super::Shared;
 use crate::{
@@ -16,10 +21,13 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 /// How many entries one call of the driver removes.
 const REMOVAL_BATCH: usize = 256;
+/// The cutoff of a run without a minimum age: every entry is older than this.
+const NO_CUTOFF: u64 = u64::MAX;
 
 /// The state of one pruning run.
 struct Pruning<'a> {
     shared: &'a Shared,
+    /// The prefix of the retired names.
     retired: Option<&'a str>,
     /// Entries that were used since this time, in milliseconds of the store's clock, are kept.
     cutoff: u64,
@@ -43,10 +51,11 @@ pub(super) fn pages<'a>(
     let retired = options.retired.as_ref().map(LeaseName::as_str);
     let cutoff = match (options.unused_for, retired) {
         (Some(unused_for), _) => cutoff_for_age(shared, unused_for),
-        (None, Some(_)) => Ok(u64::MAX),
+        (None, Some(_)) => Ok(NO_CUTOFF),
         (None, None) => Err("name an age, or a prefix of retired names"),
     };
 
+    // Invalid options become the `failure` that the first step returns, so the cutoff is then unused.
     let pruning = Pruning {
         shared,
         retired,
@@ -78,36 +87,38 @@ fn cutoff_for_age(shared: &Shared, age: Duration) -> Result<u64, &'static str> {
 }
 
 impl Pruning<'_> {
+    /// Prunes the next page. Returns `None` when the run is complete.
     async fn step(mut self) -> Result<Option<(Pruned, Self)>, DriverError> {
         if let Some(error) = self.failure.take() {
             return Err(error);
         }
 
-        let mut step = Pruned::default();
+        let mut report = Pruned::default();
         // Remove leases before their marks. In the other order, a stale token would be accepted in between.
         if let Some(page) = self.leases.try_next().await? {
-            step.examined = page.len();
-            self.failure = Box::pin(self.remove_leases(page, &mut step)).await.err();
+            report.examined = page.len();
+            self.failure = Box::pin(self.remove_leases(page, &mut report)).await.err();
         } else if let Some(page) = self.marks.try_next().await? {
-            step.examined = page.len();
-            self.failure = Box::pin(self.remove_marks(page, &mut step)).await.err();
+            report.examined = page.len();
+            self.failure = Box::pin(self.remove_marks(page, &mut report)).await.err();
         } else if self.dry_run.is_some() {
             return Ok(None);
         } else {
             return Box::pin(self.sweep()).await.map(|()| None);
         }
-        Ok(Some((step, self)))
+        Ok(Some((report, self)))
     }
 
     /// Removes the leases of one page that are unused or retired.
-    async fn remove_leases(&mut self, mut page: Listed, step: &mut Pruned) -> Result<(), DriverError> {
+    async fn remove_leases(&mut self, mut page: Listed, report: &mut Pruned) -> Result<(), DriverError> {
         page.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut removals = Vec::new();
-        for (key, entry) in
-            page.into_iter().filter(|(key, _)| LeaseName::from_stored(key.group.clone()).is_ok())
-        {
-            let snapshot = entry.and_then(|entry| self.shared.read(&key, Some(&entry)));
-            let Some(snapshot) = self.skip_unreadable(snapshot, step)? else { continue };
+        for (key, entry) in page {
+            if LeaseName::from_stored(key.group.clone()).is_err() {
+                continue;
+            }
+            let snapshot = entry.and_then(|entry| self.shared.parse_lease(&key, Some(&entry)));
+            let Some(snapshot) = self.skip_unreadable(snapshot, report)? else { continue };
             let is_retired = self.retired.is_some()
                 && snapshot.lease.settled(snapshot.liveness).owner == Owner::Nobody
                 && snapshot.lease.fence.is_none_or(|fence| fence.get() < self.cutoff);
@@ -118,27 +129,28 @@ impl Pruning<'_> {
 
         let vacant_count = removals.len();
         self.spare_names_in_use(&mut removals).await?;
-        step.in_use = vacant_count - removals.len();
+        report.in_use = vacant_count - removals.len();
 
         let driver = &self.shared.driver;
-        for removals in removals.chunks(REMOVAL_BATCH) {
-            let mut removals = removals.to_vec();
-            if self.cutoff < u64::MAX {
-                let keys: Vec<_> = removals.iter().map(|swap| swap.key.clone()).collect();
-                let mut ends = driver.used_until(&keys).await?.into_iter();
-                removals.retain(|_| ends.next().flatten().is_none_or(|end| end < self.cutoff));
+        for chunk in removals.chunks(REMOVAL_BATCH) {
+            let mut batch = chunk.to_vec();
+            if self.cutoff != NO_CUTOFF {
+                // A token shows only when a term began, so also ask the driver when each lease was last used.
+                let keys: Vec<_> = batch.iter().map(|swap| swap.key.clone()).collect();
+                let mut last_uses = driver.used_until(&keys).await?.into_iter();
+                batch.retain(|_| last_uses.next().flatten().is_none_or(|used_at| used_at < self.cutoff));
             }
-            self.remove(removals, step).await?;
+            self.remove(batch, report).await?;
         }
         Ok(())
     }
 
     /// Removes the marks and gates of leases that no longer exist.
-    async fn remove_marks(&mut self, page: Listed, step: &mut Pruned) -> Result<(), DriverError> {
+    async fn remove_marks(&mut self, page: Listed, report: &mut Pruned) -> Result<(), DriverError> {
         let mut removals = Vec::new();
         for (key, entry) in page {
             let mark = entry.and_then(|entry| Ok((self.shared.accepted_fence(Some(&entry), &key)?, entry)));
-            if let Some((Some(fence), entry)) = self.skip_unreadable(mark, step)?
+            if let Some((Some(fence), entry)) = self.skip_unreadable(mark, report)?
                 && fence.get() < self.cutoff
             {
                 let live = entry.liveness.is_live();
@@ -147,30 +159,37 @@ impl Pruning<'_> {
         }
         self.spare_names_in_use(&mut removals).await?;
 
-        let driver = &self.shared.driver;
-        let gate = |mark: &Swap| Key { collection: Collection::Gate, ..mark.key.clone() };
         for marks in removals.chunks(REMOVAL_BATCH) {
-            let keys: Vec<_> = marks
-                .iter()
-                .flat_map(|mark| [Key::new(Collection::Lease, &mark.key.group, ""), gate(mark)])
-                .collect();
-            let mut removals = Vec::new();
-            for (mark, lease_and_gate) in marks.iter().zip(driver.get(&keys).await.chunks(2)) {
-                let is_gone = self
-                    .dry_run
-                    .as_ref()
-                    .is_some_and(|removed_leases| removed_leases.contains(&mark.key.group));
-                match lease_and_gate {
-                    [Ok(lease), Ok(None)] if lease.is_none() || is_gone => {
-                        removals.extend([Swap::delete(gate(mark), Condition::Always), mark.clone()]);
-                    }
-                    [Err(error), _] | [_, Err(error)] if !error.is_unreadable() => return Err(error.clone()),
-                    _ => {}
-                }
-            }
-            self.remove(removals, step).await?;
+            self.remove_orphaned_marks(marks, report).await?;
         }
         Ok(())
+    }
+
+    /// Carries out those removals of `marks` whose lease is gone, and whose gate has no holder.
+    async fn remove_orphaned_marks(
+        &mut self,
+        marks: &[Swap],
+        report: &mut Pruned,
+    ) -> Result<(), DriverError> {
+        let gate_key = |mark: &Swap| Key { collection: Collection::Gate, ..mark.key.clone() };
+        let keys: Vec<_> = marks
+            .iter()
+            .flat_map(|mark| [Key::new(Collection::Lease, &mark.key.group, ""), gate_key(mark)])
+            .collect();
+        let entries = self.shared.driver.get(&keys).await;
+
+        let mut removals = Vec::new();
+        for (mark, lease_and_gate) in marks.iter().zip(entries.chunks(2)) {
+            let would_be_gone = self.dry_run.as_ref().is_some_and(|leases| leases.contains(&mark.key.group));
+            match lease_and_gate {
+                [Ok(lease), Ok(None)] if lease.is_none() || would_be_gone => {
+                    removals.extend([Swap::delete(gate_key(mark), Condition::Always), mark.clone()]);
+                }
+                [Err(error), _] | [_, Err(error)] if !error.is_unreadable() => return Err(error.clone()),
+                _ => {}
+            }
+        }
+        self.remove(removals, report).await
     }
 
     /// Drops the removals of names that have a candidate, a schedule or a running group. Those will be used
@@ -195,18 +214,12 @@ impl Pruning<'_> {
                 .map(|swap| &*swap.key.group)
                 .chain(shared_rosters.iter().map(String::as_str))
                 .collect();
-            let (entries, is_all) = self.shared.list_groups(Collection::Candidate, &groups).await?;
-            self.with_candidates = Some(names(entries));
-            is_complete = is_all;
+            let listing = self.shared.list_groups(Collection::Candidate, &groups).await?;
+            self.with_candidates = Some(names(listing.entries));
+            is_complete = listing.is_complete;
         }
 
-        removals.retain(|swap| {
-            let is_used = |name: &str| {
-                self.with_candidates.iter().chain(&self.scheduled).any(|names| names.contains(name))
-            };
-            !is_used(&swap.key.group)
-                && !shared_roster(&swap.key.group).is_some_and(|roster| is_used(&roster))
-        });
+        removals.retain(|swap| !self.is_in_use(&swap.key.group));
 
         // A partial listing covers only this page, so the next page must list its own candidates.
         if !is_complete {
@@ -215,13 +228,23 @@ impl Pruning<'_> {
         Ok(())
     }
 
-    async fn remove(&mut self, removals: Vec<Swap>, step: &mut Pruned) -> Result<(), DriverError> {
+    /// Returns whether a lease, or the group or semaphore that it is a part of, is known to have candidates
+    /// or a schedule.
+    fn is_in_use(&self, lease: &str) -> bool {
+        let is_listed =
+            |name: &str| self.with_candidates.iter().chain(&self.scheduled).any(|names| names.contains(name));
+        is_listed(lease) || shared_roster(lease).is_some_and(|roster| is_listed(&roster))
+    }
+
+    /// Sends the removals, and adds those that succeed to `report`, even if others fail. A dry run only
+    /// reports them.
+    async fn remove(&mut self, removals: Vec<Swap>, report: &mut Pruned) -> Result<(), DriverError> {
         if let Some(gone) = &mut self.dry_run {
             for Swap { key, .. } in removals {
-                step.marks += usize::from(key.collection == Collection::FenceMark);
+                report.marks += usize::from(key.collection == Collection::FenceMark);
                 if key.collection == Collection::Lease {
                     gone.insert(key.group.clone());
-                    step.leases.extend(LeaseName::from_stored(key.group));
+                    report.leases.extend(LeaseName::from_stored(key.group));
                 }
             }
             return Ok(());
@@ -233,9 +256,9 @@ impl Pruning<'_> {
         for (Swap { key, .. }, answer) in removals.into_iter().zip(answers) {
             match answer {
                 Ok(Swapped::Done(_) | Swapped::Unconfirmed(..)) if key.collection == Collection::Lease => {
-                    step.leases.extend(LeaseName::from_stored(key.group));
+                    report.leases.extend(LeaseName::from_stored(key.group));
                 }
-                Ok(Swapped::Done(_)) if key.collection == Collection::FenceMark => step.marks += 1,
+                Ok(Swapped::Done(_)) if key.collection == Collection::FenceMark => report.marks += 1,
                 // An entry that was written in the meantime stays.
                 Ok(_) => {}
                 Err(error) => result = Err(error),
@@ -244,16 +267,16 @@ impl Pruning<'_> {
         result
     }
 
-    /// Records an unreadable entry in `step` for an operator to check, and returns `None` for it. Any other
+    /// Records an unreadable entry in `report` for an operator to check, and returns `None` for it. Any other
     /// failure ends the pruning.
     fn skip_unreadable<T>(
         &self,
         read: Result<T, DriverError>,
-        step: &mut Pruned,
+        report: &mut Pruned,
     ) -> Result<Option<T>, DriverError> {
         match read {
             Err(error) if error.is_unreadable() || matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {
-                step.unreadable.push(self.shared.error(error, Verb::Prune, None));
+                report.unreadable.push(self.shared.error(error, Verb::Prune, None));
                 Ok(None)
             }
             read => read.map(Some),
@@ -271,9 +294,11 @@ impl Pruning<'_> {
     }
 }
 
-/// Returns the roster of the group or semaphore that a lease is a part of. Without its marker, a running
-/// group would admit replicas with another count. Partitions are excluded, because single ones are retired
-/// while their group runs.
+/// Returns the name under which the members of a shard group, or the waiters of a semaphore, are listed, if
+/// `lease` is a part of one.
+///
+/// A group's `layout` leases are included: without them, a running group would admit replicas with another
+/// number of shards. Named partitions are excluded, because single ones are retired while their group runs.
 fn shared_roster(lease: &str) -> Option<String> {
     let (parent, last) = lease.rsplit_once('/')?;
     match parent.rsplit_once('/') {

@@ -1,5 +1,8 @@
 //! Lets the callers of one process that have the same fencing token share one guard of a resource's gate, so
 //! that they do not compete for its entry in the store.
+//!
+//! A *gate* is a lock in the store that keeps other writers out of a resource. To *close* it is to acquire
+//! it.
 
 use crate::{Admit, Fence, GateGuard, driver::Key, sync::lock};
 use std::{
@@ -9,10 +12,12 @@ use std::{
 use tokio::sync::OnceCell;
 
 /// The first caller's result, shared with all callers that arrive while it waits for the gate or holds it.
-type Answer = OnceCell<Result<GateGuard, Admit>>;
+type GateCell = OnceCell<Result<GateGuard, Admit>>;
 
+/// The cell of each gate and token. The references are weak, so that the gate opens when the last caller
+/// drops its guard.
 #[derive(Debug, Default)]
-pub(super) struct SharedGates(Mutex<HashMap<(Key, Fence), Weak<Answer>>>);
+pub(super) struct SharedGates(Mutex<HashMap<(Key, Fence), Weak<GateCell>>>);
 
 impl SharedGates {
     /// Joins the callers that hold the gate or wait for it. `close` runs only if there are none, or if they
@@ -23,25 +28,25 @@ impl SharedGates {
         fence: Fence,
         close: impl Future<Output = Result<GateGuard, Admit>>,
     ) -> Result<GateGuard, Admit> {
-        let answer = self.get_or_create_cell((key, fence));
-        match answer.get_or_init(|| close).await {
-            Ok(guard) => Ok(guard.share(answer.clone())),
+        let cell = self.get_or_create_cell((key, fence));
+        match cell.get_or_init(|| close).await {
+            Ok(guard) => Ok(guard.share(cell.clone())),
             Err(refusal) => Err(refusal.clone()),
         }
     }
 
     /// Returns the cell for this gate and token. A cell with a refusal, or with a guard that is no longer
     /// trusted, is replaced.
-    fn get_or_create_cell(&self, key: (Key, Fence)) -> Arc<Answer> {
+    fn get_or_create_cell(&self, key: (Key, Fence)) -> Arc<GateCell> {
         let mut cells = lock(&self.0);
-        if let Some(answer) = cells.get(&key).and_then(Weak::upgrade)
-            && answer.get().is_none_or(|answer| answer.as_ref().is_ok_and(GateGuard::is_trusted))
+        if let Some(cell) = cells.get(&key).and_then(Weak::upgrade)
+            && cell.get().is_none_or(|result| result.as_ref().is_ok_and(GateGuard::is_trusted))
         {
-            return answer;
+            return cell;
         }
-        cells.retain(|_, answer| answer.strong_count() > 0);
-        let answer = Arc::default();
-        cells.insert(key, Arc::downgrade(&answer));
-        answer
+        cells.retain(|_, cell| cell.strong_count() > 0);
+        let cell = Arc::default();
+        cells.insert(key, Arc::downgrade(&cell));
+        cell
     }
 }

@@ -1,5 +1,8 @@
 //! Joins, renews and leaves a shared term. All sharers write the same entry, so conflicts are normal here.
 //! The decisions themselves are in `lease::sharing`.
+//!
+//! A *shared term* is a lease that several *sharers* hold under one fencing token, like the readers of a
+//! read-write lock. A *seat* is the record in the lease's entry that a sharer has joined.
 
 use super::{Shared, cache::Snapshot, contention::Contention, overlap::Overlap};
 use crate::{
@@ -13,7 +16,7 @@ use crate::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{
     sync::{Arc, Mutex},
-    time::UNIX_EPOCH,
+    time::{Duration, UNIX_EPOCH},
 };
 use tokio::time::Instant;
 
@@ -24,13 +27,15 @@ const MAX_ATTEMPTS: usize = 128;
 const UNSEEN_SHARERS: u32 = 8;
 
 impl Shared {
+    /// Returns the present time by the store's clock, with the wall clock as a fallback.
     pub(super) fn change_time(&self) -> ChangeTime {
         let store = self.driver.time();
-        let wall =
+        let wall_clock_ms =
             || SystemWallClock.time().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        ChangeTime { store, stamp: store.unwrap_or_else(wall) }
+        ChangeTime { store, stamp: store.unwrap_or_else(wall_clock_ms) }
     }
 
+    /// Joins the shared term of a lease, or begins one.
     pub(super) async fn share(
         &self,
         request: &AcquireRequest,
@@ -39,7 +44,7 @@ impl Shared {
         if !request.attempt.is_shared() {
             return Err(StoreErrorKind::Config("the attempt is not that of a sharer".into()).into());
         }
-        let _lock = self.sharers.lock(&request.name).await;
+        let _lock = self.sharer_locks.lock(&request.name).await;
         let new_floor = self.prepare(request)?.floor;
         let decide = |snapshot: &Snapshot, _: Option<&Lease>| {
             snapshot.lease.share(snapshot.liveness, self.change_time(), request, mode, new_floor)
@@ -58,13 +63,14 @@ impl Shared {
             tokio::select! {
                 biased;
                 write = confirmations.next() => {
+                    // A concurrent renewal in this process has written. Its write may answer this one too.
                     if overlap.precedes(&write)
                         && let Some(answers) = write.lease.answer_covered(renewals)
                     {
                         return answers;
                     }
-                    // The swaps in flight expect the former version. One more write answers all their
-                    // renewals.
+                    // The swaps in flight expect the former version, and will fail. Only the latest renewal
+                    // writes again, because its write can answer all earlier ones.
                     if overlap.is_latest() {
                         writes.push(self.write_renewals(name, renewals, &overlap));
                     }
@@ -74,19 +80,21 @@ impl Shared {
                     Err(error) if writes.is_empty() => {
                         return vec![self.failure_outcome(error, Verb::Renew, name); renewals.len()];
                     }
+                    // Another write is still in flight, and may succeed.
                     Err(_) => {}
                 },
             }
         }
     }
 
+    /// Renews by compare-and-swap. If that was slow, offers the write to the concurrent renewals.
     async fn write_renewals(
         &self,
         name: &LeaseName,
         renewals: &[&Renewal],
         overlap: &Overlap,
     ) -> Result<Vec<Renew>, DriverError> {
-        let started = Instant::now();
+        let started_at = Instant::now();
         let last_write = Mutex::new(None);
         let decide = |snapshot: &Snapshot, first_conflict: Option<&Lease>| {
             let decision =
@@ -99,10 +107,10 @@ impl Shared {
         };
 
         let answers = self.change_shared(name, Verb::Renew, decide).await?;
-        // On a quick store, each sharer has the time to write, which also shows that its seat is alive.
-        if renewals.iter().any(|renewal| started.elapsed() > renewal_patience(renewal.ttl))
-            && let Some(write) = lock(&last_write).take()
-        {
+        // Share only a slow write. On a quick store, each sharer has the time to write for itself, which also
+        // shows that its seat is alive.
+        let was_slow = renewals.iter().any(|renewal| started_at.elapsed() > renewal_patience(renewal.ttl));
+        if was_slow && let Some(write) = lock(&last_write).take() {
             overlap.confirm(write);
         }
         Ok(answers)
@@ -116,7 +124,7 @@ impl Shared {
         options: &ReleaseOptions,
         floor: Option<Fence>,
     ) -> Release {
-        let _lock = self.sharers.lock(&claim.name).await;
+        let _lock = self.sharer_locks.lock(&claim.name).await;
         let decide = |snapshot: &Snapshot, _: Option<&Lease>| {
             let mut decision = snapshot.lease.leave_shared(snapshot.liveness, claim, options);
             if let Decision::Write(next, _) = &mut decision
@@ -146,6 +154,7 @@ impl Shared {
         answer
     }
 
+    /// Runs the compare-and-swap loop of [`change_shared`](Self::change_shared).
     async fn swap_shared<A>(
         &self,
         name: &LeaseName,
@@ -154,8 +163,9 @@ impl Shared {
         contention: &mut Contention<'_>,
     ) -> Result<A, DriverError> {
         let key = Key::lease(name);
-        let started = Instant::now();
+        let started_at = Instant::now();
         let mut snapshot = self.cache.recall(name);
+        // Whether `snapshot` was just read from the store. An answer without a write needs a fresh state.
         let mut is_fresh = false;
         let mut first_conflict: Option<Arc<Lease>> = None;
 
@@ -164,7 +174,7 @@ impl Shared {
             let (next, answer) = match decide(&snapshot, first_conflict.as_deref()) {
                 Decision::Write(next, answer) => (next, answer),
                 _ if !is_fresh => {
-                    snapshot = self.get(name, &key).await?;
+                    snapshot = self.fetch_lease(name, &key).await?;
                     is_fresh = true;
                     continue;
                 }
@@ -176,7 +186,7 @@ impl Shared {
             self.pace(&snapshot, &next).await;
             // Only a join must be replicated, like the grant of an exclusive lease.
             let swap = Swap { confirmed: verb == Verb::Acquire, ..snapshot.swap_to(&key, &next) };
-            let sent = Instant::now();
+            let sent_at = Instant::now();
             match self.swap(swap).await.inspect_err(|_| self.cache.forget(name))? {
                 Swapped::Done(version) => {
                     let liveness = next.ttl.map_or(Liveness::Expired, Liveness::Live);
@@ -190,22 +200,27 @@ impl Shared {
                     return Err(DriverError::unknown(kind));
                 }
                 Swapped::Conflict(entry) => {
-                    snapshot = self.read(&key, entry.as_ref())?;
+                    snapshot = self.parse_lease(&key, entry.as_ref())?;
                     self.cache.remember(name, snapshot.clone());
                     is_fresh = true;
                     first_conflict.get_or_insert_with(|| snapshot.lease.clone());
                 }
             }
 
-            // Back off for long enough that every other sharer can complete one swap.
-            let round = sent.elapsed() * (snapshot.lease.seat_count() + UNSEEN_SHARERS);
-            // A release goes first, because a writer may wait for it.
-            let longest_pause = if verb == Verb::Release { round } else { round * 2 };
+            let longest_pause = max_backoff(verb, sent_at.elapsed(), &snapshot.lease);
+            // A renewal has a deadline, and never backs off.
             if verb != Verb::Renew && contention.on_conflict(longest_pause).await {
-                // A read costs less than a swap that fails.
-                snapshot = self.get(name, &key).await?;
+                // The state is probably outdated after the pause, and a read costs less than a failed swap.
+                snapshot = self.fetch_lease(name, &key).await?;
             }
         }
-        Err(DriverError::refused(StoreErrorKind::Locked(started.elapsed())))
+        Err(DriverError::refused(StoreErrorKind::Locked(started_at.elapsed())))
     }
+}
+
+/// Returns the longest pause after a conflict, which lets every other sharer complete one swap.
+fn max_backoff(verb: Verb, swap_latency: Duration, lease: &Lease) -> Duration {
+    let round = swap_latency * (lease.seat_count() + UNSEEN_SHARERS);
+    // A release pauses less than a join, because an exclusive waiter may be blocked by it.
+    if verb == Verb::Release { round } else { round * 2 }
 }

@@ -47,6 +47,7 @@ const MAX_BATCH: usize = 1_024;
 /// The shortest time between two reads of expired leases, however many there are.
 const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The state of the task.
 struct Subscriber {
     shared: Arc<Shared>,
     subscription: Option<Box<dyn DynSubscription>>,
@@ -54,10 +55,12 @@ struct Subscriber {
     watches: Watches,
     inboxes: Inboxes,
     /// The replicas whose messages could not be read at the last attempt, and why.
-    unreadable: BTreeMap<ReplicaId, DriverError>,
-    /// Leases whose holder's session the store did not see. No event reports when it sees the session again.
+    inbox_errors: BTreeMap<ReplicaId, DriverError>,
+    /// Leases whose holder's session the store did not see. No event reports when it sees the session again,
+    /// so they are read at each check.
     orphaned: BTreeSet<LeaseName>,
     expiries: Expiries,
+    /// When to call `sync` again after a failure.
     retry: Retry,
 }
 
@@ -76,7 +79,7 @@ impl Subscriber {
             topics: Topics::default(),
             watches: Watches::default(),
             inboxes: Inboxes::default(),
-            unreadable: BTreeMap::new(),
+            inbox_errors: BTreeMap::new(),
             orphaned: BTreeSet::new(),
             expiries: Expiries::default(),
             retry: Retry::new(),
@@ -96,9 +99,9 @@ impl Subscriber {
             let is_subscribed = self.subscription.is_some();
             tokio::select! {
                 () = requests.receive(&mut batch, MAX_BATCH) => self.serve(batch.drain(..)).await,
-                () = watch_dropped.notified() => if self.sweep_to_empty() && requests.end() { return },
-                () = inbox_dropped.notified() => if self.sweep_to_empty() && requests.end() { return },
-                event = next(&mut self.subscription) => self.on_events(event).await,
+                () = watch_dropped.notified() => if self.should_exit(&mut requests) { return },
+                () = inbox_dropped.notified() => if self.should_exit(&mut requests) { return },
+                event = next_event(&mut self.subscription) => self.on_events(event).await,
                 () = until(retry) => drop(self.sync().await),
                 () = until(expiry) => self.on_expiry().await,
                 _ = checks.tick(), if is_subscribed => {
@@ -110,33 +113,40 @@ impl Subscriber {
         }
     }
 
-    /// Removes dropped watches and inboxes. Returns whether none are left.
-    fn sweep_to_empty(&mut self) -> bool {
-        // Both sweeps must run, so this must not short-circuit.
-        if self.watches.sweep() | self.inboxes.sweep() {
+    /// Removes dropped watches and inboxes. If none are left and no request is waiting, closes `requests`,
+    /// and returns `true`.
+    fn should_exit(&mut self, requests: &mut Requests) -> bool {
+        self.sweep();
+        self.watches.is_empty() && self.inboxes.is_empty() && requests.close_if_idle()
+    }
+
+    /// Removes dropped watches and inboxes.
+    fn sweep(&mut self) {
+        let removed_watches = self.watches.sweep();
+        let removed_inboxes = self.inboxes.sweep();
+        if removed_watches || removed_inboxes {
             self.topics.invalidate();
         }
-        self.watches.is_empty() && self.inboxes.is_empty()
     }
 
     /// Opens the requested watches and inboxes, and answers each request.
     async fn serve(&mut self, requests: impl Iterator<Item = Request>) {
-        self.sweep_to_empty();
-        let mut watchers = Vec::new();
-        let mut readers = Vec::new();
+        self.sweep();
+        let mut new_watches = Vec::new();
+        let mut new_inboxes = Vec::new();
         let mut topics_to_retry = Vec::new();
         for request in requests {
             match request {
                 Request::Watch(scope, reply_tx) => {
                     topics_to_retry.extend(self.refusals_of(&scope).map(|(topic, _)| topic));
-                    watchers.push((reply_tx, scope.clone(), self.watches.add(scope)));
+                    new_watches.push((reply_tx, scope.clone(), self.watches.add(scope)));
                 }
-                Request::Inbox(me, leases, reply_tx) => {
-                    let topic = Topic::Messages(me.clone());
+                Request::Inbox(replica, leases, reply_tx) => {
+                    let topic = Topic::Messages(replica.clone());
                     if self.topics.refusals.get(&topic).is_some() {
                         topics_to_retry.push(topic);
                     }
-                    readers.push((reply_tx, me.clone(), self.inboxes.open(me, leases)));
+                    new_inboxes.push((reply_tx, replica.clone(), self.inboxes.open(replica, leases)));
                 }
             }
         }
@@ -147,19 +157,35 @@ impl Subscriber {
             self.topics.refusals.update(subscription, &topics_to_retry, &[]).await.ok();
         }
         self.topics.invalidate();
-        let SyncResult { subscribe_result, leases_result, .. } = self.sync().await;
+        let sync_result = self.sync().await;
 
         // If a caller has stopped waiting, its watch or inbox is dropped here, and swept later.
-        for (reply_tx, scope, watch) in watchers {
-            let accepted = self.refusals_of(&scope).next().map_or(Ok(()), |(_, error)| Err(error.clone()));
-            let read = if self.watches.is_unread(&scope) { leases_result.clone() } else { Ok(()) };
-            reply_tx.send(subscribe_result.clone().and(accepted).and(read).map(|()| watch)).ok();
+        for (reply_tx, scope, watch) in new_watches {
+            reply_tx.send(self.check_new_watch(&scope, &sync_result).map(|()| watch)).ok();
         }
-        for (reply_tx, me, inbox) in readers {
-            let failure =
-                self.topics.refusals.get(&Topic::Messages(me.clone())).or_else(|| self.unreadable.get(&me));
-            let messages_result = failure.map_or(Ok(()), |error| Err(error.clone()));
-            reply_tx.send(subscribe_result.clone().and(messages_result).map(|()| inbox)).ok();
+        for (reply_tx, replica, inbox) in new_inboxes {
+            reply_tx.send(self.check_new_inbox(&replica, &sync_result).map(|()| inbox)).ok();
+        }
+    }
+
+    /// Checks that the leases of a new watch are subscribed to, and have been read.
+    fn check_new_watch(&self, scope: &Scope, sync_result: &SyncResult) -> Result<(), DriverError> {
+        sync_result.subscribe_result.clone()?;
+        if let Some((_, error)) = self.refusals_of(scope).next() {
+            return Err(error.clone());
+        }
+        if self.watches.is_unread(scope) { sync_result.leases_result.clone() } else { Ok(()) }
+    }
+
+    /// Checks that the messages of a new inbox are subscribed to, and have been read.
+    fn check_new_inbox(&self, replica: &ReplicaId, sync_result: &SyncResult) -> Result<(), DriverError> {
+        sync_result.subscribe_result.clone()?;
+        if let Some(error) = self.topics.refusals.get(&Topic::Messages(replica.clone())) {
+            return Err(error.clone());
+        }
+        match self.inbox_errors.get(replica) {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
         }
     }
 
@@ -181,15 +207,17 @@ impl Subscriber {
             self.watches.report_refusal(&topic, &self.shared.error(error, Verb::Watch, None));
         }
 
-        let (leases_result, messages_result) = match &subscribe_result {
+        let result = match subscribe_result {
             Ok(()) => self.read().await,
             Err(error) => {
                 self.report_failure(error.clone());
-                (Err(error.clone()), Err(error.clone()))
+                SyncResult {
+                    subscribe_result: Err(error.clone()),
+                    leases_result: Err(error.clone()),
+                    messages_result: Err(error),
+                }
             }
         };
-
-        let result = SyncResult { subscribe_result, leases_result, messages_result };
         if result.is_ok() {
             self.retry.done();
         } else {
@@ -200,7 +228,7 @@ impl Subscriber {
 
     /// Opens the subscription if it is needed, and sets its topics to exactly what is watched.
     async fn subscribe(&mut self) -> Result<(), DriverError> {
-        if self.watches.follow() {
+        if self.watches.sync_live_scopes() {
             self.topics.invalidate();
         }
         if self.watches.is_empty() && self.inboxes.is_empty() {
@@ -215,7 +243,9 @@ impl Subscriber {
         }
 
         let Some(subscription) = self.subscription.as_deref_mut() else { return Ok(()) };
-        if self.topics.update(subscription, &mut self.watches, &self.inboxes).await? {
+        let may_have_missed_changes =
+            self.topics.update(subscription, &mut self.watches, &self.inboxes).await?;
+        if may_have_missed_changes {
             self.mark_all_unread();
         }
         Ok(())
@@ -226,22 +256,22 @@ impl Subscriber {
         self.inboxes.reread_all();
     }
 
-    /// Reads the leases and the messages that are marked as unread, and returns the two results in that
-    /// order.
-    async fn read(&mut self) -> (Result<(), DriverError>, Result<(), DriverError>) {
+    /// Reads the leases and the messages that are marked as unread. Only these two parts of the result can be
+    /// errors.
+    async fn read(&mut self) -> SyncResult {
         let leases_result = self.read_leases().await;
         let messages_result = self.read_messages().await;
         if let Err(error) = &leases_result {
             self.watches.report_unread(&self.shared.error(error.clone(), Verb::Watch, None));
         }
 
-        // The leases may end with sessions that were not known before.
+        // The leases may have new holders. Subscribe to their sessions, so that a crash is noticed at once.
         if let Some(subscription) = self.subscription.as_deref_mut()
             && let Err(error) = self.topics.update_sessions(subscription, self.watches.sessions()).await
         {
             tracing::debug!(store = %self.shared.driver.address(), error = %error.kind(), "a crash of another holder is noticed late");
         }
-        (leases_result, messages_result)
+        SyncResult { subscribe_result: Ok(()), leases_result, messages_result }
     }
 
     /// Checks the connection, and polls the entries whose changes no event reports.
@@ -256,8 +286,11 @@ impl Subscriber {
 
         self.poll_refused().await;
         self.watches.reread_damaged();
-        std::mem::take(&mut self.orphaned).into_iter().for_each(|name| self.watches.reread(name));
+        for name in std::mem::take(&mut self.orphaned) {
+            self.watches.reread(name);
+        }
         if self.sync().await.is_ok() && was_connected {
+            // The connection has proved stable, so reset the back-off.
             self.retry.lasted();
         }
     }
@@ -270,18 +303,19 @@ impl Subscriber {
             match topic {
                 Topic::Leases => self.watches.reread_all(),
                 Topic::Lease(name) => self.watches.reread(name.clone()),
-                Topic::Messages(me) => self.inboxes.reread(me.clone()),
+                Topic::Messages(replica) => self.inboxes.reread(replica.clone()),
                 Topic::Session(session) => self.watches.reread_held_by(session),
             }
         }
-        // The next check finds a subscription that has failed.
+        // Ignore an error: if the subscription has failed, the next check detects that.
         self.topics.refusals.retry(subscription).await.ok();
     }
 
     fn on_disconnect(&mut self, error: DriverError) {
         self.subscription = None;
         self.report_failure(error);
-        self.retry.lost(false);
+        let is_urgent = false;
+        self.retry.lost(is_urgent);
     }
 
     /// Reports the failure to all watches.
@@ -291,36 +325,37 @@ impl Subscriber {
 
     async fn on_events(&mut self, event: Result<Event, DriverError>) {
         // Handles all events that are ready, so that everything that must be read is read together.
-        let mut next_event = Some(event);
+        let mut pending_event = Some(event);
         let mut messages: BTreeMap<ReplicaId, Vec<(Key, Entry)>> = BTreeMap::new();
-        while let Some(event) = next_event {
+        while let Some(event) = pending_event {
             match event {
                 Ok(event) => self.apply_event(event, &mut messages),
                 Err(error) => return self.on_disconnect(error),
             }
-            next_event = ready(&mut self.subscription).await;
+            pending_event = try_next_event(&mut self.subscription).await;
         }
 
-        for (me, waiting) in messages {
-            match messages::take(&self.shared, &me, &self.inboxes.interest(&me), waiting).await {
-                Ok(taken) => self.inboxes.deliver(&me, taken),
-                Err(_) => self.inboxes.reread(me),
+        for (replica, waiting) in messages {
+            match messages::take(&self.shared, &replica, &self.inboxes.interest(&replica), waiting).await {
+                Ok(taken) => self.inboxes.deliver(&replica, taken),
+                Err(_) => self.inboxes.reread(replica),
             }
         }
-        self.read_again().await;
+        self.read_or_schedule_retry().await;
     }
 
+    /// Handles one event without I/O. New messages are collected in `messages`, by recipient.
     fn apply_event(&mut self, event: Event, messages: &mut BTreeMap<ReplicaId, Vec<(Key, Entry)>>) {
         match event {
             Event::Changed(key, entry) if key.collection == Collection::Message => {
-                if let Ok(me) = ReplicaId::from_stored(key.group.clone()) {
-                    messages.entry(me).or_default().push((key, entry));
+                if let Ok(replica) = ReplicaId::from_stored(key.group.clone()) {
+                    messages.entry(replica).or_default().push((key, entry));
                 }
             }
             Event::Changed(key, entry) => self.on_change(&key, entry),
             Event::Touched(key) if key.collection == Collection::Message => {
-                if let Ok(me) = ReplicaId::from_stored(key.group) {
-                    self.inboxes.reread(me);
+                if let Ok(replica) = ReplicaId::from_stored(key.group) {
+                    self.inboxes.reread(replica);
                 }
             }
             Event::Touched(key) => {
@@ -336,11 +371,11 @@ impl Subscriber {
     /// Reports the state in an event, unless a newer one was reported already.
     fn on_change(&mut self, key: &Key, entry: Entry) {
         let Ok(name) = LeaseName::from_stored(key.group.clone()) else { return };
-        if !self.watches.watches(&name) {
+        if !self.watches.is_watched(&name) {
             return;
         }
-        match self.shared.read(key, Some(&entry)) {
-            Ok(snapshot) if self.watches.is_news(&self.shared.to_record(&name, &snapshot)) => {
+        match self.shared.parse_lease(key, Some(&entry)) {
+            Ok(snapshot) if self.watches.is_current(&self.shared.to_record(&name, &snapshot)) => {
                 self.publish(&name, snapshot, entry.session);
             }
             Ok(_) | Err(_) => self.watches.reread(name),
@@ -354,19 +389,20 @@ impl Subscriber {
         while let Some(name) = self.expiries.pop_before(limit) {
             self.watches.reread(name);
         }
-        self.read_again().await;
+        self.read_or_schedule_retry().await;
     }
 
-    async fn read_again(&mut self) {
-        if let (Err(_), _) | (_, Err(_)) = self.read().await {
+    async fn read_or_schedule_retry(&mut self) {
+        if !self.read().await.is_ok() {
             self.retry.failed();
         }
     }
 
+    /// Reads and publishes the unread leases. Those that fail stay unread, and the last error is returned.
     async fn read_leases(&mut self) -> Result<(), DriverError> {
         let mut result = Ok(());
         let mut listed_names = BTreeSet::new();
-        if self.watches.is_unlisted() {
+        if self.watches.needs_listing() {
             match self.shared.list_all(Collection::Lease, "").await {
                 Ok(entries) => {
                     self.watches.on_listed([]);
@@ -396,6 +432,7 @@ impl Subscriber {
     }
 
     /// Handles the result of reading a lease. This state is newer than any that was reported before.
+    /// An error that is worth a retry is stored in `batch_result`.
     fn on_read(
         &mut self,
         name: &LeaseName,
@@ -403,7 +440,7 @@ impl Subscriber {
         lookup: Result<Option<Entry>, DriverError>,
         batch_result: &mut Result<(), DriverError>,
     ) {
-        match lookup.and_then(|entry| Ok((self.shared.read(key, entry.as_ref())?, entry))) {
+        match lookup.and_then(|entry| Ok((self.shared.parse_lease(key, entry.as_ref())?, entry))) {
             Ok((snapshot, entry)) => self.publish(name, snapshot, entry.and_then(|entry| entry.session)),
             Err(error) if error.is_unreadable() => {
                 self.watches.report_damage(name, &self.shared.error(error, Verb::Watch, Some(name)));
@@ -415,6 +452,7 @@ impl Subscriber {
         }
     }
 
+    /// Caches the state of a lease, reports it to its watches, and schedules its next read.
     fn publish(&mut self, name: &LeaseName, snapshot: Snapshot, session: Option<SessionId>) {
         let record = self.shared.to_record(name, &snapshot);
         let expiry = match snapshot.liveness {
@@ -433,21 +471,22 @@ impl Subscriber {
         self.watches.publish(record, session);
     }
 
+    /// Fetches and delivers the unread messages. Returns the last error that is worth a retry.
     async fn read_messages(&mut self) -> Result<(), DriverError> {
         let mut result = Ok(());
-        for me in self.inboxes.take_unread() {
-            self.unreadable.remove(&me);
-            match messages::fetch(&self.shared, &me, &self.inboxes.interest(&me)).await {
-                Ok(messages) => self.inboxes.deliver(&me, messages),
+        for replica in self.inboxes.take_unread() {
+            self.inbox_errors.remove(&replica);
+            match messages::fetch(&self.shared, &replica, &self.inboxes.interest(&replica)).await {
+                Ok(messages) => self.inboxes.deliver(&replica, messages),
                 Err(error) => {
                     if error.is_unreadable() {
                         // Reading them again would fail again, and messages only speed things up.
-                        tracing::warn!(replica = %me, error = %error.kind(), "its messages cannot be read");
+                        tracing::warn!(%replica, error = %error.kind(), "its messages cannot be read");
                     } else {
-                        self.inboxes.reread(me.clone());
+                        self.inboxes.reread(replica.clone());
                         result = Err(error.clone());
                     }
-                    self.unreadable.insert(me, error);
+                    self.inbox_errors.insert(replica, error);
                 }
             }
         }
@@ -461,7 +500,8 @@ impl SyncResult {
     }
 }
 
-async fn next(subscription: &mut Option<Box<dyn DynSubscription>>) -> Result<Event, DriverError> {
+/// Waits for the next event. Never returns if there is no subscription.
+async fn next_event(subscription: &mut Option<Box<dyn DynSubscription>>) -> Result<Event, DriverError> {
     match subscription {
         Some(subscription) => subscription.next().await,
         None => std::future::pending().await,
@@ -469,10 +509,12 @@ async fn next(subscription: &mut Option<Box<dyn DynSubscription>>) -> Result<Eve
 }
 
 /// Returns the next event, if it is ready.
-async fn ready(subscription: &mut Option<Box<dyn DynSubscription>>) -> Option<Result<Event, DriverError>> {
+async fn try_next_event(
+    subscription: &mut Option<Box<dyn DynSubscription>>,
+) -> Option<Result<Event, DriverError>> {
     tokio::select! {
         biased;
-        event = next(subscription) => Some(event),
+        event = next_event(subscription) => Some(event),
         () = std::future::ready(()) => None,
     }
 }

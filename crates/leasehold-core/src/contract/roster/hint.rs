@@ -1,5 +1,8 @@
 //! Hints: roster entries that ask other callers to hold back, and do not represent a waiter.
 //!
+//! The *roster* of a lease lists those who wait for it. *Sharers* hold a lease together, like the readers of
+//! a read-write lock.
+//!
 //! A *barrier* keeps new sharers out of a term that seems dead. A *lull* asks all callers to pause, so that a
 //! slow one can win a compare-and-swap. Hints only delay requests, so mutual exclusion never depends on them.
 //! Their ids are a stored format:
@@ -18,10 +21,14 @@ use std::{ops::Range, time::Duration};
 /// How long a lull stays in the roster, unless it is withdrawn.
 pub const LULL_TTL: Duration = Duration::from_secs(2);
 
+/// Hints rank below all waiters.
+const HINT_PRIORITY: i32 = i32::MIN;
 const BARRIER_TAG: [u8; 4] = *b"barr";
 const LULL_TAG: [u8; 4] = *b"lull";
-const TOKEN: Range<usize> = 4..9;
-const RENEWALS: Range<usize> = 9..13;
+/// Where a barrier's id has the fencing token of its term.
+const TOKEN_BYTES: Range<usize> = 4..9;
+/// Where a barrier's id has the term's number of renewals.
+const RENEWAL_COUNT_BYTES: Range<usize> = 9..13;
 
 /// Keeps newcomers out of a shared term whose sharers all seem dead, so that it expires. Any renewal of the
 /// term lifts it.
@@ -29,11 +36,12 @@ const RENEWALS: Range<usize> = 9..13;
 pub struct Barrier(AttemptId);
 
 impl Barrier {
+    /// Creates the barrier that applies while the term of `fence` has exactly `renewals` renewals.
     pub(crate) fn new(fence: Fence, renewals: u64) -> Self {
         let mut id = [0; 16];
-        id[TOKEN].copy_from_slice(&fence.get().to_be_bytes()[3..]);
-        id[RENEWALS].copy_from_slice(&renewals.to_be_bytes()[4..]);
-        Self(tagged(id, BARRIER_TAG))
+        write_low_bytes(&mut id[TOKEN_BYTES], fence.get());
+        write_low_bytes(&mut id[RENEWAL_COUNT_BYTES], renewals);
+        Self(hint_id(id, BARRIER_TAG))
     }
 
     /// Returns the most recent barrier in a roster. Barriers of earlier terms may still be listed.
@@ -45,7 +53,7 @@ impl Barrier {
     /// Returns whether both barriers apply to the same term.
     #[must_use]
     pub fn has_term_of(self, other: Self) -> bool {
-        self.0.as_bytes()[TOKEN] == other.0.as_bytes()[TOKEN]
+        self.0.as_bytes()[TOKEN_BYTES] == other.0.as_bytes()[TOKEN_BYTES]
     }
 
     /// Returns the roster entry that represents this barrier for the lease `name`.
@@ -60,9 +68,10 @@ impl Candidacy {
     /// Creates a lull for the lease `name`.
     #[must_use]
     pub fn lull(name: &LeaseName) -> Self {
-        Self::hint(name, tagged(*AttemptId::random().as_bytes(), LULL_TAG))
+        Self::hint(name, hint_id(*AttemptId::random().as_bytes(), LULL_TAG))
     }
 
+    /// Returns whether this entry is a lull.
     #[must_use]
     pub fn is_lull(&self) -> bool {
         self.has_tag(LULL_TAG)
@@ -75,15 +84,23 @@ impl Candidacy {
     }
 
     fn hint(name: &LeaseName, id: AttemptId) -> Self {
-        Self { name: name.clone(), replica: ReplicaId::shared(), id, priority: i32::MIN }
+        Self { name: name.clone(), replica: ReplicaId::shared(), id, priority: HINT_PRIORITY }
     }
 
     fn has_tag(&self, tag: [u8; 4]) -> bool {
-        self.priority == i32::MIN && self.id.is_shared() && self.id.as_bytes().starts_with(&tag)
+        self.priority == HINT_PRIORITY && self.id.is_shared() && self.id.as_bytes().starts_with(&tag)
     }
 }
 
-fn tagged(mut id: [u8; 16], tag: [u8; 4]) -> AttemptId {
+/// Fills `field` with as many low bytes of `number` as fit, in big-endian order.
+fn write_low_bytes(field: &mut [u8], number: u64) {
+    let bytes = number.to_be_bytes();
+    let start = bytes.len() - field.len();
+    field.copy_from_slice(&bytes[start..]);
+}
+
+/// Overwrites the start of `id` with `tag`, and its end with the suffix of a sharer's id.
+fn hint_id(mut id: [u8; 16], tag: [u8; 4]) -> AttemptId {
     id[..tag.len()].copy_from_slice(&tag);
     AttemptId::from_bytes(id).into_shared()
 }

@@ -31,7 +31,8 @@ pub fn normalize(address: &str) -> Result<String, StoreErrorKind> {
     let Some((scheme, mut rest)) = url.split_once(':') else { return Ok(address.to_owned()) };
 
     let scheme = scheme.to_ascii_lowercase();
-    let scheme = match scheme.split_once('+').unwrap_or((&scheme, "")) {
+    let (base, suffix) = scheme.split_once('+').unwrap_or((&scheme, ""));
+    let canonical_scheme = match (base, suffix) {
         ("postgresql", _) => "postgresql",
         ("postgres" | "postgis" | "pgsql", _) => "postgres",
         ("sqlite" | "sqlite3", "") => "sqlite",
@@ -46,7 +47,7 @@ pub fn normalize(address: &str) -> Result<String, StoreErrorKind> {
         ("s3a", "") => "s3",
         _ => &scheme,
     };
-    Ok(format!("{scheme}:{rest}"))
+    Ok(format!("{canonical_scheme}:{rest}"))
 }
 
 /// Converts a libpq connection string to a URL. Returns `None` if `text` is not one.
@@ -65,21 +66,31 @@ fn libpq_to_url(mut text: &str) -> Option<String> {
         }
         names_a_server |= matches!(name, "host" | "hostaddr" | "dbname" | "service");
 
-        let quoted = rest.strip_prefix('\'');
-        let mut chars = quoted.unwrap_or(rest).chars();
-        let mut value = String::new();
-        loop {
-            match (chars.next(), quoted) {
-                (None, Some(_)) => return None,
-                (None, None) | (Some('\''), Some(_)) => break,
-                (Some(c), None) if c.is_ascii_whitespace() => break,
-                (Some('\\'), _) => value.extend(chars.next()),
-                (Some(c), _) => value.push(c),
-            }
-        }
-
+        let (value, after_value) = split_libpq_value(rest)?;
         pairs.push(format!("{name}={}", utf8_percent_encode(&value, ENCODE_SET)));
-        text = chars.as_str().trim_start();
+        text = after_value.trim_start();
     }
-    names_a_server.then(|| format!("postgres://?{}", pairs.join("&")))
+    if !names_a_server {
+        return None;
+    }
+    Some(format!("postgres://?{}", pairs.join("&")))
+}
+
+/// Returns the unescaped value at the start of `text`, and the text after it. Returns `None` if a quote is
+/// not closed.
+fn split_libpq_value(text: &str) -> Option<(String, &str)> {
+    let is_quoted = text.starts_with('\'');
+    let mut chars = text.strip_prefix('\'').unwrap_or(text).chars();
+    let mut value = String::new();
+    loop {
+        match chars.next() {
+            None if is_quoted => return None,
+            None => break,
+            Some('\'') if is_quoted => break,
+            Some(c) if !is_quoted && c.is_ascii_whitespace() => break,
+            Some('\\') => value.extend(chars.next()),
+            Some(c) => value.push(c),
+        }
+    }
+    Some((value, chars.as_str()))
 }

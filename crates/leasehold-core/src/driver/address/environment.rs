@@ -8,12 +8,18 @@ use std::env;
 /// it is unset, empty or not UTF-8.
 #[must_use]
 pub fn variable(name: &str) -> Option<String> {
-    Some(unquote(&env::var(name).ok()?).to_owned()).filter(|value| !value.is_empty())
+    let value = env::var(name).ok()?;
+    non_empty(unquote(&value))
 }
 
 /// Reads an environment variable that contains a password. Unlike [`variable`], this removes only a line
 /// ending, because spaces and quotes may be part of the password.
 #[must_use]
 pub fn secret_variable(name: &str) -> Option<String> {
-    Some(env::var(name).ok()?.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
+    let value = env::var(name).ok()?;
+    non_empty(value.trim_end_matches(['\r', '\n']))
+}
+
+fn non_empty(value: &str) -> Option<String> {
+    if value.is_empty() { None } else { Some(value.to_owned()) }
 }

@@ -26,6 +26,7 @@ const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Fails if the file cannot be read, has more than [`MAX_FILE_BYTES`], or is a pipe without data. The message
 /// is meant to follow the file's name, and never includes the file's content.
 pub fn read_file(path: &Path) -> Result<String, String> {
+    // Reading a pipe consumes its content, so the text is cached, by path and inode number.
     static PIPES: Mutex<BTreeMap<(PathBuf, u64), String>> = Mutex::new(BTreeMap::new());
     let Some(inode) = pipe(path) else { return read_text(path) };
 
@@ -35,6 +36,12 @@ pub fn read_file(path: &Path) -> Result<String, String> {
         return Ok(text.clone());
     }
 
+    let text = read_pipe(path)?;
+    Ok(pipes.entry(key).or_insert(text).clone())
+}
+
+/// Reads a pipe to its end, and gives up after [`PIPE_TIMEOUT`].
+fn read_pipe(path: &Path) -> Result<String, String> {
     let (text_tx, text_rx) = mpsc::channel();
     let path = path.to_owned();
     // Use a thread, because even opening a FIFO blocks until it has a writer.
@@ -44,7 +51,7 @@ pub fn read_file(path: &Path) -> Result<String, String> {
     if text.is_empty() {
         return Err("is an empty pipe: its writer has failed, or another process has read it".into());
     }
-    Ok(pipes.entry(key).or_insert(text).clone())
+    Ok(text)
 }
 
 /// Returns the inode number of `path` if it is a pipe.
@@ -54,11 +61,13 @@ fn pipe(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().filter(|file| file.file_type().is_fifo()).map(|file| file.ino())
 }
 
+/// Treats everything but a regular file as a pipe. There are no inode numbers here, so all pipes get 0.
 #[cfg(not(unix))]
 fn pipe(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().filter(|file| !file.is_file()).map(|_| 0)
 }
 
+/// Reads and decodes a file as [`read_file`] describes, without a cache or a timeout.
 fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let bytes_read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
@@ -66,17 +75,21 @@ fn read_text(path: &Path) -> Result<String, String> {
         return Err(format!("has more than {} MiB", MAX_FILE_BYTES >> 20));
     }
 
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
     let text = match bytes[..] {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        [0xff, 0xfe, ..] => decode_utf16(&bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] => decode_utf16(&bytes, u16::from_be_bytes),
         _ => String::from_utf8_lossy(&bytes).into_owned(),
     };
 
     // A bundle of concatenated certificates may have a byte order mark at the start of each.
     Ok(text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n").replace("\r\n", "\n"))
+}
+
+/// Decodes UTF-16 in the byte order of `to_code_unit`. An odd byte at the end is ignored.
+fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> String {
+    let (pairs, _odd_byte) = bytes.as_chunks::<2>();
+    let code_units: Vec<u16> = pairs.iter().copied().map(to_code_unit).collect();
+    String::from_utf16_lossy(&code_units)
 }
 
 fn describe_read_error(error: io::Error) -> String {

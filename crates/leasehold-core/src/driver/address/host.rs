@@ -20,13 +20,14 @@ impl Host {
     /// [`StoreErrorKind::Config`] if the host is missing or the port is invalid. The error does not quote
     /// `text`, because the supposed port may be a password.
     pub fn parse(text: &str, default_port: u16, example: &str) -> Result<Self, StoreErrorKind> {
-        let (name, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        let (name, port_text) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((name, "")) => (name, None),
-            Some((name, rest)) => (name, rest.strip_prefix(':').or(Some(""))),
+            // Text without a colon after the bracket counts as an empty port, which is refused below.
+            Some((name, rest)) => (name, Some(rest.strip_prefix(':').unwrap_or(""))),
             None => text.split_once(':').map_or((text, None), |(name, port)| (name, Some(port))),
         };
 
-        let port = match port.map(str::parse) {
+        let port = match port_text.map(str::parse) {
             None => default_port,
             Some(Ok(port)) if port > 0 => port,
             Some(_) => {

@@ -13,8 +13,10 @@ const SPLIT_PASSWORD: &str = "in a password, write ? as %3F and & as %26";
 /// The parameters of an address, `NAME=VALUE&…`. A store takes those that it knows, and then calls
 /// [`finish`](Self::finish).
 pub struct Parameters {
+    /// How errors refer to the store, such as `an etcd store`.
     store: &'static str,
-    given: BTreeMap<String, String>,
+    /// The decoded parameters that the store has not taken yet.
+    remaining: BTreeMap<String, String>,
     /// The parameters that the store has asked for. The error for an unknown parameter lists them.
     known: Vec<String>,
     /// Names that may be the rest of a password with an `&` or `?` in it.
@@ -22,7 +24,7 @@ pub struct Parameters {
     /// The alias or environment variable that a parameter came from, for error messages.
     origins: BTreeMap<String, String>,
     /// The parameters that came from environment variables.
-    inherited: Vec<String>,
+    from_environment: Vec<String>,
 }
 
 impl Parameters {
@@ -32,8 +34,9 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] if a parameter is given twice, or is malformed.
     pub fn read(store: &'static str, query: &str) -> Result<Self, StoreErrorKind> {
-        let mut given = BTreeMap::new();
+        let mut remaining = BTreeMap::new();
         let mut hidden = Vec::new();
+        // An `@` in the query suggests that the `?` was part of the password in `USER:PASSWORD@HOST`.
         let mut may_be_secret = query.contains('@');
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -44,16 +47,24 @@ impl Parameters {
                 check_literal(name, value)?;
             }
             let is_hidden = may_be_secret || !is_word(name);
-            if given.insert(name.to_owned(), decode(value)?).is_some() {
+            if remaining.insert(name.to_owned(), decode(value)?).is_some() {
                 let name = if is_hidden { "…" } else { name };
                 return refuse(format!("the address has the parameter {name:?} twice"));
             }
             if is_hidden {
                 hidden.push(name.to_owned());
             }
+            // A secret with an unescaped `&` continues in what look like further parameters.
             may_be_secret |= name.ends_with("password") || name == "token";
         }
-        Ok(Self { store, given, known: Vec::new(), hidden, origins: BTreeMap::new(), inherited: Vec::new() })
+        Ok(Self {
+            store,
+            remaining,
+            known: Vec::new(),
+            hidden,
+            origins: BTreeMap::new(),
+            from_environment: Vec::new(),
+        })
     }
 
     /// Accepts `other` as another name of the parameter `name`.
@@ -61,8 +72,8 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] if both are given.
     pub fn alias(&mut self, other: &str, name: &str) -> Result<(), StoreErrorKind> {
-        let Some(value) = self.given.remove(other) else { return Ok(()) };
-        if self.given.insert(name.to_owned(), value).is_some() {
+        let Some(value) = self.remaining.remove(other) else { return Ok(()) };
+        if self.remaining.insert(name.to_owned(), value).is_some() {
             return refuse(format!("{other} is another name of {}: remove one", self.origin(name)));
         }
         self.origins.insert(name.to_owned(), other.to_owned());
@@ -74,24 +85,25 @@ impl Parameters {
         if let Some(value) = variable(from)
             && !self.has(name)
         {
-            self.given.insert(name.to_owned(), value);
+            self.remaining.insert(name.to_owned(), value);
             self.origins.insert(name.to_owned(), from.to_owned());
-            self.inherited.push(name.to_owned());
+            self.from_environment.push(name.to_owned());
         }
     }
 
     /// Accepts and drops parameters of other clients, whose names are separated by blanks. None of them may
     /// change the server, or the security of the connection.
     pub fn ignore(&mut self, names: &str) {
-        self.given.retain(|given, _| !names.split_whitespace().any(|name| name == given));
+        self.remaining.retain(|parameter, _| !names.split_whitespace().any(|name| name == parameter));
     }
 
     /// Returns whether a parameter is present, and has not been taken yet.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
-        self.given.contains_key(name)
+        self.remaining.contains_key(name)
     }
 
+    /// Returns the name under which the user has set a parameter: an alias, a variable, or `name` itself.
     fn origin<'a>(&'a self, name: &'a str) -> &'a str {
         self.origins.get(name).map_or(name, String::as_str)
     }
@@ -112,21 +124,15 @@ impl Parameters {
     /// Removes a parameter, and returns its percent-decoded value.
     pub fn take(&mut self, name: &str) -> Option<String> {
         self.known.push(name.to_owned());
-        self.given.remove(name)
+        self.remaining.remove(name)
     }
 
     /// Takes all parameters of the form `name[KEY]` whose key has only letters, digits, `_` and dots.
     #[doc(hidden)]
     pub fn take_map(&mut self, name: &str) -> BTreeMap<String, String> {
-        let key_of = |given: &str| {
-            let given = decode(given).ok()?;
-            let key = given.strip_prefix(name)?.strip_prefix('[')?.strip_suffix(']')?;
-            let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
-            (is_plain && !key.is_empty()).then(|| key.to_owned())
-        };
         let mut map = BTreeMap::new();
-        self.given.retain(|given, value| {
-            let Some(key) = key_of(given) else { return true };
+        self.remaining.retain(|parameter, value| {
+            let Some(key) = map_key(name, parameter) else { return true };
             map.insert(key, value.clone());
             false
         });
@@ -140,9 +146,13 @@ impl Parameters {
     pub fn duration(&mut self, name: &str) -> Result<Option<Duration>, StoreErrorKind> {
         let Some(text) = self.take(name) else { return Ok(None) };
         // Other clients also have `timeout`, and give it as a bare number of seconds.
-        let seconds = if name == "timeout" { text.parse().ok() } else { None };
-        let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-        seconds.map_or_else(|| duration(name, &text), Ok).map(Some)
+        if name == "timeout"
+            && let Ok(seconds) = text.parse::<f64>()
+            && let Ok(timeout) = Duration::try_from_secs_f64(seconds)
+        {
+            return Ok(Some(timeout));
+        }
+        duration(name, &text).map(Some)
     }
 
     /// Takes a parameter that is a [timeout](checked_timeout), or returns `default`.
@@ -159,10 +169,11 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] if the secret cannot be read, or both are given.
     pub fn secret(&mut self, name: &str) -> Result<Option<Secret>, StoreErrorKind> {
-        let [env, file] = ["env", "file"].map(|place| format!("{name}_{place}"));
+        let env = format!("{name}_env");
+        let file = format!("{name}_file");
         match (self.take(&env), self.take(&file)) {
             (None, None) => Ok(None),
-            (Some(variable), None) => Secret::in_variable(&env, &variable).map(Some),
+            (Some(env_name), None) => Secret::in_variable(&env, &env_name).map(Some),
             (None, Some(path)) => Secret::in_file(&file, &path).map(Some),
             (Some(_), Some(_)) => refuse(format!("{env} and {file} set the same secret: remove one")),
         }
@@ -203,7 +214,7 @@ impl Parameters {
         let problem = format!(
             "{setting} turns off the check of the server's certificate, so {ca} has no effect: remove one"
         );
-        if !self.inherited.iter().any(|name| name == "ca") {
+        if !self.from_environment.iter().any(|name| name == "ca") {
             return refuse(problem);
         }
         warn_once(&problem);
@@ -233,10 +244,10 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] names an unknown parameter, and lists the known ones.
     pub fn finish(self) -> Result<(), StoreErrorKind> {
-        if self.given.is_empty() {
+        if self.remaining.is_empty() {
             return Ok(());
         }
-        let problem = match self.given.keys().find(|name| !self.hidden.contains(name)) {
+        let problem = match self.remaining.keys().find(|name| !self.hidden.contains(name)) {
             Some(name) => format!("no parameter {name:?}"),
             None => format!(
                 "no such parameter, whose name is not shown because it may be part of a password ({SPLIT_PASSWORD})"
@@ -246,10 +257,18 @@ impl Parameters {
     }
 }
 
+/// Returns `KEY` if `parameter` is `map_name[KEY]`, and the key has only letters, digits, `_` and dots.
+fn map_key(map_name: &str, parameter: &str) -> Option<String> {
+    let parameter = decode(parameter).ok()?;
+    let key = parameter.strip_prefix(map_name)?.strip_prefix('[')?.strip_suffix(']')?;
+    let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.'));
+    if is_plain && !key.is_empty() { Some(key.to_owned()) } else { None }
+}
+
 /// Omits the values, which may be secrets.
 impl fmt::Debug for Parameters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.given.keys().filter(|name| !self.hidden.contains(name))).finish()
+        f.debug_set().entries(self.remaining.keys().filter(|name| !self.hidden.contains(name))).finish()
     }
 }
 

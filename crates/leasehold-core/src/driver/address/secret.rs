@@ -21,39 +21,40 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Secret(Arc<Source>);
 
 enum Source {
-    Given(Arc<str>),
-    File { path: PathBuf, kind: Kind, last: Mutex<LastRead> },
+    Fixed(Arc<str>),
+    File { path: PathBuf, file_format: FileFormat, last: Mutex<LastRead> },
 }
 
+/// The cached content of a secret's file.
 struct LastRead {
     /// The last content that was read. It is kept because the file may be missing for a moment during a
     /// rotation.
     text: Arc<str>,
     /// A read that has not ended in time, as on a network file system whose server is gone.
-    overdue: Option<JoinHandle<Option<Arc<str>>>>,
+    stalled_reader: Option<JoinHandle<Option<Arc<str>>>>,
 }
 
 impl LastRead {
     /// Runs `read` on a new thread, and waits for it up to `limit`. Starts no read while an earlier one
     /// hangs.
     fn refresh(&mut self, read: impl FnOnce() -> Option<Arc<str>> + Send + 'static, limit: Duration) {
-        if let Some(late_reader) = self.overdue.take_if(|reader| reader.is_finished()) {
+        if let Some(late_reader) = self.stalled_reader.take_if(|reader| reader.is_finished()) {
             self.join_reader(late_reader);
         }
-        if self.overdue.is_some() {
+        if self.stalled_reader.is_some() {
             return;
         }
 
         // Threads cannot be joined with a timeout, so wait for the thread to drop the sender instead.
         let (done_tx, done_rx) = mpsc::channel::<()>();
-        let reader = thread::Builder::new().spawn(move || {
+        let spawn_result = thread::Builder::new().spawn(move || {
             let _done_tx = done_tx;
             read()
         });
-        match (reader, done_rx.recv_timeout(limit)) {
-            (Ok(reader), Err(mpsc::RecvTimeoutError::Timeout)) => self.overdue = Some(reader),
-            (Ok(reader), _) => self.join_reader(reader),
-            (Err(_), _) => {}
+        let Ok(reader) = spawn_result else { return };
+        match done_rx.recv_timeout(limit) {
+            Err(mpsc::RecvTimeoutError::Timeout) => self.stalled_reader = Some(reader),
+            Ok(()) | Err(mpsc::RecvTimeoutError::Disconnected) => self.join_reader(reader),
         }
     }
 
@@ -67,7 +68,7 @@ impl LastRead {
 
 /// The format of a secret's file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FileFormat {
     /// One line, with or without a line ending.
     Line,
     /// PEM, with any text between its blocks.
@@ -78,7 +79,7 @@ impl Secret {
     /// Creates a secret with a fixed value.
     #[must_use]
     pub fn new(text: impl Into<Arc<str>>) -> Self {
-        Self(Source::Given(text.into()).into())
+        Self(Source::Fixed(text.into()).into())
     }
 
     /// Reads a secret from the environment variable `name`. `parameter` names the setting in messages.
@@ -107,7 +108,7 @@ impl Secret {
     /// # Errors
     /// [`StoreErrorKind::Config`] if the file [cannot be read](read_file) now.
     pub fn in_file(parameter: &str, path: &str) -> Result<Self, StoreErrorKind> {
-        Self::read(parameter, path, Kind::Line)
+        Self::read(parameter, path, FileFormat::Line)
     }
 
     /// Reads certificates or a key from a PEM file.
@@ -115,21 +116,22 @@ impl Secret {
     /// # Errors
     /// [`StoreErrorKind::Config`] if the file cannot be read now, or contains nothing in PEM format.
     pub fn in_pem(parameter: &str, path: &str) -> Result<Self, StoreErrorKind> {
-        Self::read(parameter, path, Kind::Pem)
+        Self::read(parameter, path, FileFormat::Pem)
     }
 
-    fn read(parameter: &str, path: &str, kind: Kind) -> Result<Self, StoreErrorKind> {
-        // The process may change its directory.
+    fn read(parameter: &str, path: &str, file_format: FileFormat) -> Result<Self, StoreErrorKind> {
+        // Keep an absolute path, because the process may change its directory before the next read.
         let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
-        match kind.read(&absolute) {
+        match file_format.read(&absolute) {
             Ok(text) => {
-                if kind == Kind::Line {
+                if file_format == FileFormat::Line {
                     warn_if_suspicious(&format!("{parameter}={path}"), &text);
                 }
-                let last = Mutex::new(LastRead { text, overdue: None });
-                let source = Source::File { path: absolute, kind, last };
+                let last = Mutex::new(LastRead { text, stalled_reader: None });
+                let source = Source::File { path: absolute, file_format, last };
                 Ok(Self(source.into()))
             }
+            // The supposed path may be a private key, so the error must not quote it.
             Err(_) if path.contains("-----BEGIN") => {
                 refuse(format!("{parameter} must be the path of a file, not its content"))
             }
@@ -144,27 +146,33 @@ impl Secret {
     #[must_use]
     pub fn reveal(&self) -> Arc<str> {
         match &*self.0 {
-            Source::Given(text) => text.clone(),
-            Source::File { path, kind, last } => {
+            Source::Fixed(text) => text.clone(),
+            Source::File { path, file_format, last } => {
                 let mut last = lock(last);
                 let path = path.clone();
-                let kind = *kind;
-                // A file is empty for a moment while it is written.
-                last.refresh(move || kind.read(&path).ok().filter(|text| !text.is_empty()), READ_TIMEOUT);
+                let file_format = *file_format;
+                // A file is empty for a moment while it is rewritten, so an empty read is ignored.
+                last.refresh(
+                    move || file_format.read(&path).ok().filter(|text| !text.is_empty()),
+                    READ_TIMEOUT,
+                );
                 last.text.clone()
             }
         }
     }
 }
 
-impl Kind {
+impl FileFormat {
+    /// Reads a file in this format. The error is meant to follow the file's name in a message.
     fn read(self, path: &Path) -> Result<Arc<str>, String> {
         let text = read_file(path)?;
         match self {
             Self::Line if text.contains(char::REPLACEMENT_CHARACTER) => Err("is not UTF-8".into()),
             Self::Line => {
-                let mut filled = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
-                Ok(match (filled.next(), filled.next()) {
+                // Blank lines around a single line are ignored. Other content loses only its final line
+                // endings.
+                let mut non_blank_lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
+                Ok(match (non_blank_lines.next(), non_blank_lines.next()) {
                     (Some(only), None) => only.into(),
                     _ => text.trim_end_matches(['\r', '\n']).into(),
                 })
@@ -228,7 +236,7 @@ mod tests {
 
     #[test]
     fn a_read_that_hangs_is_waited_for_once_and_counts_when_it_ends() {
-        let mut last = LastRead { text: "old".into(), overdue: None };
+        let mut last = LastRead { text: "old".into(), stalled_reader: None };
         let (answer, answered) = mpsc::channel();
         last.refresh(move || answered.recv().ok(), Duration::ZERO);
         last.refresh(|| Some("not read".into()), Duration::MAX);

@@ -10,6 +10,9 @@ use std::sync::Mutex;
 /// The longest address, in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 32 * 1024;
 
+/// How many warnings [`warn_once`] remembers.
+const MAX_RECENT_WARNINGS: usize = 16;
+
 const QUOTES: [char; 2] = ['"', '\''];
 
 /// Removes the white space, the byte order mark and the pair of quotes around an address.
@@ -39,8 +42,10 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
         );
     }
 
-    // Only trailing characters need a warning: an address with leading ones never worked.
-    if !cleaned.is_empty() && cleaned != address && address.starts_with(cleaned) {
+    // Earlier versions kept trailing white space, and so opened a different store. Leading white space needs
+    // no warning, because such an address never worked.
+    let is_trimmed_only_at_end = !cleaned.is_empty() && cleaned != address && address.starts_with(cleaned);
+    if is_trimmed_only_at_end {
         warn_changed(
             "white space at the end of the address is ignored; earlier versions took it for part of a path or prefix. Remove it",
         );
@@ -55,6 +60,7 @@ pub(super) fn unquote(text: &str) -> &str {
     unquoted.unwrap_or(trimmed).trim_matches(is_blank)
 }
 
+/// Returns whether `c` is white space, a byte order mark or a zero-width space.
 fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}')
 }
@@ -104,7 +110,7 @@ pub fn warn_once(what: &str) {
     let mut recent = lock(&RECENT);
     if !recent.iter().any(|warning| warning == what) {
         recent.insert(0, what.to_owned());
-        recent.truncate(16);
+        recent.truncate(MAX_RECENT_WARNINGS);
         drop(recent);
         tracing::warn!(target: "leasehold", "{what}");
     }

@@ -13,8 +13,8 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads the files of the authorities, the client certificate and its key, each given as a parameter and
-    /// its value.
+    /// Reads three PEM files, in this order: the authorities, the client certificate, and its key. Each is
+    /// given as the name of its parameter, which errors show, and its path, if it is set.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if a file cannot be read or contains nothing in PEM format, and for a

@@ -22,22 +22,27 @@ use tokio::{
     time::timeout,
 };
 
-/// Up to this many concurrent callers send their requests directly. One operation may have two requests in
-/// flight.
+/// Up to this many concurrent callers send their requests directly. It is two because a single operation may
+/// have two requests in flight.
 const MAX_UNBATCHED: usize = 2;
-/// The largest number of requests in a batch. A renewal may follow it on the same connection.
+/// The largest number of requests in a batch. This bounds the delay of a renewal that follows the batch on
+/// the same connection.
 const MAX_BATCH: usize = 128;
-/// The longest time that a batch waits for a busy server. A distant or stalled server only seems busy.
+/// The longest time that a batch waits for earlier batches to be answered. It is short because the server may
+/// be distant or stalled rather than busy, and then waiting gains nothing.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(1);
 
+/// A request, and the channel for its answer.
 type Request<R, A> = (R, oneshot::Sender<A>);
 
 /// Collects requests `R`, which have answers `A`.
 #[derive(Debug)]
 pub struct Batcher<R, A> {
+    /// How many [`Caller`]s exist.
     callers: AtomicUsize,
     /// The sender of the latest batch, which may be full or already closed.
     open: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
+    /// Like `open`, for renewals.
     open_renewals: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
     /// One permit for each batch that the server can process at once; `None` if there is no limit.
     capacity: Option<Arc<Semaphore>>,
@@ -66,7 +71,8 @@ impl<R, A> Batcher<R, A> {
     /// Counts a caller until the result is dropped. Keep it while the request is in flight, in a batch or
     /// alone.
     pub fn enter(&self) -> Caller<'_, R, A> {
-        Caller { batcher: self, has_company: self.callers.fetch_add(1, Relaxed) >= MAX_UNBATCHED }
+        let other_callers = self.callers.fetch_add(1, Relaxed);
+        Caller { batcher: self, has_company: other_callers >= MAX_UNBATCHED }
     }
 
     /// Makes every caller use batches until the result is dropped. Call this before an operation that makes
@@ -109,11 +115,16 @@ impl<R, A> Caller<'_, R, A> {
     fn add(&self, request: Request<R, A>) -> Option<mpsc::Receiver<Request<R, A>>> {
         let mut open = lock(if is_renewal() { &self.batcher.open_renewals } else { &self.batcher.open });
         let request = match &*open {
-            Some(batch_tx) => batch_tx.try_send(request).err()?.into_inner(),
+            Some(batch_tx) => match batch_tx.try_send(request) {
+                Ok(()) => return None,
+                // The batch is full, or has been sent.
+                Err(error) => error.into_inner(),
+            },
             None => request,
         };
 
         let (batch_tx, batch_rx) = mpsc::channel(MAX_BATCH);
+        // This cannot fail, because the new channel is open and empty.
         open.insert(batch_tx).try_send(request).ok();
         Some(batch_rx)
     }
@@ -130,6 +141,7 @@ impl<R, A> Drop for Caller<'_, R, A> {
 pub struct Batch<R, A> {
     requests: mpsc::Receiver<Request<R, A>>,
     capacity: Option<Arc<Semaphore>>,
+    /// This batch's share of `capacity`, held until the batch is answered.
     permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -149,17 +161,17 @@ impl<R, A> Batch<R, A> {
         self.requests.close();
 
         let mut requests = Vec::new();
-        let mut replies = Vec::new();
-        while let Some((request, reply)) = self.requests.recv().await {
-            if !reply.is_closed() {
+        let mut answer_txs = Vec::new();
+        while let Some((request, answer_tx)) = self.requests.recv().await {
+            if !answer_tx.is_closed() {
                 requests.push(request);
-                replies.push(reply);
+                answer_txs.push(answer_tx);
             }
         }
 
         if !requests.is_empty() {
-            for (reply, answer) in replies.into_iter().zip(send(requests).await) {
-                reply.send(answer).ok();
+            for (answer_tx, answer) in answer_txs.into_iter().zip(send(requests).await) {
+                answer_tx.send(answer).ok();
             }
         }
     }

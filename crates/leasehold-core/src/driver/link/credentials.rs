@@ -1,4 +1,7 @@
 //! A cache for credentials that are slow to obtain, and that can expire or be revoked.
+//!
+//! At most one load runs at a time, in a task of its own. Loads are spaced by a back-off, so that a server
+//! that keeps refusing the credentials is not flooded with logins.
 
 use super::backoff;
 use crate::{BoxFuture, backoff::Backoff, sync::lock};
@@ -13,8 +16,10 @@ use tokio::time::{Instant, sleep_until};
 /// The limit for a login, or for a program that provides credentials. Giving up sooner only adds to the
 /// server's work.
 pub const LOGIN: Duration = Duration::from_secs(60);
-/// The first and the longest pause between two loads.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// The first pause between two loads.
+const BACKOFF_BASE: Duration = Duration::from_millis(100);
+/// The longest pause between two loads.
+const BACKOFF_CAP: Duration = Duration::from_secs(5);
 /// The back-off is reset if this much time has passed since the last successful load.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// The longest back-off that a caller waits for. With a longer one it would time out, which would hide the
@@ -27,29 +32,53 @@ pub struct Credentials<T, E>(Arc<Mutex<State<T, E>>>);
 type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
 
 struct State<T, E> {
+    /// The latest credentials, unless the server has refused them. They may have expired.
     current: Option<Arc<T>>,
     /// The result of the last load, even if the server has refused it since.
     last: Option<Arc<T>>,
     /// When the last successful load finished.
-    loaded: Instant,
+    loaded_at: Instant,
+    /// How long the credentials are valid, counted from `loaded_at`.
     lifetime: Duration,
+    /// The load in progress.
     loading: Option<Loading<T, E>>,
     /// The earliest time for the next load.
-    next_load: Instant,
+    next_load_at: Instant,
     pauses: Backoff,
+}
+
+impl<T, E> State<T, E> {
+    /// Stores the result of a load, and sets the earliest time for the next one.
+    fn finish_load(&mut self, result: &Result<(Arc<T>, Duration), E>) {
+        let now = Instant::now();
+        match result {
+            Ok((credentials, lifetime)) => {
+                if now - self.loaded_at >= STABLE_AFTER {
+                    self.pauses.reset();
+                }
+                self.current = Some(credentials.clone());
+                self.loaded_at = now;
+                self.lifetime = *lifetime;
+                self.last = Some(credentials.clone());
+            }
+            Err(_) => self.last = None,
+        }
+        self.loading = None;
+        self.next_load_at = now + self.pauses.next_delay();
+    }
 }
 
 impl<T, E> Default for Credentials<T, E> {
     fn default() -> Self {
         let now = Instant::now();
-        let pauses = backoff(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
+        let pauses = backoff(BACKOFF_BASE, BACKOFF_CAP);
         let state = State {
             current: None,
             last: None,
-            loaded: now,
+            loaded_at: now,
             lifetime: Duration::ZERO,
             loading: None,
-            next_load: now,
+            next_load_at: now,
             pauses,
         };
         Self(Arc::new(state.into()))
@@ -70,7 +99,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
     {
         let loading = {
             let mut state = lock(&self.0);
-            let age = state.loaded.elapsed();
+            let age = state.loaded_at.elapsed();
             let valid = if age < state.lifetime { state.current.clone() } else { None };
             if let Some(valid) = &valid
                 && age < state.lifetime / 2
@@ -78,11 +107,14 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
                 return Ok(valid.clone());
             }
 
-            let next_load = state.next_load;
-            let loading = state.loading.get_or_insert_with(|| self.spawn_load(next_load, load())).clone();
-            let last = if next_load > Instant::now() + MAX_BACKOFF_WAIT { state.last.clone() } else { None };
-            if let Some(cached) = valid.or(last) {
-                return Ok(cached);
+            let next_load_at = state.next_load_at;
+            let loading = state.loading.get_or_insert_with(|| self.spawn_load(next_load_at, load())).clone();
+            let is_backoff_long = next_load_at > Instant::now() + MAX_BACKOFF_WAIT;
+            if let Some(valid) = valid {
+                return Ok(valid);
+            }
+            if is_backoff_long && let Some(last) = &state.last {
+                return Ok(last.clone());
             }
             loading
         };
@@ -102,25 +134,12 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
         at: Instant,
         load: impl Future<Output = Result<(T, Duration), E>> + Send + 'static,
     ) -> Loading<T, E> {
-        let cache = Arc::downgrade(&self.0);
+        let weak_state = Arc::downgrade(&self.0);
         let loading = async move {
             sleep_until(at).await;
             let result = load.await.map(|(value, lifetime)| (Arc::new(value), lifetime));
-            if let Some(cache) = cache.upgrade().map(Self) {
-                let mut state = lock(&cache.0);
-                let now = Instant::now();
-                if let Ok((value, lifetime)) = &result {
-                    if now - state.loaded >= STABLE_AFTER {
-                        state.pauses.reset();
-                    }
-                    state.current = Some(value.clone());
-                    state.loaded = now;
-                    state.lifetime = *lifetime;
-                }
-
-                state.last = result.as_ref().ok().map(|(value, _)| value.clone());
-                state.loading = None;
-                state.next_load = now + state.pauses.next_delay();
+            if let Some(state) = weak_state.upgrade() {
+                lock(&state).finish_load(&result);
             }
             result.map(|(value, _)| value)
         };
@@ -140,7 +159,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
     /// later.
     pub fn accepted(&self) {
         let mut state = lock(&self.0);
-        if state.loaded.elapsed() < state.lifetime / 2 {
+        if state.loaded_at.elapsed() < state.lifetime / 2 {
             state.pauses.reset();
         }
     }

@@ -74,12 +74,20 @@ pub async fn first_ok<T, E>(
     let mut running = FuturesUnordered::new();
     let mut failure = None;
     loop {
-        running.extend(attempts.next());
+        if let Some(attempt) = attempts.next() {
+            running.push(attempt);
+        }
         let hedge_delay = if attempts.len() == 0 { Duration::MAX } else { head_start };
         match timeout(hedge_delay, running.next()).await {
             Ok(Some(Ok(answer))) => return Some(Ok(answer)),
-            Ok(Some(Err(error))) => failure = failure.filter(is_refusal).or(Some(error)),
+            Ok(Some(Err(error))) => {
+                if !failure.as_ref().is_some_and(is_refusal) {
+                    failure = Some(error);
+                }
+            }
+            // Every attempt has failed.
             Ok(None) => return failure.map(Err),
+            // The head start is over, so the next iteration adds an attempt.
             Err(_) => {}
         }
     }

@@ -16,11 +16,13 @@ use std::{
     time::Duration,
 };
 
-const SECOND: Duration = Duration::from_secs(1);
+/// The lower bound of [`Limits::patience`].
+const MIN_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// The ttl that is assumed until a lease is requested.
 const ASSUMED_TTL: Duration = Duration::from_secs(30);
 /// How many round trips must fit into a ttl. No operation on a lease needs more.
 const ROUND_TRIPS_PER_TTL: u32 = 6;
+const MIN_ROUND_TRIP_LIMIT: Duration = Duration::from_secs(1);
 const MAX_ROUND_TRIP_LIMIT: Duration = Duration::from_secs(10);
 
 /// The time limits of one store. Unless the address sets them, they are fractions of the ttls of the
@@ -35,7 +37,9 @@ pub struct Limits {
     pub response_timeout: Option<Duration>,
     /// The lower bound for the limit of one round trip.
     least: Duration,
+    /// The longest ttl requested so far, from which the time limits are derived.
     longest_ttl: Millis,
+    /// The shortest ttl requested so far, from which the hedge delay of renewals is derived.
     shortest_ttl: Millis,
     /// An estimate of recent latency. A slow response raises it at once; a fast one at most halves it.
     latency: Millis,
@@ -70,16 +74,14 @@ impl Limits {
 
     /// Records the ttl of a requested lease.
     pub fn follow(&self, ttl: Duration) {
-        if self.longest_ttl.get() < Some(ttl) {
-            self.longest_ttl.0.fetch_max(millis(ttl), Relaxed);
-        }
-        let shorter = |shortest_ms| (shortest_ms == 0 || shortest_ms > millis(ttl)).then(|| millis(ttl));
-        self.shortest_ttl.0.fetch_update(Relaxed, Relaxed, shorter).ok();
+        self.longest_ttl.raise_to(ttl);
+        self.shortest_ttl.lower_to(ttl);
     }
 
+    /// Returns the limit for one round trip, of which the other default limits are multiples.
     fn round_trip_limit(&self) -> Duration {
         (self.longest_ttl.get().unwrap_or(ASSUMED_TTL) / ROUND_TRIPS_PER_TTL)
-            .clamp(SECOND, MAX_ROUND_TRIP_LIMIT)
+            .clamp(MIN_ROUND_TRIP_LIMIT, MAX_ROUND_TRIP_LIMIT)
             .max(self.least)
     }
 
@@ -114,7 +116,7 @@ impl Limits {
         self.connect_timeout.unwrap_or_else(|| self.round_trip_limit() * round_trips)
     }
 
-    /// Returns how long a request usually takes at present, even with a handshake.
+    /// Returns how long a request usually takes at present: 2.5 times the latency, to allow for a handshake.
     fn usual_latency(&self) -> Duration {
         self.latency.get().unwrap_or_default() * 5 / 2
     }
@@ -122,15 +124,23 @@ impl Limits {
     /// Returns the hedge delay: how long to wait for an answer before another connection is tried.
     #[must_use]
     pub fn patience(&self) -> Duration {
-        let usual = self.usual_latency().min(self.request() * 3 / 4);
-        self.response_timeout.map_or(usual, |limit| limit / 2).max(SECOND)
+        // Leave the second attempt a part of the time limit: half of a configured one, or else at least a
+        // quarter.
+        let delay = match self.response_timeout {
+            Some(limit) => limit / 2,
+            None => self.usual_latency().min(self.request() * 3 / 4),
+        };
+        delay.max(MIN_HEDGE_DELAY)
     }
 
     /// Returns the hedge delay for renewals, which is short enough to save the lease with the shortest ttl.
     #[must_use]
     pub fn renewal_patience(&self) -> Duration {
         let Some(ttl) = self.shortest_ttl.get() else { return self.patience() };
-        self.usual_latency().min(ttl / 4).max(renewal_patience(ttl)).min(self.patience())
+        // A slow server gets more than the minimum for this ttl, but only up to a quarter of the ttl.
+        let min_delay = renewal_patience(ttl);
+        let delay = self.usual_latency().min(ttl / 4).max(min_delay);
+        delay.min(self.patience())
     }
 
     /// Awaits an answer, and updates the latency estimate if the request succeeds.
@@ -139,10 +149,11 @@ impl Limits {
     /// The error of the request.
     pub async fn timed<T, E>(&self, answer: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let sent_at = BootClock.now();
-        let answer = answer.await?;
-        let previous_ms = self.latency.0.load(Relaxed);
-        self.latency.0.store(millis(BootClock.now().since(sent_at)).max(previous_ms / 2), Relaxed);
-        Ok(answer)
+        let output = answer.await?;
+        let previous_estimate = self.latency.get().unwrap_or_default();
+        let elapsed = BootClock.now().since(sent_at);
+        self.latency.set(elapsed.max(previous_estimate / 2));
+        Ok(output)
     }
 
     /// Sends a request. If it is repeatable and its answer is late, sends it again concurrently. Returns
@@ -185,7 +196,29 @@ struct Millis(AtomicU64);
 
 impl Millis {
     fn get(&self) -> Option<Duration> {
-        Some(Duration::from_millis(self.0.load(Relaxed))).filter(|duration| !duration.is_zero())
+        match self.0.load(Relaxed) {
+            0 => None,
+            ms => Some(Duration::from_millis(ms)),
+        }
+    }
+
+    fn set(&self, duration: Duration) {
+        self.0.store(millis(duration), Relaxed);
+    }
+
+    /// Stores `duration` if the value is unknown or shorter.
+    fn raise_to(&self, duration: Duration) {
+        if self.get().is_none_or(|current| current < duration) {
+            self.0.fetch_max(millis(duration), Relaxed);
+        }
+    }
+
+    /// Stores `duration` if the value is unknown or longer.
+    fn lower_to(&self, duration: Duration) {
+        let new_ms = millis(duration);
+        let lower =
+            |current_ms: u64| if current_ms == 0 || current_ms > new_ms { Some(new_ms) } else { None };
+        self.0.fetch_update(Relaxed, Relaxed, lower).ok();
     }
 }
 

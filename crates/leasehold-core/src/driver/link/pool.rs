@@ -9,6 +9,17 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
+const REQUEST_TIMEOUT: u16 = 408;
+const TOO_MANY_REQUESTS: u16 = 429;
+const CLIENT_CLOSED_REQUEST: u16 = 499;
+const FIRST_SERVER_ERROR: u16 = 500;
+const SERVICE_UNAVAILABLE: u16 = 503;
+
+/// The first pause after a throttled request, in addition to its `Retry-After`.
+const BACKOFF_BASE: Duration = Duration::from_millis(100);
+/// The longest such pause.
+const BACKOFF_CAP: Duration = Duration::from_secs(2);
+
 /// An answer of an HTTP server.
 pub trait Reply {
     /// Returns the status code.
@@ -21,7 +32,17 @@ pub trait Reply {
 /// or any 5xx after it has passed the request on.
 #[must_use]
 pub const fn is_refusal(status: u16) -> bool {
-    matches!(status, 300..500) && !matches!(status, 408 | 499)
+    matches!(status, 300..500) && !matches!(status, REQUEST_TIMEOUT | CLIENT_CLOSED_REQUEST)
+}
+
+/// Returns whether the server is throttling, and the request can safely be sent again.
+const fn may_retry(status: u16, is_repeatable: bool) -> bool {
+    match status {
+        TOO_MANY_REQUESTS => true,
+        // A proxy may answer 503 to a write that it has passed on, so the write may have taken effect.
+        SERVICE_UNAVAILABLE => is_repeatable,
+        _ => false,
+    }
 }
 
 /// Holds the HTTP client that new requests use.
@@ -31,6 +52,7 @@ pub struct Pool<C>(Mutex<Option<Latest<C>>>);
 #[derive(Debug)]
 struct Latest<C> {
     client: Arc<C>,
+    /// Whether any request through this client has been answered.
     has_answered: bool,
 }
 
@@ -92,9 +114,12 @@ impl<C> Pool<C> {
         let request = &request;
 
         loop {
-            let mut last_client = None;
+            let mut last_client: Option<Arc<C>> = None;
             let attempt = || {
-                last_client.take().inspect(|unresponsive_client| self.doubt(unresponsive_client));
+                // A further attempt starts only if the previous one is late, so it gets a new client.
+                if let Some(late_client) = last_client.take() {
+                    self.doubt(&late_client);
+                }
                 let client = self.get(&make);
                 last_client = client.as_ref().ok().cloned();
                 async move {
@@ -102,8 +127,8 @@ impl<C> Pool<C> {
                     let sent_at = Instant::now();
                     let reply =
                         or_doubt(Some(hedge_delay), request(client.clone()), || self.doubt(&client)).await?;
-                    // A gateway may answer for a server that is dead.
-                    if reply.status() < 500 {
+                    // A 5xx does not count as an answer, because a gateway may send it for a dead server.
+                    if reply.status() < FIRST_SERVER_ERROR {
                         self.on_answer(client, sent_at.elapsed() >= hedge_delay);
                     }
                     Ok(reply)
@@ -113,20 +138,21 @@ impl<C> Pool<C> {
             let reply = match limits.send(is_repeatable, attempt).await {
                 Some(Ok(reply)) => reply,
                 failure => {
-                    // The next client also reads its certificates again, which the server may have refused.
-                    last_client.inspect(|client| self.doubt(client));
+                    // Retire the client after any failure. The server may have refused its certificates, and
+                    // a new client reads them again.
+                    if let Some(failed_client) = last_client {
+                        self.doubt(&failed_client);
+                    }
                     return failure;
                 }
             };
 
-            // A proxy may answer 503 to a write that it has passed on.
-            if !(reply.status() == 429 || reply.status() == 503 && is_repeatable) {
+            if !may_retry(reply.status(), is_repeatable) {
                 return Some(Ok(reply));
             }
 
             // The server is throttling. Back off, unless the pause would outlast the deadline.
-            let pauses =
-                pauses.get_or_insert_with(|| backoff(Duration::from_millis(100), Duration::from_secs(2)));
+            let pauses = pauses.get_or_insert_with(|| backoff(BACKOFF_BASE, BACKOFF_CAP));
             let pause = Duration::from_secs(reply.retry_after().unwrap_or(0).into()) + pauses.next_delay();
             if Instant::now() + pause >= deadline {
                 return Some(Ok(reply));

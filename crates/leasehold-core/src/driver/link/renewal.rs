@@ -1,9 +1,11 @@
 //! A task-local flag that marks requests as part of a renewal, which gives them a longer timeout.
 //!
-//! Other callers wait for a single answer, and need a short timeout to get past a dead connection. A holder
-//! instead sends its next attempt while a late one is still in flight, and can use either answer until its
-//! trust ends. The flag is task-local because a sharer renews by ordinary reads and writes, and because users
-//! may wrap a store.
+//! Most callers wait for a single answer, and need a short timeout to get past a dead connection. The holder
+//! of a lease instead sends its next renewal while a late one is still in flight, and can use either answer
+//! for as long as the lease is valid. A short timeout would only discard a useful answer.
+//!
+//! A driver cannot recognize a renewal by its requests, because a shared lease is renewed by ordinary reads
+//! and writes. A task-local reaches the driver even through a user's wrapper around the store.
 
 tokio::task_local! {
     static IS_RENEWAL: bool;

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+/// The latest revision that this process has seen of each document with a ttl.
 #[derive(Debug)]
 pub(super) struct Observations {
     clock: Arc<dyn Clock>,
@@ -20,7 +21,7 @@ pub(super) struct Observations {
     // A std mutex: it is never held across an await.
     by_key: Mutex<BTreeMap<Key, Observation>>,
     /// The last position that was derived from the time.
-    place: AtomicU64,
+    last_position: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -36,17 +37,20 @@ struct Observation {
 
 impl Observations {
     pub(super) fn new(clock: Arc<dyn Clock>, skew: Duration) -> Self {
-        Self { clock, skew, by_key: Mutex::default(), place: AtomicU64::new(0) }
+        Self { clock, skew, by_key: Mutex::default(), last_position: AtomicU64::new(0) }
     }
 
     /// Returns the remaining time of a document that was just read, by the clock of this process. The store's
     /// clock, if known, counts only for a document that was never seen before.
+    ///
+    /// `store_time` is the present time, and `renewed_at` returns that of the last renewal, both in
+    /// milliseconds since 1970.
     pub(super) fn liveness(
         &self,
         key: &Key,
         document: &Document,
         store_time: Option<u64>,
-        renewed: impl FnOnce() -> Option<u64>,
+        renewed_at: impl FnOnce() -> Option<u64>,
     ) -> Liveness {
         let Some(ttl) = document.content.ttl else {
             self.forget(key);
@@ -58,11 +62,13 @@ impl Observations {
         let expires_at = match by_key.get(key) {
             Some(observation) if observation.revision == document.revision => observation.expires_at,
             previous => {
-                let age = |then: Option<u64>| Some(Duration::from_millis(store_time?.saturating_sub(then?)));
-                let certain_age = if previous.is_none() { age(document.content.written) } else { None };
-                let certain_age = certain_age.unwrap_or_default().saturating_sub(self.skew);
-                let expires_at = now.after(ttl.saturating_sub(certain_age));
-                let is_overdue = age(renewed()) >= Some(ttl);
+                // A document that is seen for the first time may be old. Deduct the age that it has even if
+                // the clocks differ by the whole skew.
+                let reported_age =
+                    if previous.is_none() { age(document.content.written, store_time) } else { None };
+                let min_age = reported_age.unwrap_or_default().saturating_sub(self.skew);
+                let expires_at = now.after(ttl.saturating_sub(min_age));
+                let is_overdue = age(renewed_at(), store_time).is_some_and(|elapsed| elapsed >= ttl);
                 by_key.insert(
                     key.clone(),
                     Observation { revision: document.revision.clone(), expires_at, is_overdue, cached: None },
@@ -77,6 +83,8 @@ impl Observations {
         }
     }
 
+    /// Returns whether, by the store's clock, the latest revision had outlived its ttl when it was first
+    /// seen.
     pub(super) fn is_overdue(&self, key: &Key) -> bool {
         lock(&self.by_key).get(key).is_some_and(|observation| observation.is_overdue)
     }
@@ -87,14 +95,15 @@ impl Observations {
         if document.content.ttl.is_none() || key.collection == Collection::Message {
             return self.forget(key);
         }
+        // Called only to record the revision. The write is new, so no times of the store are needed.
         self.liveness(key, &document, None, || None);
         self.cache_document(key, document);
     }
 
     /// Remembers a document that was just observed, until another revision is seen.
     pub(super) fn cache_document(&self, key: &Key, document: Document) {
-        if let Some(observation) =
-            lock(&self.by_key).get_mut(key).filter(|observation| observation.revision == document.revision)
+        if let Some(observation) = lock(&self.by_key).get_mut(key)
+            && observation.revision == document.revision
         {
             observation.cached = Some(document);
         }
@@ -106,9 +115,10 @@ impl Observations {
 
     /// Returns a position in the order of creation: the time `now`, raised if necessary to exceed the
     /// previous result.
-    pub(super) fn next_place(&self, now: u64) -> u64 {
+    pub(super) fn next_position(&self, now: u64) -> u64 {
         let next = |last: u64| now.max(last.saturating_add(1));
-        self.place
+        // `fetch_update` returns the previous value, so `next` is applied again to get the stored one.
+        self.last_position
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last)))
             .map_or(now, next)
     }
@@ -135,6 +145,11 @@ impl Observations {
     pub(super) fn forget(&self, key: &Key) {
         lock(&self.by_key).remove(key);
     }
+}
+
+/// Returns the time from `then_ms` to `now_ms`, if both are known.
+fn age(then_ms: Option<u64>, now_ms: Option<u64>) -> Option<Duration> {
+    Some(Duration::from_millis(now_ms?.saturating_sub(then_ms?)))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ impl<D: Documents> Subscription for ObservedSubscription<D> {
                 Change::Removed(key) => {
                     self.reported.remove(&key);
                     self.shared.observations.forget(&key);
-                    // The message was read, or has expired.
+                    // A removed message was delivered or has expired, so there is nothing to report.
                     if key.collection == Collection::Message {
                         continue;
                     }

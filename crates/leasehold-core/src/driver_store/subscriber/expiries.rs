@@ -5,8 +5,8 @@ use crate::LeaseName;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
-/// Holds at most one expiry for each lease. With one for each term, every watcher would read a busy lease
-/// once for every hold.
+/// Holds only the latest expiry of each lease. If those of former holders stayed in the queue, a busy lease
+/// would be read once more for each of them.
 #[derive(Debug, Default)]
 pub(super) struct Expiries {
     by_name: BTreeMap<LeaseName, Instant>,
@@ -16,8 +16,8 @@ pub(super) struct Expiries {
 impl Expiries {
     /// Replaces the expiry of a lease. `None` removes it.
     pub(super) fn set(&mut self, name: &LeaseName, expiry: Option<Instant>) {
-        if let Some((name, earlier)) = self.by_name.remove_entry(name) {
-            self.by_time.remove(&(earlier, name));
+        if let Some((name, previous_expiry)) = self.by_name.remove_entry(name) {
+            self.by_time.remove(&(previous_expiry, name));
         }
         if let Some(expiry) = expiry {
             self.by_name.insert(name.clone(), expiry);

@@ -17,11 +17,13 @@ use std::{
 /// events are delivered meanwhile. Finding one topic among a hundred thousand takes 18 refusals.
 const MAX_REFUSALS: usize = 64;
 
+/// The topics that the store has refused, each with its error.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     refused: BTreeMap<Topic, DriverError>,
     /// The refusals that were not reported yet.
     unreported: Vec<(Topic, DriverError)>,
+    /// The position of the round robin in [`retry`](Self::retry).
     last_retried: Option<Topic>,
 }
 
@@ -49,10 +51,10 @@ impl Refusals {
             return Ok(());
         }
 
-        let mut refused = BTreeMap::new();
+        let mut new_refusals = BTreeMap::new();
         match subscription.update(add, remove).await {
             Err(error) if is_refusal(&error) && !add.is_empty() => {
-                refused = add_in_parts(subscription, add, error).await?;
+                new_refusals = add_in_parts(subscription, add, error).await?;
                 if !remove.is_empty() {
                     subscription.update(&[], remove).await?;
                 }
@@ -60,10 +62,12 @@ impl Refusals {
             result => result?,
         }
 
-        for topic in add.iter().chain(remove).filter(|topic| !refused.contains_key(topic)) {
+        // Forget earlier refusals of the topics that are now accepted or removed.
+        for topic in add.iter().chain(remove).filter(|topic| !new_refusals.contains_key(topic)) {
             self.refused.remove(topic);
         }
-        for (topic, error) in refused {
+        // Report a refusal only the first time.
+        for (topic, error) in new_refusals {
             if self.refused.insert(topic.clone(), error.clone()).is_none() {
                 self.unreported.push((topic, error));
             }
@@ -74,6 +78,7 @@ impl Refusals {
     /// Asks for the next refused topic again. Only if the store accepts that one is it worth asking for all
     /// others.
     pub(super) async fn retry(&mut self, subscription: &mut dyn DynSubscription) -> Result<(), DriverError> {
+        // Take the topic after the last retried one, and wrap around at the end.
         let after = self.last_retried.take().map_or(Unbounded, Excluded);
         let next = self.refused.range((after, Unbounded)).chain(&self.refused).next();
         let Some(topic) = next.map(|(topic, _)| topic.clone()) else { return Ok(()) };

@@ -11,6 +11,7 @@ use tokio::{
 /// A request to the task. It is answered once the watch or inbox is in place.
 pub(super) enum Request {
     Watch(Scope, oneshot::Sender<Result<Watch, DriverError>>),
+    /// Opens an inbox for the messages about these leases, or with `None`, about all.
     Inbox(ReplicaId, Option<NameSet>, oneshot::Sender<Result<Inbox, DriverError>>),
 }
 
@@ -44,8 +45,9 @@ impl Requests {
         }
     }
 
-    /// Ends the task, unless a request is waiting. Later requests start a new task.
-    pub(super) fn end(&mut self) -> bool {
+    /// Closes the channel, unless a request is waiting. If this returns `true`, the task must exit, and the
+    /// next request starts a new one.
+    pub(super) fn close_if_idle(&mut self) -> bool {
         // Senders hold this lock too, so no request can arrive in between.
         let mut task = lock(&self.task);
         let is_idle = self.request_rx.is_empty();
@@ -57,33 +59,35 @@ impl Requests {
 }
 
 impl Subscribers {
-    pub(in super::super) fn new(shared: Arc<Shared>) -> Self {
+    pub(in crate::driver_store) fn new(shared: Arc<Shared>) -> Self {
         Self { shared, task: TaskSlot::default() }
     }
 
     /// Opens a watch. Its first events are the present states.
-    pub(in super::super) async fn watch(&self, scope: Scope) -> Result<Watch, DriverError> {
-        self.ask(|answer| Request::Watch(scope, answer)).await
+    pub(in crate::driver_store) async fn watch(&self, scope: Scope) -> Result<Watch, DriverError> {
+        self.ask(|reply_tx| Request::Watch(scope, reply_tx)).await
     }
 
     /// Opens an inbox, and delivers the messages that already wait.
-    pub(in super::super) async fn inbox(
+    pub(in crate::driver_store) async fn inbox(
         &self,
-        me: &ReplicaId,
+        replica: &ReplicaId,
         leases: Option<NameSet>,
     ) -> Result<Inbox, DriverError> {
-        self.ask(|answer| Request::Inbox(me.clone(), leases, answer)).await
+        self.ask(|reply_tx| Request::Inbox(replica.clone(), leases, reply_tx)).await
     }
 
+    /// Sends a request, and waits for its reply.
     async fn ask<T>(
         &self,
-        request: impl FnOnce(oneshot::Sender<Result<T, DriverError>>) -> Request,
+        make_request: impl FnOnce(oneshot::Sender<Result<T, DriverError>>) -> Request,
     ) -> Result<T, DriverError> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        self.send(request(reply_tx));
+        self.send(make_request(reply_tx));
         reply_rx.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into()))
     }
 
+    /// Sends a request to the task, which is started first if it is not running.
     fn send(&self, request: Request) {
         let mut task = lock(&self.task);
         let request = match &*task {
@@ -96,8 +100,8 @@ impl Subscribers {
         };
 
         let (request_tx, request_rx) = mpsc::unbounded_channel();
-        let request_rx = Requests { request_rx, task: self.task.clone() };
-        let handle = tokio::spawn(Subscriber::new(self.shared.clone()).run(request_rx)).abort_handle();
+        let requests = Requests { request_rx, task: self.task.clone() };
+        let handle = tokio::spawn(Subscriber::new(self.shared.clone()).run(requests)).abort_handle();
         // If this runtime ends too, the caller gets the error `Closed`.
         request_tx.send(request).ok();
         *task = Some(Task { request_tx, handle });

@@ -1,4 +1,7 @@
 //! Keeps the topics of the driver's subscription in step with the open watches and inboxes.
+//!
+//! A watch of all leases needs [`Topic::Leases`], which makes the topics of single leases redundant. Those
+//! are removed then, unless the store sends no events for `Topic::Leases`, and it has to be polled.
 
 use super::{inboxes::Inboxes, refusals::Refusals, watches::Watches};
 use crate::{
@@ -8,16 +11,20 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
+/// The topics of the current subscription.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     /// The subscribed topics, except single leases and sessions.
     others: BTreeSet<Topic>,
+    /// The subscribed topics of single leases.
     leases: BTreeSet<Topic>,
+    /// The subscribed topics of the holders' sessions.
     sessions: BTreeSet<Topic>,
     /// The leases whose topics may have to be added or removed; `None` if that may be all.
     changed: Option<BTreeSet<LeaseName>>,
     /// Refused topics count as present, so that they are not asked for with each change of the others.
     pub(super) refusals: Refusals,
+    /// Whether the last update succeeded, and the needed topics have not changed since.
     is_up_to_date: bool,
     /// Whether a watched lease has been without a topic.
     has_gap: bool,
@@ -31,15 +38,15 @@ struct Difference {
 }
 
 impl Difference {
-    fn between(present: &BTreeSet<Topic>, wanted: &BTreeSet<Topic>) -> Self {
-        let add = wanted.difference(present).cloned().collect();
-        Self { add, remove: present.difference(wanted).cloned().collect() }
+    fn between(subscribed: &BTreeSet<Topic>, required: &BTreeSet<Topic>) -> Self {
+        let add = required.difference(subscribed).cloned().collect();
+        Self { add, remove: subscribed.difference(required).cloned().collect() }
     }
 
-    fn apply(self, present: &mut BTreeSet<Topic>) {
-        present.extend(self.add);
+    fn apply(self, subscribed: &mut BTreeSet<Topic>) {
+        subscribed.extend(self.add);
         for topic in &self.remove {
-            present.remove(topic);
+            subscribed.remove(topic);
         }
     }
 }
@@ -72,28 +79,33 @@ impl Topics {
         }
 
         self.is_up_to_date = result.is_ok();
+        // A failed update may leave a lease without a topic, which the next successful one reports.
         let had_gap = std::mem::replace(&mut self.has_gap, result.is_err());
         result.map(|()| had_gap)
     }
 
+    /// Returns whether [`Topic::Leases`] delivers no events, because the driver polls it or the store refuses
+    /// it.
     fn polls_leases(&self, subscription: &dyn DynSubscription) -> bool {
         subscription.polls_leases() || self.refusals.get(&Topic::Leases).is_some()
     }
 
+    /// Sends the difference between the subscribed and the needed topics, and records it on success.
     async fn try_to_update(
         &mut self,
         subscription: &mut dyn DynSubscription,
         watches: &mut Watches,
         inboxes: &Inboxes,
     ) -> Result<(), DriverError> {
-        let mut required_topics: BTreeSet<Topic> = inboxes.readers().cloned().map(Topic::Messages).collect();
+        let mut required_topics: BTreeSet<Topic> =
+            inboxes.recipients().cloned().map(Topic::Messages).collect();
         if watches.watches_all() {
             required_topics.insert(Topic::Leases);
         }
         let others = Difference::between(&self.others, &required_topics);
 
-        let is_covered = watches.watches_all() && !self.polls_leases(subscription);
-        let leases = self.lease_difference(watches, is_covered);
+        let all_leases_covered = watches.watches_all() && !self.polls_leases(subscription);
+        let leases = self.lease_difference(watches, all_leases_covered);
 
         let both = Difference {
             add: others.add.iter().chain(&leases.add).cloned().collect(),
@@ -103,15 +115,15 @@ impl Topics {
         others.apply(&mut self.others);
         leases.apply(&mut self.leases);
         // While every lease is covered, single leases are not tracked.
-        self.changed = (!is_covered).then(BTreeSet::new);
+        self.changed = if all_leases_covered { None } else { Some(BTreeSet::new()) };
         Ok(())
     }
 
     /// Returns the topics of single leases to add and remove. A process may watch a hundred thousand leases,
     /// so only those that changed are compared, if they are known.
-    fn lease_difference(&mut self, watches: &mut Watches, is_covered: bool) -> Difference {
+    fn lease_difference(&mut self, watches: &mut Watches, all_leases_covered: bool) -> Difference {
         let changed = watches.take_changed();
-        if is_covered {
+        if all_leases_covered {
             return Difference::between(&self.leases, &BTreeSet::new());
         }
         let Some(pending_names) = &mut self.changed else {
@@ -122,13 +134,20 @@ impl Topics {
         let mut difference = Difference::default();
         for name in &*pending_names {
             let topic = Topic::Lease(name.clone());
-            match (watches.is_named(name), self.leases.contains(&topic)) {
+            match (watches.is_watched_by_name(name), self.leases.contains(&topic)) {
                 (true, false) => difference.add.push(topic),
                 (false, true) => difference.remove.push(topic),
                 (true, true) | (false, false) => {}
             }
         }
         difference
+    }
+
+    /// Returns whether the subscribed sessions are `session_ids`, which must be sorted.
+    fn has_exactly_sessions(&self, session_ids: &[&SessionId]) -> bool {
+        let mut pairs = self.sessions.iter().zip(session_ids);
+        session_ids.len() == self.sessions.len()
+            && pairs.all(|(topic, required_id)| matches!(topic, Topic::Session(id) if id == *required_id))
     }
 
     /// Sets the sessions whose end is reported.
@@ -138,15 +157,13 @@ impl Topics {
         sessions: impl Iterator<Item = &SessionId>,
     ) -> Result<(), DriverError> {
         // This runs after every event, and the sessions seldom change, so compare them first.
-        let wanted: Vec<_> = sessions.collect();
-        let is_same =
-            |(topic, wanted): (&Topic, &&SessionId)| matches!(topic, Topic::Session(id) if id == *wanted);
-        if wanted.len() == self.sessions.len() && self.sessions.iter().zip(&wanted).all(is_same) {
+        let session_ids: Vec<_> = sessions.collect();
+        if self.has_exactly_sessions(&session_ids) {
             return Ok(());
         }
 
-        let wanted = wanted.into_iter().cloned().map(Topic::Session).collect();
-        let difference = Difference::between(&self.sessions, &wanted);
+        let required_topics = session_ids.into_iter().cloned().map(Topic::Session).collect();
+        let difference = Difference::between(&self.sessions, &required_topics);
         self.refusals.update(subscription, &difference.add, &difference.remove).await?;
         difference.apply(&mut self.sessions);
         Ok(())

@@ -21,9 +21,9 @@ use tokio::sync::Notify;
 /// ```text
 /// add ─► names(), watches_all()     what to subscribe to
 ///        take_unread()              what to read, and publish()
-/// event received ───► is_news() and publish(), or reread()
+/// event received ───► is_current() and publish(), or reread()
 /// disconnected ─────► report_failure(), then reread_all()
-/// periodically        sweep(), follow()
+/// periodically        sweep(), sync_live_scopes()
 /// ```
 #[derive(Debug, Default)]
 pub(super) struct Watches {
@@ -34,7 +34,7 @@ pub(super) struct Watches {
     /// Leases that must be read: they were never reported, or a change may have been missed.
     unread: BTreeSet<LeaseName>,
     /// Whether all leases must be listed.
-    is_unlisted: bool,
+    needs_listing: bool,
     /// Leases with damaged entries, whose error has been reported.
     damaged: BTreeMap<LeaseName, StoreErrorKind>,
 }
@@ -43,26 +43,41 @@ pub(super) struct Watches {
 #[derive(Debug)]
 struct LastReport {
     progress: Progress,
+    /// The holder's session, if the lease ends with it.
     session: Option<SessionId>,
 }
 
-/// The progress of a lease. Within a term it is first held, then reserved for a successor, then vacant.
-type Progress = (Option<Fence>, u8);
+/// Orders the states of one lease in time: by fencing token, and then by phase.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Progress {
+    counter: Option<Fence>,
+    phase: Phase,
+}
 
-const fn progress(record: &LeaseRecord) -> Progress {
-    let step = match record.state {
-        LeaseState::Held { .. } => 0,
-        LeaseState::Reserved { .. } => 1,
-        LeaseState::Vacant => 2,
-    };
-    (record.counter, step)
+/// The phases that a lease goes through under one fencing token, in order.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Held,
+    Reserved,
+    Vacant,
+}
+
+impl Progress {
+    const fn of(record: &LeaseRecord) -> Self {
+        let phase = match record.state {
+            LeaseState::Held { .. } => Phase::Held,
+            LeaseState::Reserved { .. } => Phase::Reserved,
+            LeaseState::Vacant => Phase::Vacant,
+        };
+        Self { counter: record.counter, phase }
+    }
 }
 
 impl Watches {
     /// Adds a watch, and marks its leases as unread.
     pub(super) fn add(&mut self, scope: Scope) -> Watch {
         match &scope {
-            Scope::All => self.is_unlisted = true,
+            Scope::All => self.needs_listing = true,
             Scope::Names(names) => self.unread.extend(names.iter().cloned()),
             Scope::Live(_) => {}
         }
@@ -71,10 +86,12 @@ impl Watches {
 
     /// Updates the names of [live](Scope::Live) scopes. Returns whether they have changed. New names must be
     /// read, because changes before the subscription were missed.
-    pub(super) fn follow(&mut self) -> bool {
-        let Changes { added, removed } = self.index.follow();
+    pub(super) fn sync_live_scopes(&mut self) -> bool {
+        let Changes { added, removed } = self.index.sync_live_scopes();
         let is_changed = !added.is_empty() || !removed.is_empty();
-        removed.iter().for_each(|name| self.forget(name));
+        for name in &removed {
+            self.forget_if_unwatched(name);
+        }
         self.unread.extend(added);
         is_changed
     }
@@ -83,21 +100,23 @@ impl Watches {
     pub(super) fn sweep(&mut self) -> bool {
         let watched_all = self.index.watches_all();
         let Some(removed) = self.index.sweep() else { return false };
-        removed.iter().for_each(|name| self.forget(name));
+        for name in &removed {
+            self.forget_if_unwatched(name);
+        }
 
         if watched_all && !self.index.watches_all() {
-            self.is_unlisted = false;
+            self.needs_listing = false;
             let names = self.last_reports.keys().chain(&self.unread).chain(self.damaged.keys());
             for name in names.cloned().collect::<BTreeSet<_>>() {
-                self.forget(&name);
+                self.forget_if_unwatched(&name);
             }
         }
         true
     }
 
     /// Forgets a lease that is no longer watched.
-    fn forget(&mut self, name: &LeaseName) {
-        if !self.index.watches(name) {
+    fn forget_if_unwatched(&mut self, name: &LeaseName) {
+        if !self.index.is_watched(name) {
             self.unread.remove(name);
             self.damaged.remove(name);
             if let Some(report) = self.last_reports.remove(name) {
@@ -120,8 +139,8 @@ impl Watches {
         self.index.watches_all()
     }
 
-    pub(super) fn watches(&self, name: &LeaseName) -> bool {
-        self.index.watches(name)
+    pub(super) fn is_watched(&self, name: &LeaseName) -> bool {
+        self.index.is_watched(name)
     }
 
     /// Returns whether a watch of this lease needs more than the store's events, such as its expiry.
@@ -133,25 +152,25 @@ impl Watches {
         self.index.names()
     }
 
-    pub(super) fn is_named(&self, name: &LeaseName) -> bool {
-        self.index.is_named(name)
+    pub(super) fn is_watched_by_name(&self, name: &LeaseName) -> bool {
+        self.index.is_watched_by_name(name)
     }
 
-    /// Takes the leases whose watches by name have begun or ended since the last call. So a subscription to
-    /// many leases need not be compared as a whole.
+    /// Takes the leases whose watches by name have begun or ended since the last call, so that the caller
+    /// need not compare all topics of its subscription.
     pub(super) fn take_changed(&mut self) -> BTreeSet<LeaseName> {
         std::mem::take(&mut self.index.changed)
     }
 
     /// Marks every watched lease as unread, because any change may have been missed.
     pub(super) fn reread_all(&mut self) {
-        self.is_unlisted = self.index.watches_all();
+        self.needs_listing = self.index.watches_all();
         self.unread.extend(self.index.names().chain(self.last_reports.keys()).cloned());
     }
 
     /// Marks a lease as unread, if it is watched.
     pub(super) fn reread(&mut self, name: LeaseName) {
-        if self.index.watches(&name) {
+        if self.index.is_watched(&name) {
             self.unread.insert(name);
         }
     }
@@ -172,15 +191,15 @@ impl Watches {
     }
 
     /// Returns whether all leases must be listed; see [`on_listed`](Self::on_listed).
-    pub(super) const fn is_unlisted(&self) -> bool {
-        self.is_unlisted
+    pub(super) const fn needs_listing(&self) -> bool {
+        self.needs_listing
     }
 
     /// Returns whether any lease of a scope must still be read. A [live](Scope::Live) scope does not promise
     /// present states.
     pub(super) fn is_unread(&self, scope: &Scope) -> bool {
         match scope {
-            Scope::All => self.is_unlisted || !self.unread.is_empty(),
+            Scope::All => self.needs_listing || !self.unread.is_empty(),
             Scope::Names(names) => names.iter().any(|name| self.unread.contains(name)),
             Scope::Live(_) => false,
         }
@@ -188,7 +207,7 @@ impl Watches {
 
     /// Records that all leases were listed, and marks `names` as unread.
     pub(super) fn on_listed(&mut self, names: impl IntoIterator<Item = LeaseName>) {
-        self.is_unlisted = false;
+        self.needs_listing = false;
         self.unread.extend(names);
     }
 
@@ -200,8 +219,8 @@ impl Watches {
 
     /// Returns whether a reported state is at least as new as the last one. If not, the lease must be read:
     /// either a read overtook the event, or the store has lost its counter.
-    pub(super) fn is_news(&self, record: &LeaseRecord) -> bool {
-        self.last_reports.get(&record.name).is_none_or(|report| report.progress <= progress(record))
+    pub(super) fn is_current(&self, record: &LeaseRecord) -> bool {
+        self.last_reports.get(&record.name).is_none_or(|report| report.progress <= Progress::of(record))
     }
 
     /// Reports the state of a lease to its watches.
@@ -211,7 +230,8 @@ impl Watches {
         let is_absent = record.counter.is_none() && record.state == LeaseState::Vacant;
         // A lease that never existed is not reported. One that existed, and that the store has lost, is
         // reported as vacant.
-        if is_absent && !self.last_reports.contains_key(&name) || !self.index.watches(&name) {
+        let never_existed = is_absent && !self.last_reports.contains_key(&name);
+        if never_existed || !self.index.is_watched(&name) {
             return;
         }
 
@@ -223,8 +243,10 @@ impl Watches {
             }
         }
 
-        let progress = progress(&record);
-        self.index.feeds_of(&name).for_each(|feed| feed.state(record.clone()));
+        let progress = Progress::of(&record);
+        for feed in self.index.feeds_of(&name) {
+            feed.state(record.clone());
+        }
         self.last_reports.insert(name, LastReport { progress, session });
     }
 
@@ -241,17 +263,26 @@ impl Watches {
 
     /// Reports a damaged lease to its watches, once. Other leases are not affected.
     pub(super) fn report_damage(&mut self, name: &LeaseName, error: &StoreError) {
-        if self.damaged.insert(name.clone(), error.kind().clone()).as_ref() != Some(error.kind()) {
-            self.index.feeds_of(name).for_each(|feed| feed.trouble(error.clone()));
+        let reported_kind = self.damaged.insert(name.clone(), error.kind().clone());
+        if reported_kind.as_ref() != Some(error.kind()) {
+            for feed in self.index.feeds_of(name) {
+                feed.trouble(error.clone());
+            }
         }
     }
 
     /// Reports a refused topic to the watches that need it.
     pub(super) fn report_refusal(&self, topic: &Topic, error: &StoreError) {
         match topic {
-            Topic::Leases => self.index.feeds_of_all().for_each(|feed| feed.trouble(error.clone())),
+            Topic::Leases => {
+                for feed in self.index.feeds_of_all() {
+                    feed.trouble(error.clone());
+                }
+            }
             Topic::Lease(name) => {
-                self.index.feeds_by_name(name).for_each(|feed| feed.trouble(error.clone().on(name)));
+                for feed in self.index.feeds_by_name(name) {
+                    feed.trouble(error.clone().on(name));
+                }
             }
             Topic::Messages(_) | Topic::Session(_) => {}
         }
@@ -260,11 +291,15 @@ impl Watches {
     /// Reports a failed read to the watches whose leases are still unread.
     pub(super) fn report_unread(&self, error: &StoreError) {
         let feeds = self.unread.iter().flat_map(|name| self.index.feeds_by_name(name));
-        feeds.chain(self.index.feeds_of_all()).for_each(|feed| feed.trouble(error.clone()));
+        for feed in feeds.chain(self.index.feeds_of_all()) {
+            feed.trouble(error.clone());
+        }
     }
 
     /// Reports to all watches that the subscription failed.
     pub(super) fn report_failure(&self, error: &StoreError) {
-        self.index.feeds().for_each(|feed| feed.trouble(error.clone()));
+        for feed in self.index.feeds() {
+            feed.trouble(error.clone());
+        }
     }
 }

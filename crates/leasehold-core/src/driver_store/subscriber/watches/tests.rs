@@ -56,21 +56,21 @@ fn names_that_come_and_go_are_followed_and_read_once() {
     names.insert(name("one"));
     let (live, named) =
         (watches.add(Scope::Live(names.clone())), watches.add(Scope::Names(vec![name("two")])));
-    assert!(watches.follow());
-    assert!(!watches.follow(), "nothing has changed since");
+    assert!(watches.sync_live_scopes());
+    assert!(!watches.sync_live_scopes(), "nothing has changed since");
     assert_eq!(unread(&mut watches), ["one", "two"]);
     names.insert(name("two"));
     names.insert(name("three"));
     names.remove(&name("one"));
-    assert!(watches.follow());
+    assert!(watches.sync_live_scopes());
     assert_eq!(unread(&mut watches), ["three", "two"]);
     assert!(watches.names().eq([&name("three"), &name("two")]));
     names.remove(&name("three"));
     names.insert(name("three"));
-    assert!(watches.follow());
+    assert!(watches.sync_live_scopes());
     assert_eq!(unread(&mut watches), ["three"], "it was gone for a moment");
     names.remove(&name("two"));
-    assert!(watches.follow());
+    assert!(watches.sync_live_scopes());
     assert_eq!(watches.names().count(), 2, "it is watched by its name, too");
     drop((live, named));
     assert!(watches.sweep());
@@ -82,9 +82,9 @@ fn names_that_come_and_go_are_followed_and_read_once() {
 fn a_lease_is_known_until_the_last_watch_of_it_ends() {
     let mut watches = Watches::default();
     let (everything, one) = (watches.add(Scope::All), watches.add(Scope::Names(vec![name("one")])));
-    assert!(watches.is_unlisted());
+    assert!(watches.needs_listing());
     watches.on_listed([name("one"), name("two"), name("three")]);
-    assert!(!watches.is_unlisted());
+    assert!(!watches.needs_listing());
     watches.publish(held_record("one", 1), None);
     watches.publish(held_record("two", 1), None);
     drop(everything);
@@ -101,10 +101,10 @@ fn a_lease_is_known_until_the_last_watch_of_it_ends() {
 async fn what_is_older_than_what_was_shown_is_no_news_and_damage_is_told_once() {
     let mut watches = Watches::default();
     let mut watch = watches.add(Scope::All);
-    assert!(watches.is_news(&held_record("one", 1)));
+    assert!(watches.is_current(&held_record("one", 1)));
     watches.publish(held_record("one", 2), None);
-    assert!(!watches.is_news(&held_record("one", 1)));
-    assert!(watches.is_news(&held_record("one", 2)) && watches.is_news(&held_record("one", 3)));
+    assert!(!watches.is_current(&held_record("one", 1)));
+    assert!(watches.is_current(&held_record("one", 2)) && watches.is_current(&held_record("one", 3)));
     assert_eq!(watch.next().await, Some(WatchEvent::State(held_record("one", 2))));
 
     let corrupt = StoreErrorKind::Corrupt { key: "there".into(), problem: "unreadable".into() };
