@@ -42,6 +42,7 @@ impl Term {
 }
 
 impl Pulse {
+    /// Lets code for 0.0.1 compile. It can never run, because `Pulse` is uninhabited.
     pub fn beat(self) {
         match self.0 {}
     }

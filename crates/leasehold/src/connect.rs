@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 
 /// A kind of store, whether compiled in or not.
 struct StoreKind {
+    /// The Cargo feature that enables the store. Empty if the store is always built in.
     feature: &'static str,
     is_built_in: bool,
     /// The prefixes of the store's URL schemes. For example, `redis` also covers `redis+cluster`.
@@ -126,12 +127,7 @@ fn open_boxed(url: &str) -> BoxFuture<'_, Result<SharedStore, StoreError>> {
 
 async fn open(url: &str) -> Result<SharedStore, StoreError> {
     let url = &normalize(url).map_err(|kind| StoreError::new(kind, Verb::Connect, "…"))?;
-    let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
-    // Errors quote the scheme, and other text before a colon may contain a password.
-    let is_scheme =
-        scheme.len() <= 32 && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
-    let scheme = if is_scheme { scheme } else { "" };
-
+    let scheme = scheme_of(url);
     match scheme {
         "memory" => Ok(Arc::new(MemoryStore::default())),
         #[cfg(feature = "sqlite")]
@@ -156,29 +152,43 @@ async fn open(url: &str) -> Result<SharedStore, StoreError> {
         _ if leasehold_kubernetes::Config::SCHEMES.contains(&scheme) => {
             leasehold_kubernetes::open_shared(url).await
         }
-        _ => {
-            let examples: Vec<_> =
-                STORES.iter().filter(|store| store.is_built_in).map(|store| store.example).collect();
-            let examples = examples.join(", ");
-            let disabled_store =
-                STORES.iter().find(|store| !store.is_built_in && store.matches_scheme(scheme));
-            let (address, problem) = match (scheme, disabled_store) {
-                // The address is omitted, because it may be a misplaced password.
-                ("", _) => {
-                    ("…".to_owned(), format!("an address must begin with the kind of its store: {examples}"))
-                }
-                (_, Some(StoreKind { feature, .. })) => (
-                    format!("{scheme}:…"),
-                    format!(
-                        "this program was built without support for this kind of store: enable the feature `{feature}` \
-                         of the crate leasehold, as in `cargo add leasehold --features {feature}`"
-                    ),
-                ),
-                _ => (format!("{scheme}:…"), format!("unknown scheme `{scheme}:`; supported are {examples}")),
-            };
-            Err(StoreError::new(StoreErrorKind::Config(problem.into()), Verb::Connect, address))
-        }
+        _ => Err(unsupported_scheme(scheme)),
     }
+}
+
+/// Returns the scheme of `url`, or an empty string if it has none. Errors quote the scheme, so text that does
+/// not look like one is rejected: it could contain a password.
+fn scheme_of(url: &str) -> &str {
+    const MAX_SCHEME_LEN: usize = 32;
+    let is_scheme_char = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
+    match url.split_once(':') {
+        Some((scheme, _)) if scheme.len() <= MAX_SCHEME_LEN && scheme.chars().all(is_scheme_char) => scheme,
+        _ => "",
+    }
+}
+
+/// Returns the error for a scheme that is missing, disabled or unknown. The rest of the address is left out,
+/// because it may contain a password.
+fn unsupported_scheme(scheme: &str) -> StoreError {
+    let examples = STORES
+        .iter()
+        .filter(|store| store.is_built_in)
+        .map(|store| store.example)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let disabled_store = STORES.iter().find(|store| !store.is_built_in && store.matches_scheme(scheme));
+    let problem = if scheme.is_empty() {
+        format!("an address must begin with the kind of its store: {examples}")
+    } else if let Some(StoreKind { feature, .. }) = disabled_store {
+        format!(
+            "this program was built without support for this kind of store: enable the feature `{feature}` \
+             of the crate leasehold, as in `cargo add leasehold --features {feature}`"
+        )
+    } else {
+        format!("unknown scheme `{scheme}:`; supported are {examples}")
+    };
+    let address = if scheme.is_empty() { "…".to_owned() } else { format!("{scheme}:…") };
+    StoreError::new(StoreErrorKind::Config(problem.into()), Verb::Connect, address)
 }
 
 /// Opens a store like [`connect`], with its connections on another runtime. Use the runtime of
@@ -208,13 +218,13 @@ mod tests {
     async fn the_error_for_a_disabled_store_names_its_feature() {
         for store in STORES.iter().filter(|store| !store.is_built_in) {
             for scheme in store.schemes {
-                let told = error_of(&format!("{scheme}://app:secret@db/app")).await;
-                assert!(told.contains(&format!("--features {}", store.feature)), "{told}");
-                assert!(!told.contains("secret"), "{told}");
+                let message = error_of(&format!("{scheme}://app:secret@db/app")).await;
+                assert!(message.contains(&format!("--features {}", store.feature)), "{message}");
+                assert!(!message.contains("secret"), "{message}");
             }
         }
-        let told = error_of("mysql://db").await;
-        assert!(told.contains("unknown scheme `mysql:`") && !told.contains("--features"), "{told}");
+        let message = error_of("mysql://db").await;
+        assert!(message.contains("unknown scheme `mysql:`") && !message.contains("--features"), "{message}");
     }
 
     #[cfg(all(

@@ -1,4 +1,7 @@
 //! The state that all actors of a node share.
+//!
+//! A *node* is one replica's connection to a store. A *term* is one uninterrupted holding of a lease, a
+//! *hold* is one use of a lease for one job, and a *worker* is the user's code that runs during a term.
 
 use crate::{
     client::{
@@ -36,23 +39,28 @@ pub(crate) struct Shared {
     pub(crate) replica: ReplicaId,
     pub(crate) events: Events,
     pub(crate) meters: Meters,
+    /// Measures stalls of the runtimes.
     pub(crate) probe: Probe,
     pub(crate) traces: Traces,
     /// The runtime of the workers: the one on which the node was started.
     pub(crate) app: Handle,
     /// The runtime of leasehold's own actors. This is `app`, unless the node was built with `renew_on`.
     pub(crate) own: Handle,
+    /// The highest fencing token seen for each lease. Acquire requests ask for a higher one.
     pub(crate) floors: Floors,
+    /// Counts the actors that the node visits when it scans the workers' supervision trees.
     pub(crate) walk_budget: WalkBudget,
     pub(crate) shutdown_hooks: ShutdownHooks,
     /// What triggered the shutdown, such as a signal, if known.
     pub(crate) shutdown_trigger: OnceLock<String>,
+    /// The traces of recent terms, for span links.
     pub(crate) origins: Origins,
     /// The worst ending of a term since shutdown began, for the result of the shutdown.
     pub(crate) worst_end: WorstEnd,
     /// The error message of each election that has given up. An entry is removed when the election's handle
     /// is dropped.
     pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,
+    /// The root of the node's supervision tree.
     pub(crate) root: ActorCell,
     /// The deadlines of the shutdown, once it has begun. Every hold watches them.
     pub(crate) stop_holds: watch::Sender<Option<StopPlan>>,
@@ -61,8 +69,11 @@ pub(crate) struct Shared {
     /// Whether the user's server is still answering open requests during a shutdown. Their handlers may need
     /// new holds.
     pub(crate) is_draining: watch::Sender<bool>,
+    /// Sends requests about leases to the store.
     pub(crate) store_client: ActorRef<StoreClientMsg>,
+    /// Watches leases for changes.
     pub(crate) watcher: ActorRef<WatcherMsg>,
+    /// Exchanges messages with other replicas.
     pub(crate) messenger: ActorRef<MessengerMsg>,
 }
 
@@ -82,8 +93,8 @@ impl Context {
         self.clock.now()
     }
 
-    /// Returns the time that a replica usually needs to notice a release and acquire the lease. Noticing
-    /// takes one `wake_up` of the store; the time is doubled so that waiters keep their order under load.
+    /// Returns the time that a replica usually needs to notice a release and acquire the lease. This is twice
+    /// the store's notification latency, `wake_up`, so that waiters keep their order under load.
     pub(crate) fn stride(&self) -> Duration {
         self.store.capabilities().wake_up * 2
     }
@@ -91,9 +102,10 @@ impl Context {
     /// Records that a resource has accepted a higher fencing token than that of `claim`, so that later terms,
     /// in any process, get a token above it.
     pub(crate) fn on_outranked(&self, claim: &Claim, stale: Stale) {
-        // An implausibly high token is ignored, because one damaged mark could otherwise exhaust the range of
-        // tokens.
-        if stale.highest.get().saturating_sub(claim.fence.get()) <= MAX_JUMP {
+        // Ignore an implausibly high token. Otherwise one corrupt value at a resource could exhaust the range
+        // of tokens.
+        let jump = stale.highest.get().saturating_sub(claim.fence.get());
+        if jump <= MAX_JUMP {
             self.floors.raise(&claim.name, Some(stale.highest));
             let _ = self.store_client.cast(StoreClientMsg::Outranked(claim.clone()));
         }
@@ -133,6 +145,7 @@ impl Context {
 pub(crate) struct ShutdownHooks(watch::Sender<Option<Instant>>);
 
 impl ShutdownHooks {
+    /// Returns a receiver that gets the deadline when the hooks run. The shutdown waits until it is dropped.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Instant>> {
         self.0.subscribe()
     }

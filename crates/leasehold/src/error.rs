@@ -1,4 +1,7 @@
 //! The errors of this crate.
+//!
+//! A *hold* is one use of a lease for one piece of work, from acquisition to release. A *shared* hold is like
+//! a read lock.
 
 use crate::finished::Finished;
 use leasehold_core::{
@@ -27,7 +30,8 @@ pub enum ConfigError {
         /// The renewal interval.
         renew_every: Duration,
     },
-    /// The store does not support a crash witness.
+    /// The store does not support a crash witness: a connection or file lock whose end shows that its holder
+    /// has died.
     #[error("this {kind} store does not support crash witnesses: turn the option off, or use another store")]
     NoCrashWitness {
         /// The kind of store.
@@ -160,11 +164,12 @@ fn not_acquired_suffix(name: &LeaseName, defeat: &Defeat) -> String {
 /// Returns the suffix of the message of [`HoldError::Failed`]. The cause of a loss is left out if the work's
 /// error already contains it.
 fn failure_suffix(lost: Option<&LostCause>, error: &(dyn Error + 'static)) -> String {
-    let error = causes("", error);
+    // `causes` puts a colon before each error of the chain.
+    let chain = causes("", error);
     match lost.map(LostCause::to_string) {
-        Some(cause) if error.contains(&cause) => format!(", after the lease was lost{error}"),
-        Some(cause) => format!(", after the lease was lost: {cause}{error}"),
-        None => error,
+        Some(loss) if chain.contains(&loss) => format!(", after the lease was lost{chain}"),
+        Some(loss) => format!(", after the lease was lost: {loss}{chain}"),
+        None => chain,
     }
 }
 
@@ -210,7 +215,8 @@ impl HoldError {
         }
     }
 
-    /// Records whether the work had begun when it was stopped or its lease was lost.
+    /// Records whether the work had begun when it was stopped or its lease was lost. The flag is carried by
+    /// the `LeaseName`, because adding a field to these public variants would be a breaking change.
     pub(crate) fn with_begun(mut self, has_begun: bool) -> Self {
         if let Self::Stopped { name } | Self::Lost(Lost { name, .. }) = &mut self {
             *name = name.clone().with_unbegun(!has_begun);
@@ -237,7 +243,7 @@ pub enum StartError {
     Stopped,
     /// The operating system has refused the [thread for renewals](crate::Node::with_renewal_thread).
     #[error("the thread for renewals could not be started: {0}")]
-    Thread(std::sync::Arc<std::io::Error>),
+    Thread(Arc<std::io::Error>),
 }
 
 leasehold_core::debug_as_message!(StartError);

@@ -1,6 +1,10 @@
 //! Hooks into nodes and terms, for `leasehold-service` and `leasehold-entity`.
 //!
 //! This module is only for the leasehold crates, and may change in any release.
+//!
+//! A *term* is one uninterrupted holding of a lease, and its *worker* is the user's code that runs meanwhile.
+//! A term belongs either to an *election*, which campaigns again afterwards, or to a *hold*, which takes the
+//! lease for one job. `Quiesce` is the notice that asks a worker to finish and return.
 
 mod entities;
 mod plain;
@@ -54,8 +58,9 @@ pub fn set_serving(term: &Term, is_serving: bool) {
     }
 }
 
-/// Says that the term ends with work unfinished, so that its stop is
-/// [`Interrupted`](crate::Stopped::Interrupted). A task of the term can still call this when it is dropped.
+/// Records that the term ends with work unfinished, so that its stop is reported as
+/// [`Interrupted`](crate::Stopped::Interrupted). This may be called from the destructor of a task of the
+/// term.
 pub fn interrupted(term: &Term) {
     if let Some(leadership) = term.work.leadership() {
         leadership.mark_interrupted();
@@ -75,8 +80,8 @@ pub fn is_elected(term: &Term) -> bool {
     term.work.leadership().is_some()
 }
 
-/// Makes this replica unfit for the term's election, or for its whole group, whenever `check` says so. The
-/// check outlasts the term. It has no effect on a lease that is held once.
+/// Registers a health check for the term's election, or for its whole group of shards. While `check` is
+/// `Some`, this replica leads only if no other can. The check outlasts the term. Does nothing for a hold.
 pub fn needs(term: &Term, check: watch::Receiver<Option<Unfit>>) {
     if let Some(leadership) = term.work.leadership() {
         leadership.on_need.call(check);
@@ -95,13 +100,14 @@ pub fn store_of(term: &Term) -> Option<SharedStore> {
     term.claim.store.as_ref()?.upgrade()
 }
 
-/// Returns the name of the semaphore, if the term is one of its places.
+/// Returns the name of the semaphore, if the term's lease is one of a semaphore's leases.
 #[must_use]
 pub fn semaphore_of(term: &Term) -> Option<&str> {
     Some(term.claim.place.as_ref()?.semaphore.as_str())
 }
 
-/// Returns the span in which to pass an intercepted `Quiesce` on.
+/// Takes the span in which to forward an intercepted `Quiesce` to the actor. Returns a disabled span if there
+/// is none.
 #[must_use]
 pub fn quiesce_span(term: &Term) -> Span {
     term.work.leadership().and_then(Leadership::take_quiesce_span).unwrap_or_else(Span::none)

@@ -1,4 +1,7 @@
 //! [`Fenced`], an in-process resource that checks fencing tokens.
+//!
+//! The highest token that a resource has accepted is its *mark*. A [`Mark`] value names one, by resource and
+//! lease.
 
 use crate::{context::Context, error::StartError, node::Node, observe::event::Happening};
 use leasehold_core::{Admit, Fence, FencedError, Mark, Writer, fenced::compare};
@@ -56,13 +59,22 @@ impl<R: Send + 'static> ractor::Message for FencedMsg<R> {}
 
 struct FencedActor<R>(PhantomData<fn() -> R>);
 
+/// Where the highest accepted token is kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MarkStorage {
+    /// Only in the actor.
+    Memory,
+    /// Also in the store, so that it outlives the process.
+    Durable,
+}
+
 struct FencedState<R> {
     ctx: Context,
     mark: Mark,
     resource: R,
+    /// The highest token known to be accepted; `None` before the first write.
     highest: Option<Fence>,
-    /// Whether the store keeps the mark too.
-    is_durable: bool,
+    storage: MarkStorage,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -107,7 +119,7 @@ impl<R> FencedState<R> {
             return Err(refusal);
         }
 
-        if self.is_durable && self.highest != Some(presented) {
+        if self.storage == MarkStorage::Durable && self.highest != Some(presented) {
             self.raise_stored_mark(presented).await?;
         }
         self.highest = Some(presented);
@@ -122,7 +134,8 @@ impl<R> FencedState<R> {
                 self.highest = Some(stale.highest);
                 Err(stale.into())
             }
-            // The mark may have been raised, but the resource was not written.
+            // Even if the store did raise the mark, the resource was not written. So report a definite
+            // failure, and not an unknown outcome.
             Admit::Refused(error) | Admit::Unknown(error) => {
                 Err(FencedError::failed(error.with_unknown(false)))
             }
@@ -147,8 +160,10 @@ impl<R: Send + 'static> Fenced<R> {
     ) -> Result<T, FencedError> {
         let (fence, _) = self.mark.present(&writer)?;
         let (result_tx, result_rx) = oneshot::channel();
-        let write: Write<R> = Box::new(move |resource| drop(result_tx.send(resource.map(write))));
-        self.actor.cast(FencedMsg { fence, write }).map_err(|_| FencedError::failed(ActorGone))?;
+        let write_and_reply: Write<R> = Box::new(move |resource| drop(result_tx.send(resource.map(write))));
+        self.actor
+            .cast(FencedMsg { fence, write: write_and_reply })
+            .map_err(|_| FencedError::failed(ActorGone))?;
         result_rx.await.map_err(|_| FencedError::unknown(ActorGone))?
     }
 }
@@ -165,7 +180,7 @@ impl Node {
         lease: impl AsRef<str>,
         resource: R,
     ) -> Result<Fenced<R>, StartError> {
-        self.spawn_fenced(Mark::new(name, lease)?, resource, false).await
+        self.spawn_fenced(Mark::new(name, lease)?, resource, MarkStorage::Memory).await
     }
 
     /// Like [`fenced`](Self::fenced), but the node's store keeps the mark, so that it outlives this process.
@@ -184,22 +199,17 @@ impl Node {
         lease: impl AsRef<str>,
         resource: R,
     ) -> Result<Fenced<R>, StartError> {
-        self.spawn_fenced(Mark::new(name, lease)?, resource, true).await
+        self.spawn_fenced(Mark::new(name, lease)?, resource, MarkStorage::Durable).await
     }
 
     async fn spawn_fenced<R: Send + 'static>(
         &self,
         mark: Mark,
         resource: R,
-        is_durable: bool,
+        storage: MarkStorage,
     ) -> Result<Fenced<R>, StartError> {
-        let state = FencedState {
-            ctx: self.context().clone(),
-            mark: mark.clone(),
-            resource,
-            highest: None,
-            is_durable,
-        };
+        let state =
+            FencedState { ctx: self.context().clone(), mark: mark.clone(), resource, highest: None, storage };
         let actor = self.spawn(FencedActor(PhantomData), state).await?;
         Ok(Fenced { actor, mark })
     }

@@ -16,13 +16,14 @@ pub struct Finished<T> {
     /// during the last steps of the work. If these steps wrote to a resource that does not check fencing
     /// tokens, look for conflicting writes.
     pub lost: Option<LostCause>,
-    /// Whether a linked descendant of the term's actors was killed while it stopped or drained. Such actors
-    /// have up to one ttl after the work has returned.
+    /// Whether an actor that is linked below those of the work was killed while it was still stopping or
+    /// draining. Such actors get up to one ttl to finish after the work has returned.
     pub interrupted: bool,
     /// The store's answer to the release, if a release was sent. Unless it is `Released`, the next holder may
     /// have to wait until the lease expires.
     pub release: Option<Release>,
-    /// The standings of the term, in order. The last one is the end of the term. Repeated standings of one
-    /// kind are merged. With several names, these are the standings of the first.
+    /// The states that the lease went through, such as held or lost, in order. The last one says how it
+    /// ended. Consecutive states of one kind are merged. If several leases were held together, these are the
+    /// states of the first.
     pub standings: Vec<Stood>,
 }

@@ -1,4 +1,7 @@
 //! Planned handoffs: their results, and their progress.
+//!
+//! A *handoff* is a planned change of leader: a successor gets ready, the leader stops its worker, and the
+//! lease passes to the successor.
 
 pub use leasehold_core::handoff::{Ending, HandoffId, Kept, Preference, Refusal, Step, To, Vacated};
 
@@ -70,8 +73,11 @@ impl HandOffError {
 /// The progress of a handoff, for its requester.
 #[derive(Debug, Clone)]
 pub(crate) enum Progress {
+    /// The handoff has reached `step`, `elapsed` after the request.
     Step { id: HandoffId, step: Step, elapsed: Duration },
+    /// The handoff did not begin.
     Refused(Refusal),
+    /// The handoff is over.
     Ended(Handover),
 }
 

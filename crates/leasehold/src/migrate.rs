@@ -19,13 +19,15 @@ use leasehold_core::{
 /// lease or a gate. After an error that [is unknown](StoreError::is_unknown), the store may be migrated, or
 /// in part: call it again.
 pub async fn migrate(url: &str) -> Result<(), StoreError> {
-    run(url).await.map_err(|error| {
-        let is_cut_off = matches!(error.kind(), Unreachable | TimedOut(_) | Other);
-        if is_cut_off { error.with_unknown(true) } else { error }
+    migrate_by_driver(url).await.map_err(|error| {
+        // These errors can interrupt a migration halfway, so the caller must not assume that nothing has
+        // changed.
+        let may_be_partial = matches!(error.kind(), Unreachable | TimedOut(_) | Other);
+        if may_be_partial { error.with_unknown(true) } else { error }
     })
 }
 
-async fn run(url: &str) -> Result<(), StoreError> {
+async fn migrate_by_driver(url: &str) -> Result<(), StoreError> {
     // An invalid address falls through to `connect`, which reports what is wrong with it.
     let url = &normalize(url).unwrap_or_else(|_| url.to_owned());
     #[cfg(feature = "sqlite")]
@@ -42,5 +44,6 @@ async fn run(url: &str) -> Result<(), StoreError> {
     if let Ok(config) = leasehold_postgres::Config::parse(url) {
         return leasehold_postgres::migrate(&config).await;
     }
+    // The other stores have had only one layout, so opening them is enough.
     crate::connect(url).await.map(drop)
 }

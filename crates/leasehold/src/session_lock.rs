@@ -125,19 +125,10 @@ where
     async move {
         let fence = lock.fence();
         let app = Handle::current();
-        let clock = Arc::new(BootClock);
-        let claim = Claim {
-            name: lease_name(&lock),
-            replica: ReplicaId::generate(),
-            attempt: AttemptId::random(),
-            fence,
-        };
-        let grant = GrantWriter::new(claim, lock.trusted_until(), clock.clone());
-        let claim = ClaimState::new(grant, clock.now());
-        let term = Term::new(claim, Arc::new(WorkState::new(clock, app.clone(), None)));
+        let term = new_term(&lock, &app);
 
         // The closure is called inside `catch_unwind`, because it may panic before it returns a future.
-        let work = |term| {
+        let guarded_work = |term| {
             let future = AssertUnwindSafe(async move { work(term).await.into_result() }).catch_unwind();
             future.map(|result| {
                 result.unwrap_or_else(|panic| Err(WorkPanic(panic_text("the work", &*panic)).into()))
@@ -146,7 +137,7 @@ where
 
         let result_slot = ResultSlot::new();
         let (report_tx, report_rx) = oneshot::channel();
-        let factory = Box::new(TaskFactory::new(once(work, &result_slot)));
+        let factory = Box::new(TaskFactory::new(once(guarded_work, &result_slot)));
         let worker_cell = Arc::<WorkerCell>::default();
         let holder = LockHolder::new(KillOnDrop::new(worker_cell, term.clone()));
         let child_failure = Arc::<OnceLock<Arc<str>>>::default();
@@ -158,9 +149,11 @@ where
             report: report_tx,
             child_failure: child_failure.clone(),
         };
-        let (holder, _) = Actor::spawn(None, holder, args).await.map_err(|_| SessionHoldError::Stopped)?;
-        let _stop_on_drop = StopOnDrop(holder);
+        let (holder_ref, _) =
+            Actor::spawn(None, holder, args).await.map_err(|_| SessionHoldError::Stopped)?;
+        let _stop_on_drop = StopOnDrop(holder_ref);
 
+        // The report arrives after the work has ended and the lock has been released.
         let Report { lost } = report_rx.await.map_err(|_| SessionHoldError::Stopped)?;
         if let Some(why) = child_failure.get() {
             return Err(SessionHoldError::Panicked(why.clone()));
@@ -171,10 +164,26 @@ where
                 Some(WorkPanic(message)) => SessionHoldError::Panicked(message.clone()),
                 None => SessionHoldError::Failed(error),
             }),
+            // Without a result, the work was dropped before it returned.
             (None, Some(lost)) => Err(SessionHoldError::Lost(lost)),
             (None, None) => Err(SessionHoldError::Stopped),
         }
     }
+}
+
+/// Creates the [`Term`] through which the work checks the lock. No store has issued a claim for a session
+/// lock, so one is made up from the lock's name and fencing token.
+fn new_term(lock: &SessionLock, runtime: &Handle) -> Term {
+    let clock = Arc::new(BootClock);
+    let claim = Claim {
+        name: lease_name(lock),
+        replica: ReplicaId::generate(),
+        attempt: AttemptId::random(),
+        fence: lock.fence(),
+    };
+    let grant = GrantWriter::new(claim, lock.trusted_until(), clock.clone());
+    let claim_state = ClaimState::new(grant, clock.now());
+    Term::new(claim_state, Arc::new(WorkState::new(clock, runtime.clone(), None)))
 }
 
 /// Returns the name for the term: the lock's name if that is a valid lease name, and otherwise its number.
@@ -185,6 +194,7 @@ fn lease_name(lock: &SessionLock) -> LeaseName {
     valid_name.unwrap_or_else(|| LeaseName::new(key.number()).expect("a short name"))
 }
 
+/// Carries a panic message through the work's error type, so that [`hold`] can tell a panic from an error.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct WorkPanic(Arc<str>);

@@ -17,7 +17,7 @@ use std::{io, time::Duration};
 /// the start of the program. The shutdown begins only when the future is polled, so spawn the future if you
 /// await something else first.
 ///
-/// The shutdown refuses new holds. So if request handlers take locks, do not run this beside your server.
+/// The shutdown refuses new locks. So if request handlers take any, do not run this beside your server.
 /// Stop the server by [`Signals`], wait for its end, and then call [`Node::shutdown`].
 ///
 /// Flush telemetry after this, so that the leases are released first.
@@ -32,10 +32,10 @@ use std::{io, time::Duration};
 /// # Panics
 /// Outside a tokio runtime, or in a runtime without I/O.
 pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Result<Stopped>> + Send + use<> {
-    let signals = Signals::install();
+    let install_result = Signals::install();
     let node = node.clone();
     async move {
-        let mut signals = signals?;
+        let mut signals = install_result?;
         let failure = tokio::select! {
             () = signals.wait_to_stop(&node) => None,
             failure = node.failure() => failure,
@@ -44,7 +44,10 @@ pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Resu
             node.context().set_shutdown_trigger(why);
         }
         let stopped = node.shutdown(within).await;
-        failure.map_or(Ok(stopped), |why| Err(io::Error::other(why)))
+        match failure {
+            Some(why) => Err(io::Error::other(why)),
+            None => Ok(stopped),
+        }
     }
 }
 
@@ -59,9 +62,9 @@ pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Resu
 /// # Panics
 /// Like [`on_signal`].
 pub fn signalled() -> impl Future<Output = io::Result<()>> + Send + use<> {
-    let signals = Signals::install();
+    let install_result = Signals::install();
     async move {
-        signals?.wait().await;
+        install_result?.wait().await;
         Ok(())
     }
 }

@@ -1,5 +1,17 @@
 //! The deadlines of a graceful stop. They are computed once, where the stop is requested, and passed down
 //! unchanged.
+//!
+//! A replica that stops first announces that in the *roster*, the store's list of a shard group's members. It
+//! then looks for successors, and finally stops its workers. Each phase ends at a fixed fraction of the total
+//! time, so that a slow phase cannot use up the time of the later ones:
+//!
+//! | deadline | fraction |
+//! |---|---|
+//! | `announce_until` | 1/8, and at most [`MAX_ANNOUNCE_TIME`] |
+//! | `begin_until` | 1/6 |
+//! | `search_until` | 1/2, which leaves workers at least half of the time |
+//! | `hold_until` | 9/10 |
+//! | `work_until` | all of it |
 
 use leasehold_core::timing::MAX_TTL;
 use std::time::Duration;
@@ -21,12 +33,12 @@ pub(crate) struct StopPlan {
     /// When a group starts moving its shards, even if the roster does not yet show that this replica is
     /// leaving.
     pub(crate) announce_until: Instant,
-    /// When a group must have started all its moves.
+    /// When a group must have started to hand over each of its shards.
     pub(crate) begin_until: Instant,
     /// When the search for a successor ends, and workers are asked to stop even without one.
     pub(crate) search_until: Instant,
-    /// When a shutdown starts to refuse all holds, so that a loop that exits only on this error still exits
-    /// in time.
+    /// When a shutdown starts to refuse every new lock. A worker that takes locks in a loop until one fails
+    /// then still returns before it is killed.
     pub(crate) hold_until: Instant,
     /// When workers that are still running are killed.
     pub(crate) work_until: Instant,
@@ -46,11 +58,13 @@ impl StopPlan {
         }
     }
 
-    /// Plans a node shutdown, which reserves a part of `within` for joining workers and releasing their
+    /// Plans a node shutdown, which reserves up to a quarter of `within` for joining workers and releasing
+    /// their
     /// leases.
     pub(crate) fn of_shutdown(now: Instant, within: Duration) -> Self {
         let within = within.min(MAX_TTL);
-        Self::new(now, within - (within / 4).min(MAX_RELEASE_TIME))
+        let release_time = (within / 4).min(MAX_RELEASE_TIME);
+        Self::new(now, within - release_time)
     }
 
     /// Returns this plan without time to search for a successor, so that workers are asked to stop at once.
@@ -58,6 +72,7 @@ impl StopPlan {
         Self { announce_until: self.since, begin_until: self.since, search_until: self.since, ..self }
     }
 
+    /// Returns whether the plan leaves any time to search for a successor.
     pub(crate) fn has_search(&self) -> bool {
         self.search_until > self.since
     }

@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex};
 pub enum Stopped {
     /// Every worker had ended in time, perhaps with an error, and the store confirmed every release.
     Clean,
-    /// The store confirmed every release, but a worker did not finish in its time and was dropped. The next
-    /// term is [told so](crate::Predecessor::work). Or a service stopped in time, but left calls unanswered.
+    /// The store confirmed every release, but work was cut short. Either a worker did not finish in time and
+    /// was dropped, which the next holder [can see](crate::Predecessor::work), or a service left calls
+    /// unanswered.
     Interrupted,
     /// The store did not confirm every release in time. Leases that it did not release expire within their
     /// ttl. After the stop of an election, its node keeps repeating the release until then.
@@ -38,6 +39,7 @@ impl WorstEnd {
         *worst = (*worst).max(Some(stopped));
     }
 
+    /// Returns the worst ending so far, or `Clean` if there was none.
     pub(crate) fn get(&self) -> Stopped {
         lock(&self.0).unwrap_or(Stopped::Clean)
     }

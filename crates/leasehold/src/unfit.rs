@@ -1,4 +1,5 @@
-//! The result of a health check. `health` combines such results to decide whether a replica may lead.
+//! The result of a health check. A replica with a failing check is *unfit*, and leads only if no other
+//! replica can.
 
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -8,7 +9,7 @@ use tokio::sync::watch;
 pub struct Unfit {
     /// The cause and its remedy, as shown to operators.
     pub why: Arc<str>,
-    /// Ignored: every unfit replica declines handoffs.
+    /// Has no effect: an unfit replica declines to take over from a leader, whatever this says.
     pub is_certain: bool,
 }
 

@@ -1,5 +1,7 @@
-//! The actor and the measurements of `leasehold-entity`. With the actor here, that crate needs none of
-//! ractor's features.
+//! The actor and the measurements of `leasehold-entity`.
+//!
+//! How an actor must be implemented depends on ractor's features `async-trait` and `cluster`. The actor is
+//! defined here, so that `leasehold-entity` need not mirror those features.
 
 use super::Instruments;
 use crate::{BoxError, Notice, Worker, observe::Measurement};
@@ -26,8 +28,10 @@ pub enum Input {
 #[cfg(feature = "cluster")]
 impl ractor::Message for Input {}
 
-/// A worker that runs a [`Handler`], and ignores all notices. The code that [intercepts](super::intercept)
-/// its `Quiesce` must stop it.
+/// An actor that runs a [`Handler`] while its replica leads.
+///
+/// It ignores all notices, including `Quiesce`, the request to finish. The caller must
+/// [intercept](super::intercept) that request, and stop the actor itself.
 pub struct HandlerActor(pub Arc<dyn Handler>);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -52,6 +56,7 @@ impl Actor for HandlerActor {
 }
 
 impl Worker for HandlerActor {
+    // The trait requires this method, but notices are delivered through `wanted_notice`.
     fn notice(_: Notice) -> Input {
         unreachable!("notices are dropped by `wanted_notice`")
     }

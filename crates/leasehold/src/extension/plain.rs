@@ -1,4 +1,6 @@
 //! An adapter that turns any actor into a [`Worker`], even if it has no messages for notices.
+//!
+//! A [`Notice`] tells a worker about its lease. For example, `Quiesce` asks it to finish and stop.
 
 use crate::{Notice, Worker};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -18,12 +20,14 @@ pub trait Notices<M>: 'static {
 pub struct Plain<A, N>(A, PhantomData<fn() -> N>);
 
 impl<A, N> Plain<A, N> {
+    /// Wraps `actor`.
     pub const fn new(actor: A) -> Self {
         Self(actor, PhantomData)
     }
 }
 
 impl<A: Actor, N: Notices<A::Msg>> Worker for Plain<A, N> {
+    // The trait requires this method, but notices are delivered through `wanted_notice`, which may drop them.
     fn notice(_: Notice) -> A::Msg {
         unreachable!("notices are converted by `wanted_notice`")
     }
@@ -33,7 +37,7 @@ impl<A: Actor, N: Notices<A::Msg>> Worker for Plain<A, N> {
     }
 }
 
-type Outcome<T = ()> = Result<T, ActorProcessingErr>;
+type ActorResult<T = ()> = Result<T, ActorProcessingErr>;
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl<A: Actor, N: 'static> Actor for Plain<A, N> {
@@ -41,19 +45,19 @@ impl<A: Actor, N: 'static> Actor for Plain<A, N> {
     type State = A::State;
     type Arguments = A::Arguments;
 
-    async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> Outcome<A::State> {
+    async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> ActorResult<A::State> {
         self.0.pre_start(me, args).await
     }
 
-    async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+    async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> ActorResult {
         self.0.post_start(me, state).await
     }
 
-    async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+    async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> ActorResult {
         self.0.post_stop(me, state).await
     }
 
-    async fn handle(&self, me: ActorRef<A::Msg>, message: A::Msg, state: &mut A::State) -> Outcome {
+    async fn handle(&self, me: ActorRef<A::Msg>, message: A::Msg, state: &mut A::State) -> ActorResult {
         self.0.handle(me, message, state).await
     }
 
@@ -63,7 +67,7 @@ impl<A: Actor, N: 'static> Actor for Plain<A, N> {
         me: ActorRef<A::Msg>,
         message: ractor::message::SerializedMessage,
         state: &mut A::State,
-    ) -> Outcome {
+    ) -> ActorResult {
         self.0.handle_serialized(me, message, state).await
     }
 
@@ -72,7 +76,7 @@ impl<A: Actor, N: 'static> Actor for Plain<A, N> {
         me: ActorRef<A::Msg>,
         event: SupervisionEvent,
         state: &mut A::State,
-    ) -> Outcome {
+    ) -> ActorResult {
         self.0.handle_supervisor_evt(me, event, state).await
     }
 }

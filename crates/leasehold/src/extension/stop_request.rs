@@ -1,4 +1,8 @@
 //! Lets other leasehold crates cut a wait short when a term is asked to stop.
+//!
+//! A *term* is one uninterrupted holding of a lease. A request to stop gives the term's worker a deadline,
+//! and may be withdrawn again. The watched value is the instant halfway to that deadline, or `None` while
+//! there is no request.
 
 use crate::Term;
 use std::future::pending;
@@ -36,6 +40,7 @@ impl StopRequest {
             let until_halfway = async {
                 match halfway {
                     Some(at) if at > Instant::now() => sleep_until(at).await,
+                    // The instant has passed, so finish without waiting for a timer tick.
                     Some(_) => {}
                     None => pending().await,
                 }
@@ -44,6 +49,8 @@ impl StopRequest {
                 biased;
                 () = until_halfway => return,
                 changed = request_rx.changed() => {
+                    // A closed channel means that the term is gone. That is not a request to stop, so never
+                    // resolve.
                     if changed.is_err() {
                         return pending().await;
                     }

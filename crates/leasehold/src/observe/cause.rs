@@ -1,12 +1,16 @@
 //! Reduces error messages to patterns without ids and numbers, so that errors with the same cause can be
 //! grouped in the log and in reports of failing work.
 
+use std::ops::RangeInclusive;
+
 /// Replaces an id or a number in a pattern.
 const PLACEHOLDER: char = '#';
 /// The minimum length of a hex id without digits. A shorter word of the letters a to f may be English.
 const MIN_HEX_ID_LEN: usize = 8;
 /// The minimum length of the random part of a prefixed id. Fewer letters would not make it unique.
 const MIN_TOKEN_LEN: usize = 10;
+/// The HTTP statuses that can describe a failure: redirects, client errors and server errors.
+const HTTP_FAILURES: RangeInclusive<i32> = 300..=599;
 /// Words after which a number is an error code.
 const CODE_LABELS: [&str; 4] = ["status", "code", "errno", "signal"];
 /// The maximum length of an error code. A longer number is more often a postal code or a coupon.
@@ -45,6 +49,7 @@ pub fn error_pattern(error: &str, key: &str) -> String {
             push_placeholder(&mut pattern);
             key_bytes
         } else if word_bytes == 0 {
+            // Punctuation and white space are copied.
             pattern.push(first);
             first.len_utf8()
         } else if is_id(word) {
@@ -62,9 +67,9 @@ pub fn error_pattern(error: &str, key: &str) -> String {
 /// Returns the length of `key` if `text` starts with it as a whole word.
 fn leading_key_len(text: &str, key: &str) -> Option<usize> {
     let after = text.strip_prefix(key)?;
-    // A key of only punctuation would be found in any text.
+    // Ignore a key of only punctuation, which would match in unrelated text.
     let is_whole = key.contains(char::is_alphanumeric) && !after.starts_with(is_word_char);
-    is_whole.then_some(key.len())
+    if is_whole { Some(key.len()) } else { None }
 }
 
 fn is_word_char(c: char) -> bool {
@@ -75,33 +80,42 @@ fn is_word_char(c: char) -> bool {
 /// placeholders.
 fn is_code(before: &str, word: &str, after: &str) -> bool {
     let is_digit = |c: char| c.is_ascii_digit();
+    // A word that continues with more digits is part of a decimal, an address or a time, such as `402.50`.
     let has_more_digits = after.strip_prefix(['.', ',', ':']).is_some_and(|rest| rest.starts_with(is_digit));
     if has_more_digits || !word.contains(is_digit) {
         return false;
     }
 
-    // The placeholder is the version in `HTTP/1.1 503`.
+    // Find the label: the word before the number, ignoring punctuation. In `HTTP/1.1 503` the version has
+    // already become `/#`, and is skipped too.
     let up_to_label =
         before.trim_end_matches("/# ").trim_end_matches([' ', ':', '=', '(', '[', '"', '\'', '`']);
     let label = last_word(up_to_label).to_ascii_lowercase();
     let label = label.as_str();
 
-    match word.parse::<i32>() {
-        _ if label == "sqlstate" => true,
-        Ok(300..=599) if STATUS_LABELS.contains(&label) || is_reason_phrase(after) => true,
-        // Match `os error 111`, but not `error: 17 items`, where the number belongs to the message.
-        Ok(_) if label == "error" => word.len() <= MAX_CODE_LEN && &before[up_to_label.len()..] == " ",
-        Ok(_) => word.len() <= MAX_CODE_LEN && CODE_LABELS.contains(&label),
-        Err(_) => false,
+    // An SQLSTATE may contain letters, as in `40P01`.
+    if label == "sqlstate" {
+        return true;
     }
+    let Ok(number) = word.parse::<i32>() else { return false };
+    if HTTP_FAILURES.contains(&number) && (STATUS_LABELS.contains(&label) || is_reason_phrase(after)) {
+        return true;
+    }
+
+    // Match `os error 111`, but not `error: 17 items`, where the number belongs to the message.
+    let separator = &before[up_to_label.len()..];
+    let has_code_label = CODE_LABELS.contains(&label) || (label == "error" && separator == " ");
+    has_code_label && word.len() <= MAX_CODE_LEN
 }
 
 /// Returns the last word of `text`. For `exit_code` and `statusCode`, that is the last part of the name.
 fn last_word(text: &str) -> &str {
     let before_lowercase = text.trim_end_matches(char::is_lowercase);
     let before = if before_lowercase.len() == text.len() {
+        // The word is in capitals, such as `HTTP`.
         text.trim_end_matches(char::is_uppercase)
     } else {
+        // The word is in lower case, and may begin with one capital, such as `Code`.
         before_lowercase.strip_suffix(char::is_uppercase).unwrap_or(before_lowercase)
     };
     &text[before.len()..]

@@ -1,4 +1,7 @@
 //! The events of a node's leases, and their delivery to the log and to the user's observers.
+//!
+//! A *term* is one uninterrupted holding of a lease, and the *worker* is the user's code that runs during it.
+//! *Trust* is the time for which a holder may rely on its lease without another renewal.
 
 use crate::{
     log_or_count,
@@ -24,6 +27,17 @@ use tracing::{debug, info, warn};
 
 /// The log target. Users filter by it, so it is independent of this module's path.
 const TARGET: &str = "leasehold::event";
+
+/// Logs a routine event at level info, or at level debug for a shard, whose group logs one summary line.
+macro_rules! log_routine {
+    ($incidents:expr, $lease:expr, $($args:tt)*) => {
+        if $incidents.is_shard($lease) {
+            debug!(target: TARGET, $($args)*)
+        } else {
+            info!(target: TARGET, $($args)*)
+        }
+    };
+}
 
 /// Something that happened to a lease. Names and fields match the `--events` output of the `leasehold`
 /// program.
@@ -219,109 +233,170 @@ impl Event {
 
     /// Logs the event, with the lease, the fencing token and the replica as fields.
     fn log(&self, incidents: &Incidents, probe: &Probe) {
-        // Routine events of shards are logged at level debug, because their group logs one summary line.
-        macro_rules! routine {
-            ($($args:tt)*) => {
-                if incidents.is_shard(&self.lease) { debug!(target: TARGET, $($args)*) } else { info!(target: TARGET, $($args)*) }
-            };
-        }
-        macro_rules! warn_or_count {
-            ($($args:tt)*) => { log_or_count!(warn, target: TARGET, incidents, self.lease, $($args)*) };
-        }
-
         let lease = &self.lease;
         let replica = &self.replica;
         let fence = self.fence.map(Fence::get);
         let stall = self.stall(probe);
         match &self.what {
-            Happening::Campaigning => routine!(%lease, %replica, "campaigning"),
+            Happening::Campaigning => log_routine!(incidents, lease, %lease, %replica, "campaigning"),
             Happening::Acquired { predecessor, waited, trusted } => {
+                // `None` omits the field for an exclusive hold.
                 let shared = self.is_shared.then_some(true);
-                routine!(%lease, %replica, fence, shared, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
+                log_routine!(
+                    incidents, lease, %lease, %replica, fence, shared,
+                    predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired"
+                );
             }
             Happening::Jeopardy { cause, remaining } => {
+                // Blame the store only if no stall of this process explains the error.
                 if stall.is_none()
                     && let JeopardyCause::Store(error) = cause
                 {
                     incidents.on_store_failure(error);
                 }
                 let (cause, symptom) = cause_and_symptom(stall.as_ref(), cause);
-                warn_or_count!(cause: cause, "not renewed; still held", %replica, fence, %cause, symptom, ?remaining);
+                log_or_count!(
+                    warn, target: TARGET, incidents, lease, cause: cause, "not renewed; still held", %replica,
+                    fence, %cause, symptom, ?remaining
+                );
             }
             Happening::Renewed { remaining } => {
                 debug!(target: TARGET, %lease, %replica, fence, ?remaining, "renewed");
             }
             Happening::ClockAnomaly { asked, remaining } => {
-                warn_or_count!(cause: "", "the store's clock is inconsistent", %replica, fence, ?asked, ?remaining);
+                log_or_count!(
+                    warn, target: TARGET, incidents, lease, cause: "", "the store's clock is inconsistent",
+                    %replica, fence, ?asked, ?remaining
+                );
             }
             Happening::Lost { cause } => {
                 let (cause, symptom) = cause_and_symptom(stall.as_ref(), cause);
-                warn_or_count!(cause: cause, "lost", %replica, fence, %cause, symptom);
+                log_or_count!(
+                    warn, target: TARGET, incidents, lease, cause: cause, "lost", %replica, fence, %cause,
+                    symptom
+                );
             }
             Happening::Quiescing { by, reason } => {
-                routine!(%lease, %replica, fence, by = &**by, reason = &*truncate(reason), "quiescing");
+                log_routine!(
+                    incidents, lease, %lease, %replica, fence, by = &**by, reason = &*truncate(reason),
+                    "quiescing"
+                );
             }
-            Happening::WorkerEnded { outcome } => {
-                let why = match outcome {
-                    WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => Some(truncate(why)),
-                    WorkerOutcome::Finished | WorkerOutcome::Killed => None,
-                };
-                let why = why.as_deref();
-                let outcome_name = outcome.as_str();
-                match outcome {
-                    WorkerOutcome::Finished => {
-                        routine!(%lease, %replica, fence, outcome = outcome_name, "worker ended");
-                    }
-                    _ => {
-                        warn_or_count!(cause: why.unwrap_or(outcome_name), "worker did not finish", %replica, fence, outcome = outcome_name, why);
-                    }
-                }
-            }
+            Happening::WorkerEnded { outcome } => self.log_worker_end(incidents, outcome),
             Happening::Overrun { waited } => {
-                warn!(target: TARGET, %lease, %replica, fence, ?waited, "the worker does not end, because it blocks its thread or keeps a guard; its lease is not released");
+                warn!(
+                    target: TARGET, %lease, %replica, fence, ?waited,
+                    "the worker does not end, because it blocks its thread or keeps a guard; its lease is not released"
+                );
             }
             Happening::Released { successor } => {
                 let successor = successor.as_ref().map(AsRef::<str>::as_ref);
-                routine!(%lease, %replica, fence, successor, heir = successor, "released");
+                // `heir` is an alias of `successor`, for log queries that use that name.
+                log_routine!(
+                    incidents, lease, %lease, %replica, fence, successor, heir = successor, "released"
+                );
             }
             Happening::Handoff { id, step, elapsed, gap } => {
-                let to = step.partner().map(tracing::field::display);
-                let why = step.why().map(|why| truncate(&why).into_owned());
-                let step_name = step.as_str();
-                let gap = gap.map(tracing::field::debug);
-                // The beginning and the end are logged like other routine events, the steps in between at
-                // level debug.
-                if matches!(step, Step::Asked(_) | Step::Ended(_)) {
-                    routine!(%lease, %replica, fence, handoff = %id, step = step_name, to, why, ?elapsed, gap, "handoff");
-                } else {
-                    debug!(target: TARGET, %lease, %replica, fence, handoff = %id, step = step_name, to, why, ?elapsed, "handoff");
-                }
+                self.log_handoff_step(incidents, *id, step, *elapsed, *gap);
             }
             Happening::Flapping { changes, within, cause } => {
-                warn_or_count!(cause: cause, "leadership flaps", %replica, fence, changes, ?within, %cause);
+                log_or_count!(
+                    warn, target: TARGET, incidents, lease, cause: cause, "leadership flaps", %replica, fence,
+                    changes, ?within, %cause
+                );
             }
             Happening::SlotsSkipped(SkippedRange { first, last, count, why, .. }) => {
                 telemetry::slots_skipped(lease, *first, *last, *count, &SlotOutcome::Skipped(*why));
             }
-            Happening::Slot(SlotReport { slot, attempt, outcome, is_open }) => {
-                let outcome_name = outcome.as_str();
-                match outcome {
-                    SlotOutcome::Done => {
-                        info!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_name, "slot run");
-                    }
-                    SlotOutcome::Failed(why) => {
-                        warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_name, why = &*truncate(why), again = is_open, "slot run");
-                    }
-                    SlotOutcome::Crashed | SlotOutcome::Interrupted => {
-                        warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_name, again = is_open, "slot run");
-                    }
-                    SlotOutcome::Skipped(_) => {
-                        warn!(target: TARGET, %lease, %replica, fence, %slot, outcome = outcome_name, "slot not run");
-                    }
-                }
-            }
+            Happening::Slot(report) => self.log_slot(report),
             Happening::StaleRefused { resource, stale } => {
-                warn!(target: TARGET, %lease, %replica, resource = &**resource, presented = %stale.presented, highest = %stale.highest, "stale fence refused");
+                warn!(
+                    target: TARGET, %lease, %replica, resource = &**resource, presented = %stale.presented,
+                    highest = %stale.highest, "stale fence refused"
+                );
+            }
+        }
+    }
+
+    fn log_worker_end(&self, incidents: &Incidents, outcome: &WorkerOutcome) {
+        let Self { lease, replica, .. } = self;
+        let fence = self.fence.map(Fence::get);
+        let why = match outcome {
+            WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => Some(truncate(why)),
+            WorkerOutcome::Finished | WorkerOutcome::Killed => None,
+        };
+        let why = why.as_deref();
+        let outcome_name = outcome.as_str();
+        match outcome {
+            WorkerOutcome::Finished => {
+                log_routine!(
+                    incidents, lease, %lease, %replica, fence, outcome = outcome_name, "worker ended"
+                );
+            }
+            _ => {
+                log_or_count!(
+                    warn, target: TARGET, incidents, lease, cause: why.unwrap_or(outcome_name),
+                    "worker did not finish", %replica, fence, outcome = outcome_name, why
+                );
+            }
+        }
+    }
+
+    fn log_handoff_step(
+        &self,
+        incidents: &Incidents,
+        id: HandoffId,
+        step: &Step,
+        elapsed: Duration,
+        gap: Option<Duration>,
+    ) {
+        let Self { lease, replica, .. } = self;
+        let fence = self.fence.map(Fence::get);
+        let to = step.partner().map(tracing::field::display);
+        let why = step.why().map(|why| truncate(&why).into_owned());
+        let step_name = step.as_str();
+        let gap = gap.map(tracing::field::debug);
+        // The beginning and the end are logged like other routine events, the steps in between at
+        // level debug.
+        if matches!(step, Step::Asked(_) | Step::Ended(_)) {
+            log_routine!(
+                incidents, lease, %lease, %replica, fence, handoff = %id, step = step_name, to, why, ?elapsed,
+                gap, "handoff"
+            );
+        } else {
+            debug!(
+                target: TARGET, %lease, %replica, fence, handoff = %id, step = step_name, to, why, ?elapsed,
+                "handoff"
+            );
+        }
+    }
+
+    fn log_slot(&self, report: &SlotReport) {
+        let Self { lease, replica, .. } = self;
+        let fence = self.fence.map(Fence::get);
+        let SlotReport { slot, attempt, outcome, is_open } = report;
+        let outcome_name = outcome.as_str();
+        match outcome {
+            SlotOutcome::Done => {
+                info!(
+                    target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_name,
+                    "slot run"
+                );
+            }
+            SlotOutcome::Failed(why) => {
+                warn!(
+                    target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_name,
+                    why = &*truncate(why), again = is_open, "slot run"
+                );
+            }
+            SlotOutcome::Crashed | SlotOutcome::Interrupted => {
+                warn!(
+                    target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_name,
+                    again = is_open, "slot run"
+                );
+            }
+            SlotOutcome::Skipped(_) => {
+                warn!(target: TARGET, %lease, %replica, fence, %slot, outcome = outcome_name, "slot not run");
             }
         }
     }
@@ -336,6 +411,7 @@ fn cause_and_symptom(stall: Option<&Stall>, observed_cause: &dyn fmt::Display) -
     }
 }
 
+/// A user's callback for events.
 pub(crate) type Observer = dyn Fn(&Event) + Send + Sync;
 
 /// Receives the events of one node's actors.
@@ -363,8 +439,9 @@ impl Events {
         !self.observers.is_empty() || subscriber::catch_subscriber_panic(is_logged).unwrap_or_default()
     }
 
+    /// Logs an event, and passes it to the observers.
     pub(crate) fn emit(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening) {
-        self.emit_as(lease, fence, what, true);
+        self.publish(&self.event(lease, fence, what));
     }
 
     /// Emits an event of a claim. If `is_quiet`, it is logged at level debug.
@@ -378,6 +455,7 @@ impl Events {
         self.emit_routine(&Event { is_shared, ..self.event(lease, None, Happening::Campaigning) }, is_quiet);
     }
 
+    /// Publishes an event. If `is_quiet`, the usual log line is replaced by a short one at level debug.
     fn emit_routine(&self, event: &Event, is_quiet: bool) {
         if is_quiet {
             let Event { lease, replica, what, .. } = event;
@@ -385,13 +463,15 @@ impl Events {
             subscriber::catch_subscriber_panic(
                 || debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()),
             );
+            self.notify_observers(event);
+        } else {
+            self.publish(event);
         }
-        self.publish(event, !is_quiet);
     }
 
-    /// Emits an event to the observers, and also to the log if `is_logged`.
-    pub(crate) fn emit_as(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening, is_logged: bool) {
-        self.publish(&self.event(lease, fence, what), is_logged);
+    /// Passes an event to the observers only, for a caller that logs a summary itself.
+    pub(crate) fn emit_unlogged(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening) {
+        self.notify_observers(&self.event(lease, fence, what));
     }
 
     fn event(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening) -> Event {
@@ -405,12 +485,14 @@ impl Events {
         }
     }
 
-    fn publish(&self, event: &Event, is_logged: bool) {
-        if is_logged {
-            subscriber::catch_subscriber_panic(|| event.log(&self.incidents, &self.probe));
-        }
+    fn publish(&self, event: &Event) {
+        subscriber::catch_subscriber_panic(|| event.log(&self.incidents, &self.probe));
+        self.notify_observers(event);
+    }
+
+    fn notify_observers(&self, event: &Event) {
         for observe in self.observers.iter() {
-            // A panic in an observer must not end a renewer.
+            // Observers run on the emitting task, which may be renewing a lease, so contain their panics.
             if catch_unwind(AssertUnwindSafe(|| observe(event))).is_err() {
                 telemetry::observer_panicked(&event.lease, event.what.name());
             }

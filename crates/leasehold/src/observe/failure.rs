@@ -1,4 +1,7 @@
 //! How spans report errors, and which ends of a handoff are errors.
+//!
+//! A *handoff* is a planned change of leader. It is *aborted* if the old leader keeps the lease, and ends as
+//! *released* if the old leader gave the lease up without a confirmed successor.
 
 use leasehold_core::{
     StoreError,
@@ -17,7 +20,8 @@ pub fn truncate(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_TEXT_BYTES {
         return text.into();
     }
-    format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT_BYTES - '…'.len_utf8())]).into()
+    let end = text.floor_char_boundary(MAX_TEXT_BYTES - '…'.len_utf8());
+    format!("{}…", &text[..end]).into()
 }
 
 /// Marks a span as failed, with `kind` as its `error.type` and a truncated message.
@@ -62,6 +66,7 @@ impl Failure {
             Ending::Released(Vacated::Unsettled) => "unsettled",
             Ending::Released(Vacated::NotStarted) => "not-started",
             Ending::Released(Vacated::Silent) => "silent",
+            // `_OTHER` is OpenTelemetry's fallback value for `error.type`.
             Ending::Aborted(_) | Ending::Released(_) => "_OTHER",
         };
         Some(Self::new(kind, ending))
@@ -90,6 +95,7 @@ pub(crate) struct WorkerEnd {
 }
 
 impl WorkerEnd {
+    /// The value for a worker that has not ended.
     pub(crate) const RUNNING: Self = Self { name: "running", failure: None };
 
     pub(crate) fn record(&self, span: &Span) {

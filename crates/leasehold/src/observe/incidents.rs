@@ -1,5 +1,10 @@
 //! Deduplicates the warnings of a node: an incident is logged once, however many shards, keys or messages it
 //! affects, and repetitions are logged as periodic counts.
+//!
+//! A *group* is a set of leases, its *shards*, with a common name prefix. Within a group, a warning is
+//! identified by its message and by its cause with ids and numbers removed. The first occurrence is logged,
+//! and starts a task that logs the number of repetitions once per [`PERIOD`]. After a period without any, the
+//! warning is forgotten.
 
 use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
 use leasehold_core::{
@@ -21,8 +26,8 @@ use tracing::warn;
 
 /// The log target. Users filter by it, so it is independent of this module's path.
 const TARGET: &str = "leasehold::incident";
-/// How long repetitions are counted before their number is logged. Other lasting problems are logged as
-/// often.
+/// How long repetitions are counted before their number is logged. A crash or an outage is also logged at
+/// most once in this time.
 const PERIOD: Duration = Duration::from_mins(1);
 /// How many causes of one warning a group counts separately. The limit is needed because an error that
 /// contains a key can be a new cause for each key.
@@ -65,13 +70,13 @@ impl Incidents {
     pub(crate) fn add_group(&self, group: LeaseName, prefix: String) -> Arc<Repetitions> {
         let repetitions = Arc::new(Repetitions { group, prefix, counts: Mutex::default() });
         let mut groups = lock(&self.groups);
-        groups.retain(|group| group.strong_count() > 0);
+        groups.retain(|registered| registered.strong_count() > 0);
         groups.push(Arc::downgrade(&repetitions));
         repetitions
     }
 
     fn group_of(&self, lease: &str) -> Option<Arc<Repetitions>> {
-        // A group logs when it is dropped, which must not happen under the lock.
+        // Search outside of the lock: an upgraded reference may be the last one, and dropping a group logs.
         let groups: Vec<_> = lock(&self.groups).iter().filter_map(Weak::upgrade).collect();
         groups.into_iter().find(|group| lease.starts_with(&group.prefix))
     }
@@ -86,6 +91,7 @@ impl Incidents {
         self.group_of(lease).is_none_or(|group| group.is_first(message, &cause.to_string(), lease))
     }
 
+    /// Remembers a failed request, so that a later takeover can be attributed to the outage.
     pub(crate) fn on_store_failure(&self, error: &StoreError) {
         *lock(&self.store_failure) = Some((Instant::now(), error.clone()));
     }
@@ -97,13 +103,13 @@ impl Incidents {
         }
         let (at, error) = lock(&self.store_failure).clone()?;
         // Allow two ttls, because some stores restart the ttl when they recover.
-        (at.elapsed() < 2 * ttl).then_some(error)
+        if at.elapsed() < 2 * ttl { Some(error) } else { None }
     }
 
     /// Warns if the previous term ended without a release, because of an outage or a vanished holder. Each
     /// outage or holder is logged once per period, however many leases it affects.
     pub(crate) fn on_elected(&self, granted: &Granted, ttl: Duration, store_error: Option<&StoreError>) {
-        let Granted { claim: Claim { name: lease, replica, .. }, predecessor, .. } = granted;
+        let Granted { claim, predecessor, .. } = granted;
         let (ended, message) = match predecessor {
             Predecessor::Crashed(ended) => (ended, "a replica has crashed; its leases are taken over"),
             Predecessor::Expired(ended) => {
@@ -112,21 +118,31 @@ impl Incidents {
             _ => return,
         };
 
-        if let Some(error) = store_error.cloned().or_else(|| self.outage_before(predecessor, ttl)) {
-            let mut logged_at = lock(&self.outage_named_at);
-            if logged_at.is_none_or(|at| at.elapsed() >= PERIOD) {
-                *logged_at = Some(Instant::now());
-                drop(logged_at);
-                let message = "leases have ended while the store was failing, and are taken over";
-                catch_subscriber_panic(
-                    || warn!(target: TARGET, from = %ended.replica, %lease, %replica, %error, "{message}"),
-                );
-            }
+        // Blame the previous holder only if no outage explains the end of its term.
+        match store_error.cloned().or_else(|| self.outage_before(predecessor, ttl)) {
+            Some(error) => self.log_outage(claim, &ended.replica, &error),
+            None => self.log_crash(claim, &ended.replica, message),
+        }
+    }
+
+    /// Logs a takeover after a store outage, unless one was logged within the last period.
+    fn log_outage(&self, claim: &Claim, previous_holder: &ReplicaId, error: &StoreError) {
+        let Claim { name: lease, replica, .. } = claim;
+        let mut logged_at = lock(&self.outage_named_at);
+        if logged_at.is_some_and(|at| at.elapsed() < PERIOD) {
             return;
         }
+        *logged_at = Some(Instant::now());
+        drop(logged_at);
+        let message = "leases have ended while the store was failing, and are taken over";
+        catch_subscriber_panic(
+            || warn!(target: TARGET, from = %previous_holder, %lease, %replica, %error, "{message}"),
+        );
+    }
 
-        // No outage explains the end of the term, so blame its holder.
-        let crashed = &ended.replica;
+    /// Logs a takeover from a crashed replica, unless that replica was logged within the last period.
+    fn log_crash(&self, claim: &Claim, crashed: &ReplicaId, message: &str) {
+        let Claim { name: lease, replica, .. } = claim;
         let mut crashes = lock(&self.crashes);
         crashes.retain(|_, logged_at| logged_at.elapsed() < PERIOD);
         if crashes.contains_key(crashed) || crashes.len() >= MAX_CRASHES {
@@ -170,18 +186,22 @@ struct Occurrence {
     lease: String,
 }
 
+/// The repetitions of one warning with one cause.
 #[derive(Debug)]
 struct Count {
     /// The latest failure is quoted, because the first may name a host that has long since recovered.
     latest: Occurrence,
     /// The repetitions since the last line.
     unlogged: u64,
+    /// Runs [`log_each_period`].
     _task: AbortOnDrop,
 }
 
 impl Repetitions {
+    /// Counts one occurrence of a warning whose cause is `text`. Returns `true` if it begins an incident, so
+    /// that the caller must log it.
     fn is_first(self: &Arc<Self>, message: &'static str, text: &str, lease: &str) -> bool {
-        // Without a runtime, nothing would log the count.
+        // Without a runtime, no task could log the count later, so have every occurrence logged.
         let Ok(runtime) = Handle::try_current() else { return true };
         let mut cause = Cause::of(text, lease);
         let mut latest =

@@ -1,4 +1,8 @@
 //! The measurements from which metrics are made, and their delivery to the user's meters.
+//!
+//! A *term* is one uninterrupted holding of a lease, and the *worker* is the user's code that runs during it.
+//! A *group* spreads a set of leases, its *shards*, over the replicas. An *entity* is a virtual actor whose
+//! state is in a database, and a *turn* is one run of its handler.
 
 use leasehold_core::{LeaseName, ReplicaId, campaign::Obstacle, schedule::Slot};
 use std::{
@@ -352,11 +356,12 @@ pub enum Measurement<'a> {
     },
 }
 
-// These traits are part of the released API. The source of a `StoreError` lacks them, but is read-only, so a
-// panic cannot leave it inconsistent.
+// These auto traits are part of the released API, but are not inferred, because an `Obstacle` can contain a
+// `StoreError` with a `dyn Error` source. That source is read-only, so a panic cannot leave it inconsistent.
 impl UnwindSafe for Measurement<'_> {}
 impl RefUnwindSafe for Measurement<'_> {}
 
+/// A user's callback for measurements.
 pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;
 
 /// Receives the measurements of one node's actors. Without a meter, a measurement costs one comparison.
@@ -365,13 +370,14 @@ pub(crate) struct Meters(Option<Arc<[Box<Meter>]>>);
 
 impl Meters {
     pub(crate) fn new(meters: Vec<Box<Meter>>) -> Self {
-        Self((!meters.is_empty()).then(|| meters.into()))
+        if meters.is_empty() { Self(None) } else { Self(Some(meters.into())) }
     }
 
     pub(crate) fn record(&self, measurement: &Measurement<'_>) {
-        for measure in self.0.iter().flat_map(|meters| meters.iter()) {
-            // A panic in a meter must not end a renewer.
-            if catch_unwind(AssertUnwindSafe(|| measure(measurement))).is_err() {
+        let Some(meters) = &self.0 else { return };
+        for meter in meters.iter() {
+            // Meters run on the recording task, which may be renewing a lease, so contain their panics.
+            if catch_unwind(AssertUnwindSafe(|| meter(measurement))).is_err() {
                 crate::observe::telemetry::meter_panicked(&measurement);
             }
         }

@@ -1,4 +1,7 @@
 //! The traces in which the terms of a lease were acquired and lost, for span links.
+//!
+//! A *term* is one uninterrupted holding of a lease, identified by its fencing token. This is a best-effort
+//! cache: a map that reaches its limit is simply cleared.
 
 use leasehold_core::{Fence, LeaseName, Moment, Predecessor, TraceContext, sync::lock};
 use std::{
@@ -6,11 +9,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The most lease names for which a node remembers traces and fencing tokens. This bounds memory if a service
-/// uses a new name for each order, for example.
+/// The most lease names for which a node remembers traces. This bounds memory if a service uses a new name
+/// for each order, for example. Forgetting a trace only costs span links.
 ///
-/// Forgetting a trace only costs span links. Forgetting a token matters only while a store loses its counter,
-/// because such stores issue no token below their clock.
+/// The node's cache of the highest fencing tokens has the same limit. That cache is only a second safeguard,
+/// because a store that can lose its counter issues no token below its clock.
 pub(crate) const REMEMBERED: usize = 1 << 14;
 
 /// The traces of the latest terms of each lease, as far as this process knows them. A stale write is linked
@@ -29,21 +32,23 @@ pub(crate) struct Loss {
     pub(crate) trace: TraceContext,
 }
 
+/// The fencing token and the acquisition trace of each remembered term, oldest first.
 type RecentTerms = VecDeque<(Fence, TraceContext)>;
 
 /// How many terms of each lease are remembered.
 const MAX_TERMS_PER_LEASE: usize = 8;
 
 impl Origins {
+    /// Records the trace in which a term was acquired, unless the trace is empty or the term is known.
     pub(crate) fn remember(&self, name: &LeaseName, fence: Fence, trace: &TraceContext) {
         if trace.traceparent().is_none() {
             return;
         }
-        let mut origins = lock(&self.terms);
-        if origins.len() >= REMEMBERED && !origins.contains_key(name) {
-            origins.clear();
+        let mut terms_by_lease = lock(&self.terms);
+        if terms_by_lease.len() >= REMEMBERED && !terms_by_lease.contains_key(name) {
+            terms_by_lease.clear();
         }
-        let terms = origins.entry(name.clone()).or_default();
+        let terms = terms_by_lease.entry(name.clone()).or_default();
         if terms.iter().any(|(term_fence, _)| *term_fence == fence) {
             return;
         }
@@ -53,12 +58,14 @@ impl Origins {
         terms.push_back((fence, trace.clone()));
     }
 
+    /// Records the trace that the store has kept of the previous term, if there was one.
     pub(crate) fn remember_ended(&self, name: &LeaseName, predecessor: &Predecessor) {
         if let Some(ended) = predecessor.ended() {
             self.remember(name, ended.fence, &ended.trace);
         }
     }
 
+    /// Records a loss, so that this node's next takeover of the lease can link to it.
     pub(crate) fn remember_loss(&self, name: &LeaseName, loss: Loss) {
         let mut losses = lock(&self.losses);
         if losses.len() >= REMEMBERED {
@@ -77,9 +84,10 @@ impl Origins {
 
     /// Returns the trace of the term with this fencing token, or an empty context if it is unknown.
     pub(crate) fn of(&self, name: &LeaseName, fence: Fence) -> TraceContext {
-        let origins = lock(&self.terms);
-        let term =
-            origins.get(name).and_then(|terms| terms.iter().find(|(term_fence, _)| *term_fence == fence));
+        let terms_by_lease = lock(&self.terms);
+        let term = terms_by_lease
+            .get(name)
+            .and_then(|terms| terms.iter().find(|(term_fence, _)| *term_fence == fence));
         term.map(|(_, trace)| trace.clone()).unwrap_or_default()
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! A busy runtime delays renewals. The probe measures the delay, and warns if stalls would often cost the
 //! lease with the shortest ttl. It runs only while this node holds a lease, so a candidate costs nothing.
+//!
+//! Each runtime gets a task that sleeps for [`SAMPLE_INTERVAL`] and records how late it wakes up. A node has
+//! one runtime for its workers (the user's code), and optionally a second one for renewals. The last long
+//! delay is kept, so that the warning about a lost lease can name the stall as its cause.
 
 use crate::observe::{
     measurement::{Measurement, Meters},
@@ -26,13 +30,17 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+/// The names of the two runtimes in measurements.
 const WORKERS: &str = "workers";
+const RENEWALS: &str = "renewals";
 /// The interval between two samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long samples are taken before they are evaluated.
 const EVALUATION_PERIOD: Duration = Duration::from_mins(1);
 /// Warn if stalls would cost a lease more often than once in this time.
 const TOLERATED_LOSS_INTERVAL: Duration = Duration::from_hours(24);
+/// The warning suggests a ttl with which stalls would cost a lease at most once in this time.
+const TARGET_LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
 /// Do not warn if the longest stall is shorter than this fraction (1/4) of what the lease survives, however
 /// often stalls occur.
 const DANGEROUS_STALL_DIVISOR: u32 = 4;
@@ -62,7 +70,7 @@ struct Lag {
 pub(super) struct Stall {
     length: Duration,
     /// Whether workers and renewals have the same runtime.
-    is_shared: bool,
+    is_single_runtime: bool,
 }
 
 impl fmt::Display for Stall {
@@ -72,7 +80,7 @@ impl fmt::Display for Stall {
             f,
             "this process's runtime was stalled for {seconds:.1} s: move blocking calls to `spawn_blocking`, "
         )?;
-        if self.is_shared {
+        if self.is_single_runtime {
             f.write_str("use `Node::with_renewal_thread` or LEASEHOLD_RENEWAL_THREAD, ")?;
         }
         f.write_str("or give the process more processor time")
@@ -81,9 +89,12 @@ impl fmt::Display for Stall {
 
 /// The probe of a node's runtimes. Cloning it copies one pointer, because each held lease has one.
 #[derive(Clone)]
-pub(crate) struct Probe(Arc<Shared>);
+pub(crate) struct Probe {
+    shared: Arc<Shared>,
+}
 
 struct Shared {
+    /// The workers' runtime, followed by that of the renewals if it is separate. Empty in an idle probe.
     runtimes: Vec<ProbedRuntime>,
     /// When a task of the probe last ran on the runtime of the workers, in nanoseconds of the boot clock.
     /// `None` if renewals have no runtime of their own.
@@ -95,88 +106,112 @@ struct Shared {
 /// The number of held leases by ttl, and the tasks that run while there are any.
 #[derive(Default)]
 struct HeldLeases {
-    terms: BTreeMap<Duration, (Timing, usize)>,
+    terms: BTreeMap<Duration, TermCount>,
     tasks: Vec<AbortHandle>,
     /// The timing of the term that ended last, and when it ended. It is kept because a loss is logged only
     /// after its term has ended.
-    last_ended: Option<(Timing, Moment)>,
+    last_ended: Option<EndedTerm>,
+}
+
+/// How many leases with one ttl are held.
+struct TermCount {
+    timing: Timing,
+    count: usize,
+}
+
+/// A lease that is no longer held.
+#[derive(Clone, Copy)]
+struct EndedTerm {
+    timing: Timing,
+    at: Moment,
 }
 
 impl HeldLeases {
     /// Returns the timing of the held lease with the shortest ttl, which a stall would cost first.
     fn shortest_timing(&self) -> Option<Timing> {
-        self.terms.values().next().map(|(timing, _)| *timing)
+        self.terms.values().next().map(|held| held.timing)
     }
 
     /// Like `shortest_timing`, but also considers the last term if it ended less than its ttl ago.
     fn shortest_recent_timing(&self) -> Option<Timing> {
-        let recent = self.last_ended.filter(|(timing, at)| BootClock.now().since(*at) < timing.ttl());
-        self.shortest_timing().into_iter().chain(recent.map(|(timing, _)| timing)).min_by_key(Timing::ttl)
+        let recently_ended = match self.last_ended {
+            Some(EndedTerm { timing, at }) if BootClock.now().since(at) < timing.ttl() => Some(timing),
+            _ => None,
+        };
+        [self.shortest_timing(), recently_ended].into_iter().flatten().min_by_key(Timing::ttl)
     }
 }
 
+/// Returns whether a stall is long enough to endanger a lease with this timing.
 fn is_dangerous(stall: Duration, timing: &Timing) -> bool {
     stall >= timing.longest_stall() / DANGEROUS_STALL_DIVISOR
 }
 
 impl Probe {
     /// Creates a probe for the runtime of the workers and, if it is a separate one, that of the renewals.
-    pub(crate) fn new(app: &Handle, own: &Handle, has_renewal_runtime: bool, meters: Meters) -> Self {
+    pub(crate) fn new(
+        workers: &Handle,
+        renewals: &Handle,
+        has_renewal_runtime: bool,
+        meters: Meters,
+    ) -> Self {
         let mut runtimes = vec![ProbedRuntime {
             name: WORKERS,
-            runtime: app.clone(),
+            runtime: workers.clone(),
             renews: !has_renewal_runtime,
             lag: Arc::default(),
         }];
         if has_renewal_runtime {
             runtimes.push(ProbedRuntime {
-                name: "renewals",
-                runtime: own.clone(),
+                name: RENEWALS,
+                runtime: renewals.clone(),
                 renews: true,
                 lag: Arc::default(),
             });
         }
         let workers_seen = has_renewal_runtime.then(|| AtomicU64::new(BootClock.now().as_nanos()));
-        Self(Arc::new(Shared { runtimes, workers_seen, meters, leases: Mutex::default() }))
+        Self { shared: Arc::new(Shared { runtimes, workers_seen, meters, leases: Mutex::default() }) }
     }
 
     /// Creates a probe that never runs, for clocks that do not match the runtime's timers.
     pub(crate) fn idle() -> Self {
         let runtimes = Vec::new();
         let meters = Meters::default();
-        Self(Arc::new(Shared { runtimes, workers_seen: None, meters, leases: Mutex::default() }))
+        Self { shared: Arc::new(Shared { runtimes, workers_seen: None, meters, leases: Mutex::default() }) }
     }
 
     /// Returns when the workers' runtime was last seen running, or `now` if renewals share that runtime.
     pub(crate) fn workers_seen(&self, now: Moment) -> Moment {
-        let last_tick = self
-            .0
-            .workers_seen
-            .as_ref()
-            .map(|last_tick| Moment::from_nanos(last_tick.load(Ordering::Relaxed)));
-        // Samples are a period apart, so only a longer silence means that the runtime is stalled.
-        last_tick.filter(|last_tick| now.since(*last_tick) > 2 * SAMPLE_INTERVAL).unwrap_or(now)
+        let Some(nanos) = &self.shared.workers_seen else { return now };
+        let last_tick = Moment::from_nanos(nanos.load(Ordering::Relaxed));
+        // Ticks are one interval apart, so only a clearly longer gap means that the runtime is stalled.
+        let is_stalled = now.since(last_tick) > 2 * SAMPLE_INTERVAL;
+        if is_stalled { last_tick } else { now }
     }
 
     /// Returns a dangerous stall of the renewals' runtime, ongoing or within the last ttl.
     pub(super) fn stall_of_renewals(&self) -> Option<Stall> {
-        self.stall_of(self.0.runtimes.last()?)
+        self.stall_of(self.shared.runtimes.iter().find(|target| target.renews)?)
     }
 
     /// Returns a dangerous stall of the workers' runtime, ongoing or within the last ttl.
     pub(super) fn stall_of_workers(&self) -> Option<Stall> {
-        self.stall_of(self.0.runtimes.first()?)
+        self.stall_of(self.shared.runtimes.iter().find(|target| target.name == WORKERS)?)
     }
 
     fn stall_of(&self, target: &ProbedRuntime) -> Option<Stall> {
         let timing = self.lock().shortest_recent_timing()?;
         let now = BootClock.now();
         let lag = lock(&target.lag);
+        // An overdue sample means that the runtime is stalled right now.
         let mut length = lag.due.map_or(Duration::ZERO, |due| now.since(due));
         if lag.stall_ended.is_some_and(|ended| now.since(ended) < timing.ttl()) {
             length = length.max(lag.stall);
         }
-        is_dangerous(length, &timing).then_some(Stall { length, is_shared: self.0.runtimes.len() == 1 })
+        if !is_dangerous(length, &timing) {
+            return None;
+        }
+        Some(Stall { length, is_single_runtime: self.shared.runtimes.len() == 1 })
     }
 
     /// Records how late the task of this runtime is, and expects it again after a period.
@@ -184,7 +219,8 @@ impl Probe {
         let timing = self.lock().shortest_recent_timing();
         let now = BootClock.now();
         let mut lag = lock(&target.lag);
-        let late = lag.due.replace(now.after(SAMPLE_INTERVAL)).map_or(Duration::ZERO, |due| now.since(due));
+        let late = lag.due.map_or(Duration::ZERO, |due| now.since(due));
+        lag.due = Some(now.after(SAMPLE_INTERVAL));
         if timing.is_some_and(|timing| is_dangerous(late, &timing)) {
             lag.stall = late;
             lag.stall_ended = Some(now);
@@ -194,7 +230,7 @@ impl Probe {
     /// Records that the workers' runtime is running tasks. Does nothing for any other runtime.
     fn record_tick(&self, runtime: &'static str) {
         if runtime == WORKERS
-            && let Some(last_tick) = &self.0.workers_seen
+            && let Some(last_tick) = &self.shared.workers_seen
         {
             last_tick.store(BootClock.now().as_nanos(), Ordering::Relaxed);
         }
@@ -203,8 +239,8 @@ impl Probe {
     /// Keeps the probe running until the returned guard is dropped.
     pub(crate) fn during(&self, timing: Timing) -> ProbeGuard {
         let mut leases = self.lock();
-        let (_, count) = leases.terms.entry(timing.ttl()).or_insert((timing, 0));
-        *count += 1;
+        let held = leases.terms.entry(timing.ttl()).or_insert(TermCount { timing, count: 0 });
+        held.count += 1;
 
         if leases.tasks.is_empty() {
             self.record_tick(WORKERS);
@@ -212,8 +248,8 @@ impl Probe {
                 lock(&target.lag).due = Some(BootClock.now().after(SAMPLE_INTERVAL));
                 spawn_on(&target.runtime, sample_lag(self.clone(), target.clone())).abort_handle()
             };
-            leases.tasks = self.0.runtimes.iter().map(start).collect();
-            if let [workers, renewals] = &self.0.runtimes[..] {
+            leases.tasks = self.shared.runtimes.iter().map(start).collect();
+            if let [workers, renewals] = &self.shared.runtimes[..] {
                 let pings = ping_workers(self.clone(), workers.runtime.clone());
                 leases.tasks.push(spawn_on(&renewals.runtime, pings).abort_handle());
             }
@@ -227,14 +263,18 @@ impl Probe {
     fn end_if_idle(&self) -> bool {
         let mut leases = self.lock();
         if leases.terms.is_empty() {
-            leases.tasks.drain(..).for_each(|task| task.abort());
-            self.0.runtimes.iter().for_each(|target| lock(&target.lag).due = None);
+            for task in leases.tasks.drain(..) {
+                task.abort();
+            }
+            for target in &self.shared.runtimes {
+                lock(&target.lag).due = None;
+            }
         }
         leases.terms.is_empty()
     }
 
     fn lock(&self) -> MutexGuard<'_, HeldLeases> {
-        lock(&self.0.leases)
+        lock(&self.shared.leases)
     }
 }
 
@@ -247,12 +287,12 @@ pub(crate) struct ProbeGuard {
 impl Drop for ProbeGuard {
     fn drop(&mut self) {
         let mut leases = self.probe.lock();
-        if let Some((_, count)) = leases.terms.get_mut(&self.ttl) {
-            *count -= 1;
-            if *count == 0 {
-                leases.last_ended =
-                    leases.terms.remove(&self.ttl).map(|(timing, _)| (timing, BootClock.now()));
-            }
+        let Some(held) = leases.terms.get_mut(&self.ttl) else { return };
+        held.count -= 1;
+        if held.count == 0 {
+            let timing = held.timing;
+            leases.terms.remove(&self.ttl);
+            leases.last_ended = Some(EndedTerm { timing, at: BootClock.now() });
         }
     }
 }
@@ -283,7 +323,7 @@ async fn sample_lag(probe: Probe, target: ProbedRuntime) {
             probe.record_tick(runtime);
             let elapsed = started_at.elapsed();
             let late = elapsed.saturating_sub(SAMPLE_INTERVAL);
-            probe.0.meters.record(&Measurement::RuntimeLag { runtime, late });
+            probe.shared.meters.record(&Measurement::RuntimeLag { runtime, late });
             stalls.add(elapsed, late);
         }
 
@@ -291,15 +331,15 @@ async fn sample_lag(probe: Probe, target: ProbedRuntime) {
         if target.renews
             && let Some(timing) = shortest_timing
             && is_dangerous(stalls.longest(), &timing)
-            && let Some(loss_interval) =
-                stalls.loses(&timing).filter(|loss_interval| *loss_interval < TOLERATED_LOSS_INTERVAL)
+            && let Some(loss_interval) = stalls.loses(&timing)
+            && loss_interval < TOLERATED_LOSS_INTERVAL
         {
             telemetry::stalls(
                 runtime,
                 &timing,
                 loss_interval,
                 stalls.longest(),
-                stalls.ttl(timing.ttl(), 30 * TOLERATED_LOSS_INTERVAL),
+                stalls.ttl(timing.ttl(), TARGET_LOSS_INTERVAL),
             );
             // Warn once, then start a new evaluation.
             stalls = Stalls::default();
@@ -309,6 +349,6 @@ async fn sample_lag(probe: Probe, target: ProbedRuntime) {
 
 impl fmt::Debug for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Probe({} runtimes)", self.0.runtimes.len())
+        write!(f, "Probe({} runtimes)", self.shared.runtimes.len())
     }
 }

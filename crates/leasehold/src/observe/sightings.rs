@@ -26,9 +26,11 @@ pub(crate) struct Sighting {
     pub(crate) fence: Fence,
 }
 
+/// A series of failed requests to the store.
 #[derive(Debug)]
 pub(crate) struct Outage {
     pub(crate) last_error: StoreError,
+    /// When the latest request failed.
     at: Moment,
     /// The first expiry that the store reported after it recovered.
     expiry: Option<Moment>,
@@ -39,6 +41,7 @@ impl Sightings {
         Self { me, ttl, last_held, outage: None }
     }
 
+    /// Updates the observations from an event of the campaign.
     pub(crate) fn on(&mut self, now: Moment, event: &Event) {
         match event {
             Event::Answered { answer: Acquire::Held(held), .. } if !held.reserved => {
@@ -60,20 +63,27 @@ impl Sightings {
     /// Records that the lease was seen held. Some stores restart the ttl after an outage, so only a renewal
     /// or a new term proves that a leader has survived it.
     fn on_held(&mut self, now: Moment, holder: &ReplicaId, fence: Fence, remaining: Duration) {
-        // The watch may report this replica's own grant before the store's answer does.
+        // Ignore this replica's own grant, which the watch may report before the acquire request returns.
         if *holder == self.me {
             return;
         }
         let expiry = now.after(remaining);
-        if let Some(outage) = &mut self.outage
-            && self.last_held.as_ref().is_some_and(|last| last.fence == fence)
-            && expiry.since(*outage.expiry.get_or_insert(expiry)) <= EXPIRY_TOLERANCE
-        {
-            return;
+        let is_same_term = self.last_held.as_ref().is_some_and(|last| last.fence == fence);
+        if is_same_term && let Some(outage) = &mut self.outage {
+            // A renewal shows as an expiry later than the first one that was seen after the outage.
+            let first_expiry = *outage.expiry.get_or_insert(expiry);
+            let was_renewed = expiry.since(first_expiry) > EXPIRY_TOLERANCE;
+            if !was_renewed {
+                return;
+            }
         }
-        let at = expiry.before(self.ttl).min(now);
-        self.outage.take_if(|outage| outage.at <= at);
-        self.last_held = Some(Sighting { at, holder: holder.clone(), fence });
+
+        let renewed_at = expiry.before(self.ttl).min(now);
+        // An outage that the holder has survived cannot explain a later takeover, so forget it.
+        if self.outage.as_ref().is_some_and(|outage| outage.at <= renewed_at) {
+            self.outage = None;
+        }
+        self.last_held = Some(Sighting { at: renewed_at, holder: holder.clone(), fence });
     }
 }
 

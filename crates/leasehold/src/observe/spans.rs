@@ -3,6 +3,10 @@
 //! No span lives as long as a term, because a killed holder could not end it. Each span covers one request,
 //! or one step of a change of leader. A span that can begin a replica's part of such a change has
 //! `leader_change` from its start, for samplers.
+//!
+//! A *term* is one uninterrupted holding of a lease. A *hold* takes a lease for one job, whereas an
+//! *election* campaigns again after each term. A *handoff* is a planned change of leader. Parameters named
+//! `acquired_in` are the trace in which the term's lease was acquired.
 
 use super::{
     failure::{Failure, WorkerEnd, truncate},
@@ -19,10 +23,22 @@ use std::{fmt, future::poll_fn, ops::Deref, pin::Pin, sync::Arc, time::Duration}
 use tracing::{Id, Instrument, Span, field::Empty};
 
 // Like the macros of `tracing`, but a panic in a subscriber ends only the span, not the actor.
-macro_rules! debug_span { ($($args:tt)*) => { catch_subscriber_panic(|| tracing::debug_span!(target: TARGET, $($args)*)).unwrap_or_else(Span::none) } }
-macro_rules! info_span { ($($args:tt)*) => { catch_subscriber_panic(|| tracing::info_span!(target: TARGET, $($args)*)).unwrap_or_else(Span::none) } }
+macro_rules! debug_span {
+    ($($args:tt)*) => {
+        catch_subscriber_panic(|| tracing::debug_span!(target: TARGET, $($args)*)).unwrap_or_else(Span::none)
+    };
+}
+macro_rules! info_span {
+    ($($args:tt)*) => {
+        catch_subscriber_panic(|| tracing::info_span!(target: TARGET, $($args)*)).unwrap_or_else(Span::none)
+    };
+}
 // A span with the fields of a `Failure`. Its own fields must end with a comma.
-macro_rules! fallible_span { ($($args:tt)*) => { info_span!($($args)* otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty) } }
+macro_rules! fallible_span {
+    ($($args:tt)*) => {
+        info_span!($($args)* otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty)
+    };
+}
 
 /// Converts between `tracing` spans and the W3C `traceparent` strings in messages and records.
 ///
@@ -79,8 +95,9 @@ impl Deref for OwnedSpan {
 
 impl Drop for OwnedSpan {
     fn drop(&mut self) {
-        if let Some(propagator) = &self.1.0 {
-            catch_subscriber_panic(|| propagator.end(&self.0));
+        let Self(span, traces) = &*self;
+        if let Some(propagator) = traces.propagator() {
+            catch_subscriber_panic(|| propagator.end(span));
         }
     }
 }
@@ -135,13 +152,18 @@ pub(crate) fn record_cancelled(span: &Span, message: &str) {
 /// is empty, and otherwise none, because a span keeps its local parent open.
 #[must_use]
 pub fn local_parent(sent: &TraceContext) -> Option<Id> {
-    sent.is_none().then(current_span)?.id()
+    if sent.is_none() { current_span().id() } else { None }
 }
 
 /// Returns the current span, unless it is ractor's span for an actor, which lasts as long as the actor does.
 pub(crate) fn current_span() -> Span {
     let span = Span::current();
     if is_actor_span(&span) { Span::none() } else { span }
+}
+
+/// Returns whether the trace flags, the last field of a W3C `traceparent`, say that the trace is not sampled.
+fn is_unsampled(trace: &TraceContext) -> bool {
+    trace.traceparent().is_some_and(|header| header.ends_with("-00"))
 }
 
 fn is_actor_span(span: &Span) -> bool {
@@ -175,17 +197,17 @@ impl Origin {
 
     /// Calls `run`, and connects the spans that it creates to the trace.
     pub(crate) fn run<T>(&self, run: impl FnOnce() -> T) -> T {
-        let Some(propagator) = &self.traces.0 else { return run() };
+        let Some(propagator) = self.traces.propagator() else { return run() };
         if self.trace.is_none() {
             return run();
         }
 
         // The propagator takes an `FnMut` without a result, so pass the closure and its output through
         // options.
-        let mut run = Some(run);
+        let mut pending = Some(run);
         let mut output = None;
         let run_once = &mut || {
-            if let Some(run) = run.take() {
+            if let Some(run) = pending.take() {
                 output = Some(run());
             }
         };
@@ -194,7 +216,11 @@ impl Origin {
         } else {
             propagator.linked_to(&self.trace, run_once);
         }
-        output.or_else(|| run.map(|run| run())).expect("it has run in the propagator, or here")
+        // A faulty propagator may not have called the closure, which must run in any case.
+        if let Some(run) = pending {
+            return run();
+        }
+        output.expect("it has run in the propagator, or here")
     }
 
     /// Wraps each poll of `future` in [`run`](Self::run). The caller pins the future, so that the wrapper
@@ -219,9 +245,13 @@ impl Traces {
         Self(propagator)
     }
 
+    fn propagator(&self) -> Option<&dyn Propagator> {
+        self.0.as_deref()
+    }
+
     /// Returns the trace context of the caller's span.
     pub(crate) fn here(&self) -> TraceContext {
-        let Some(propagator) = &self.0 else { return TraceContext::NONE };
+        let Some(propagator) = self.propagator() else { return TraceContext::NONE };
         let span = Span::current();
         if is_actor_span(&span) { TraceContext::NONE } else { propagator.inject_current(&span) }
     }
@@ -234,12 +264,12 @@ impl Traces {
 
     /// Returns the trace context of `span`.
     pub(crate) fn of(&self, span: &Span) -> TraceContext {
-        self.0.as_ref().map_or(TraceContext::NONE, |p| p.inject(span))
+        self.propagator().map_or(TraceContext::NONE, |propagator| propagator.inject(span))
     }
 
     /// Makes `span` a child of `parent`, unless `parent` is empty.
     pub(crate) fn child(&self, span: Span, parent: &TraceContext) -> Span {
-        if let Some(propagator) = &self.0
+        if let Some(propagator) = self.propagator()
             && parent.traceparent().is_some()
         {
             propagator.adopt(&span, parent);
@@ -248,27 +278,30 @@ impl Traces {
     }
 
     pub(crate) fn link(&self, span: &Span, other: &TraceContext) {
-        if let Some(propagator) = &self.0
+        if let Some(propagator) = self.propagator()
             && other.traceparent().is_some()
         {
             propagator.link(span, other);
         }
     }
 
+    /// Wraps `span`, so that it ends when the wrapper is dropped, even if clones of it remain.
     pub(crate) fn own(&self, span: Span) -> OwnedSpan {
         OwnedSpan(span, self.clone())
     }
 
+    /// Makes `span` a child of `parent`. `if_dropped` is its error message if it never gets an outcome.
     fn pending(&self, span: Span, parent: &TraceContext, if_dropped: &'static str) -> PendingSpan {
         PendingSpan { span: self.own(self.child(span, parent)), if_dropped: Some(if_dropped) }
     }
 
+    /// Returns an origin whose spans are linked to `trace`, without becoming its children.
     pub(crate) fn linked_to(&self, trace: TraceContext) -> Origin {
         Origin { traces: self.clone(), trace, is_parent: false }
     }
 
     pub(crate) fn on_span_missing(&self) {
-        if let Some(propagator) = &self.0 {
+        if let Some(propagator) = self.propagator() {
             catch_subscriber_panic(|| propagator.on_span_missing());
         }
     }
@@ -282,7 +315,7 @@ impl Traces {
         is_shared: bool,
         parent: &TraceContext,
     ) -> Option<Span> {
-        if self.0.is_none() || parent.traceparent().is_some_and(|parent| parent.ends_with("-00")) {
+        if self.propagator().is_none() || is_unsampled(parent) {
             return None;
         }
         let span = fallible_span!(
@@ -355,6 +388,7 @@ impl Traces {
         let _entered = span.enter();
     }
 
+    /// Opens the span of a release request.
     pub(crate) fn release(&self, claim: &Claim, parent: &TraceContext) -> Span {
         let span = fallible_span!(
             "lease.release", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
@@ -375,8 +409,8 @@ impl Traces {
 
     /// Opens the span in which the worker stops during a handoff.
     pub(crate) fn quiesce(handoff: &PendingSpan) -> OwnedSpan {
-        let OwnedSpan(handoff, traces) = &handoff.span;
-        traces.own(fallible_span!(parent: handoff, "handoff.quiesce", outcome = Empty, worker = Empty,))
+        let OwnedSpan(handoff_span, traces) = &handoff.span;
+        traces.own(fallible_span!(parent: handoff_span, "handoff.quiesce", outcome = Empty, worker = Empty,))
     }
 
     /// Opens the leader's span that begins with `step`, if there is one. The span ends with the next step.
@@ -477,12 +511,13 @@ impl Traces {
     /// old one may never be able to.
     pub(crate) fn record_takeover(&self, takeover: &Takeover<'_>) {
         let Granted { claim, predecessor, .. } = takeover.granted;
-        let had_trouble = takeover.store_error.is_some() || takeover.lost_in.is_some();
+        let saw_outage_or_loss = takeover.store_error.is_some() || takeover.lost_in.is_some();
         let (from, cause) = match (predecessor.ended(), takeover.last_holder) {
             (Some(ended), _) if !predecessor.has_stopped() => {
                 (&ended.replica, predecessor.end_reason().as_str())
             }
-            (None, Some(holder)) if had_trouble => (holder, "vanished"),
+            // The store knows of no previous term, although this replica has seen one.
+            (None, Some(holder)) if saw_outage_or_loss => (holder, "vanished"),
             _ => return,
         };
         let span = fallible_span!(
@@ -492,12 +527,16 @@ impl Traces {
             store_error = takeover.store_error.map(|error| error.kind().as_str()),
         );
         let span = self.child(span, takeover.acquired_in);
-        for other in predecessor.ended().map(|ended| &ended.trace).into_iter().chain(takeover.lost_in) {
-            self.link(&span, other);
+        if let Some(ended) = predecessor.ended() {
+            self.link(&span, &ended.trace);
+        }
+        if let Some(lost_in) = takeover.lost_in {
+            self.link(&span, lost_in);
         }
         let _entered = span.enter();
 
         let message = match predecessor {
+            // A forced release is deliberate, so the span is not marked as failed.
             Predecessor::Forced { by, reason, .. } => {
                 span.record("by", by.as_str()).record("reason", &*truncate(reason));
                 return;
@@ -507,7 +546,7 @@ impl Traces {
             _ => {
                 span.record("ttl_ms", integer(takeover.ttl.as_millis()));
                 let likely_causes =
-                    if had_trouble { "" } else { ": it has died, stalled, or lost the store" };
+                    if saw_outage_or_loss { "" } else { ": it has died, stalled, or lost the store" };
                 format!("{from} did not renew the lease for a whole ttl{likely_causes}")
             }
         };

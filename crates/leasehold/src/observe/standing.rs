@@ -1,5 +1,9 @@
 //! A bounded, ordered stream of *standings*: the states of a term's lease, such as held, in jeopardy, or
 //! lost.
+//!
+//! A *term* is one uninterrupted holding of a lease, and is *in jeopardy* while its renewals fail. The sender
+//! never waits for the reader. Instead, it merges consecutive updates of a running term, and drops the oldest
+//! entry when the queue is full.
 
 use leasehold_core::{Fence, Standing, sync::lock};
 use std::{
@@ -47,15 +51,18 @@ pub(crate) struct StandingFeed {
 struct Line {
     // A std mutex: it is never held across an await.
     queue: Mutex<Queue>,
+    /// Wakes the reader when an entry is queued or the stream is closed.
     news: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
+    /// The unread entries, oldest first.
     waiting: VecDeque<Stood>,
+    /// How many entries were dropped since the last read.
     skipped: u64,
     closed: bool,
-    // The last term that is over. Later standings of that term are outdated.
+    /// The fencing token of the latest term that was lost.
     over: Option<Fence>,
 }
 
@@ -87,9 +94,9 @@ impl Standings {
         loop {
             {
                 let mut queue = self.line.queue();
-                if let Some(mut stood) = queue.waiting.pop_front() {
-                    stood.skipped = std::mem::take(&mut queue.skipped);
-                    return Some(stood);
+                if let Some(mut entry) = queue.waiting.pop_front() {
+                    entry.skipped = std::mem::take(&mut queue.skipped);
+                    return Some(entry);
                 }
                 if queue.closed {
                     return None;
@@ -101,19 +108,21 @@ impl Standings {
 }
 
 impl StandingFeed {
+    /// Queues a standing of the term with the token `fence`. Never waits for the reader.
     pub(crate) fn send(&self, fence: Fence, standing: Standing) {
         let mut queue = self.line.queue();
-        if is_replaceable(&standing) && queue.over >= Some(fence) {
+        // Discard a late update, which would make a lost term look held again.
+        let is_term_over = queue.over.is_some_and(|lost_fence| fence <= lost_fence);
+        if is_term_over && is_replaceable(&standing) {
             return;
         }
         if matches!(standing, Standing::Lost { .. }) {
             queue.over = queue.over.max(Some(fence));
         }
 
-        let last = queue.waiting.back();
-        if last.is_some_and(|last| last.fence == fence && is_replaceable(&last.standing))
-            && is_replaceable(&standing)
-        {
+        let replaces_last = is_replaceable(&standing)
+            && queue.waiting.back().is_some_and(|last| last.fence == fence && is_replaceable(&last.standing));
+        if replaces_last {
             // Merged, because only the latest standing of a term in progress matters.
             queue.waiting.pop_back();
         } else if queue.waiting.len() >= MAX_UNREAD {

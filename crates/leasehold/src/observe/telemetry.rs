@@ -1,5 +1,8 @@
 //! The log messages of the target `leasehold::telemetry`, one function each. [Events](crate::Event) are
 //! logged under a separate target.
+//!
+//! `warn_or_count!` is for warnings that can hit all shards of a group at once. It logs the first, and has
+//! [`Incidents`] count the repetitions.
 
 use super::{failure::truncate, incidents::Incidents, subscriber::catch_subscriber_panic};
 use crate::log_or_count;
@@ -13,10 +16,26 @@ use std::{fmt, time::Duration};
 pub(super) const TARGET: &str = "leasehold::telemetry";
 
 // Like the macros of `tracing`, but a panic in a subscriber ends only the log message, not the actor.
-macro_rules! debug { ($($args:tt)*) => { catch_subscriber_panic(|| tracing::debug!(target: TARGET, $($args)*)).unwrap_or_default() } }
-macro_rules! info { ($($args:tt)*) => { catch_subscriber_panic(|| tracing::info!(target: TARGET, $($args)*)).unwrap_or_default() } }
-macro_rules! warn { ($($args:tt)*) => { catch_subscriber_panic(|| tracing::warn!(target: TARGET, $($args)*)).unwrap_or_default() } }
-macro_rules! warn_or_count { ($($args:tt)*) => { catch_subscriber_panic(|| log_or_count!(warn, target: TARGET, $($args)*)).unwrap_or_default() } }
+macro_rules! debug {
+    ($($args:tt)*) => {
+        catch_subscriber_panic(|| tracing::debug!(target: TARGET, $($args)*)).unwrap_or_default()
+    };
+}
+macro_rules! info {
+    ($($args:tt)*) => {
+        catch_subscriber_panic(|| tracing::info!(target: TARGET, $($args)*)).unwrap_or_default()
+    };
+}
+macro_rules! warn {
+    ($($args:tt)*) => {
+        catch_subscriber_panic(|| tracing::warn!(target: TARGET, $($args)*)).unwrap_or_default()
+    };
+}
+macro_rules! warn_or_count {
+    ($($args:tt)*) => {
+        catch_subscriber_panic(|| log_or_count!(warn, target: TARGET, $($args)*)).unwrap_or_default()
+    };
+}
 
 pub(crate) fn observer_panicked(lease: &LeaseName, event: &str) {
     warn!(%lease, event, "an observer panicked; the event was logged, and is passed to the next observer");
@@ -32,17 +51,17 @@ pub(crate) fn renewer_hangs(claim: &Claim) {
                                                            will expire");
 }
 
-/// Warns that a runtime stalls so much that healthy leases will be lost.
+/// Warns that a runtime stalls so much that a healthy lease will be lost about once per `loss_interval`.
 pub(crate) fn stalls(
     runtime: &str,
     timing: &Timing,
-    every: Duration,
+    loss_interval: Duration,
     longest_stall: Duration,
     suggested_ttl: Duration,
 ) {
     let ttl = timing.ttl();
     let lost_after = timing.longest_stall();
-    let every = Duration::from_secs(every.as_secs());
+    let every = Duration::from_secs(loss_interval.as_secs());
     warn!(
         runtime,
         ?every,
@@ -57,16 +76,25 @@ pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &Store
     let fence = claim.fence.get();
     incidents.on_store_failure(error);
     if error.retry() == Retry::Never {
-        warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release, and a retry cannot succeed; the lease will expire", fence, %error);
+        warn_or_count!(
+            incidents, lease, cause: error,
+            "the store did not confirm the release, and a retry cannot succeed; the lease will expire", fence,
+            %error
+        );
     } else {
-        warn_or_count!(incidents, lease, cause: error, "the store did not confirm the release; retrying in the background", fence, %error);
+        warn_or_count!(
+            incidents, lease, cause: error,
+            "the store did not confirm the release; retrying in the background", fence, %error
+        );
     }
 }
 
+/// Logs that a background retry of a release has failed too.
 pub(crate) fn release_open(claim: &Claim, error: &StoreError) {
     debug!(lease = %claim.name, fence = claim.fence.get(), %error, "the release was retried, and is still not confirmed");
 }
 
+/// Logs the store's final answer to a release that was retried `repeats` times.
 pub(crate) fn released_late(claim: &Claim, answer: &Release, repeats: u32) {
     let lease = &claim.name;
     let fence = claim.fence.get();
@@ -78,22 +106,32 @@ pub(crate) fn released_late(claim: &Claim, answer: &Release, repeats: u32) {
 }
 
 pub(crate) fn release_expired(incidents: &Incidents, claim: &Claim, repeats: u32) {
-    warn_or_count!(incidents, claim.name, cause: "", "the store never confirmed the release; the lease should have expired by now", fence = claim.fence.get(), repeats);
+    warn_or_count!(
+        incidents, claim.name, cause: "",
+        "the store never confirmed the release; the lease should have expired by now",
+        fence = claim.fence.get(), repeats
+    );
 }
 
+/// Warns that the state that a worker left for the next holder of its lease was not accepted.
 pub(crate) fn note_dropped(claim: &Claim, error: &dyn fmt::Display) {
     warn!(lease = %claim.name, fence = claim.fence.get(), %error, "the worker's note was dropped");
 }
 
 pub(crate) fn notice_panicked(claim: &Claim) {
-    warn!(lease = %claim.name, fence = claim.fence.get(), "`Tree::stop_with` or `Worker::notice` panicked; the worker missed a notice");
+    warn!(
+        lease = %claim.name, fence = claim.fence.get(),
+        "`Tree::stop_with` or `Worker::notice` panicked; the worker missed a notice"
+    );
 }
 
 /// Returns the name of a user's actor, or else its id.
 pub(crate) fn actor_label(actor: &ractor::ActorCell) -> String {
-    actor.get_name().map_or_else(|| actor.get_id().to_string(), |name| format!("{name:.200}"))
+    const MAX_NAME_CHARS: usize = 200;
+    actor.get_name().map_or_else(|| actor.get_id().to_string(), |name| format!("{name:.MAX_NAME_CHARS$}"))
 }
 
+/// Warns that the `leaves` of a worker's supervision tree were still running when its time to stop ran out.
 pub(crate) fn leaves_killed(claim: &Claim, leaves: &[ractor::ActorCell]) {
     const MAX_LABELS: usize = 8;
     let labels: Vec<_> = leaves.iter().take(MAX_LABELS).map(actor_label).collect();
@@ -110,7 +148,7 @@ pub(crate) fn descendant_interrupted(claim: &Claim, actor: &ractor::ActorCell) {
     );
 }
 
-pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: std::time::Duration) {
+pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: Duration) {
     warn!(
         lease = %claim.name, fence = claim.fence.get(), step, ?waited,
         "the actor is still starting, and keeps the lease meanwhile; `max_silence` limits how long a start may hang"
@@ -125,9 +163,13 @@ pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt
     match scope {
         Scope::Names(names) => {
             let lease = names.first().map_or("", LeaseName::as_str);
-            warn_or_count!(incidents, lease, cause: error, "the watch of the lease failed, and is being restored; until then, a release is noticed late", %error);
+            warn_or_count!(
+                incidents, lease, cause: error,
+                "the watch of the lease failed, and is being restored; until then, a release is noticed late",
+                %error
+            );
         }
-        // Renewals continue, and show whether the store works.
+        // This needs no warning: renewals continue, and they warn if the store is failing.
         Scope::All | Scope::Live(_) => {
             debug!(%error, "the watch of the held leases failed, and is being restored; until then, only renewals \
                             notice a forced release");
@@ -135,33 +177,50 @@ pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt
     }
 }
 
-/// Warns that replicas have different definitions of a schedule. `is_ours` is whether this replica's
-/// definition applies.
-pub(crate) fn schedule_differs(name: &LeaseName, ours: &Definition, theirs: &Definition, is_ours: bool) {
+/// Warns that this replica has replaced the stored definition of a schedule with its own.
+pub(crate) fn definition_replaced(name: &LeaseName, ours: &Definition, theirs: &Definition) {
     let ours = format!("{ours:#}");
     let theirs = format!("{theirs:#}");
-    if is_ours {
-        warn!(schedule = %name, definition = ours, before = theirs, "the schedule has changed; all replicas use this definition from now on");
-    } else {
-        warn!(schedule = %name, definition = theirs, ours, "another replica has a newer definition of the schedule, and this replica uses it");
-    }
+    warn!(
+        schedule = %name, definition = ours, before = theirs,
+        "the schedule has changed; all replicas use this definition from now on"
+    );
+}
+
+/// Warns that this replica follows another replica's definition of a schedule.
+pub(crate) fn definition_adopted(name: &LeaseName, ours: &Definition, theirs: &Definition) {
+    let ours = format!("{ours:#}");
+    let theirs = format!("{theirs:#}");
+    warn!(
+        schedule = %name, definition = theirs, ours,
+        "another replica has a newer definition of the schedule, and this replica uses it"
+    );
 }
 
 /// Logs the next slots of a timetable, as a warning if other cron implementations would read it differently.
 pub(crate) fn timetable_read(name: &LeaseName, timetable: &Timetable, now: Slot) {
-    let next =
-        || timetable.after(now).take(3).map(|slot| timetable.local(slot)).collect::<Vec<_>>().join(", ");
+    const SLOTS_SHOWN: usize = 3;
+    let next = || {
+        timetable
+            .after(now)
+            .take(SLOTS_SHOWN)
+            .map(|slot| timetable.local(slot))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     match timetable.ambiguity() {
         Some(ambiguity) => warn!(schedule = %name, %timetable, next = next(), "{ambiguity}"),
         None => tracing::info!(schedule = %name, %timetable, next = next(), "scheduled"),
     }
 }
 
+/// Warns that a schedule's ledger, the store's record of its runs, was recreated from this replica's copy.
 pub(crate) fn ledger_restored(name: &LeaseName) {
     warn!(schedule = %name, "the store has lost the ledger of the schedule, or it was removed; it is created again from what this \
                              replica last saw, so a later pause or run is forgotten");
 }
 
+/// Warns that `through`, the last slot that the ledger has decided, is in this host's future.
 pub(crate) fn ledger_ahead(name: &LeaseName, through: Slot) {
     warn!(schedule = %name, %through, "the ledger is ahead of this host's clock, and no slot runs here until then; if the clock \
                                        is right, reset the ledger with `leasehold schedule remove`");
@@ -175,6 +234,7 @@ pub(crate) fn schedule_request_failed(name: &LeaseName, error: &dyn fmt::Display
     warn!(schedule = %name, %error, "no slot can be run now; retrying");
 }
 
+/// Logs a failed request for a roster, the store's list of the candidates for a lease.
 pub(crate) fn roster_request_failed(name: &LeaseName, error: &dyn fmt::Display) {
     debug!(lease = %name, %error, "the roster could not be read or written; leadership may be distributed less evenly \
                                    among the candidates");
@@ -190,7 +250,10 @@ pub(crate) fn message_lost(
     to: &ReplicaId,
     error: &dyn fmt::Display,
 ) {
-    warn_or_count!(incidents, message.lease, cause: error, "a message was not sent; a handoff may take longer or fail", kind = &*message.kind, %to, %error);
+    warn_or_count!(
+        incidents, message.lease, cause: error, "a message was not sent; a handoff may take longer or fail",
+        kind = &*message.kind, %to, %error
+    );
 }
 
 pub(crate) fn message_unsent(lease: &LeaseName) {

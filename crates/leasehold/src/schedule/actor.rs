@@ -1,10 +1,17 @@
-//! The actor of a schedule: reads the ledger, and for each lane tries to run a slot, stands by, or sleeps.
+//! The actor that runs a schedule on one replica.
 //!
-//! A *lane* is a lease that allows one run at a time. A schedule has several only if its runs may overlap.
+//! A *slot* is one time at which the schedule is due. The *ledger* in the store records which slots were run,
+//! and which definition (timetable and policies) is in force for all replicas. A *lane* is a lease that
+//! allows one run at a time; a schedule has several only if its runs may overlap.
+//!
+//! The message handlers never wait for the store. They spawn tasks, whose results come back as messages. Most
+//! messages lead to [`ScheduleState::step`], which reads the ledger if the cached copy may be stale, sets the
+//! timer, and then decides for each lane whether to try the due slot or to *stand by*: to watch another
+//! replica's lease, and take over if that replica crashes.
 
 use super::{
-    attempt::{AttemptResult, head_start},
-    lane::{Lane, StandingBy},
+    attempt::{AttemptResult, head_start_secs},
+    lane::{Availability, Lane, StandingBy},
     message::{AttemptEnd, ScheduleMsg},
     reading::{LedgerRead, is_stalled, read_ledger, retire},
     roster,
@@ -32,6 +39,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
 
+/// The arguments of [`ScheduleActor`].
 pub(crate) struct ScheduleArgs {
     pub(super) node: WeakNode,
     pub(super) settings: Arc<Settings>,
@@ -53,23 +61,27 @@ pub(crate) struct ScheduleState {
     cached_ledger: Option<StoredLedger>,
     /// Whether a read of the ledger has begun since the last event that may have changed it.
     is_fresh: bool,
-    reading: Option<AbortOnDrop>,
+    /// The read of the ledger that is in flight.
+    read_task: Option<AbortOnDrop>,
+    /// What this replica is doing in each lane, by lane number.
     lanes: BTreeMap<u8, Lane>,
     /// The fencing token of this replica's last attempt in each lane, if its job failed.
-    failed: BTreeMap<u8, Option<Fence>>,
+    failed_fences: BTreeMap<u8, Option<Fence>>,
     /// When this replica went to sleep, and when it reads the ledger again.
-    asleep: Option<Range<Slot>>,
+    sleep_interval: Option<Range<Slot>>,
+    /// This replica's entry in the store's list of the live replicas with its definition. `None` until the
+    /// first successful read.
     roster_entry: Option<RosterEntry>,
     _subscription: Option<roster::Subscription>,
     /// The task that notifies the replicas whose definition this replica has replaced.
-    notifying: Option<AbortOnDrop>,
-    /// The task that marks the schedule as retired, and whether a job was running when it began.
-    retiring: Option<(JoinHandle<()>, bool)>,
-    /// The definition in force, if it has no replica, and when this replica goes back to its own.
-    abandoned: Option<(Definition, Slot)>,
-    /// The ledger's `through` when it last had this replica's definition; `None` once a newer definition has
-    /// replaced that.
-    own_through: Option<Slot>,
+    notify_task: Option<AbortOnDrop>,
+    /// Set once the user has retired the schedule.
+    retirement: Option<Retirement>,
+    /// Set while the definition in force has no live replica.
+    abandoned: Option<AbandonedDefinition>,
+    /// The last decided slot that was seen while the ledger had this replica's definition. A ledger that is
+    /// behind it was restored from a backup. `None` once a newer definition is in force.
+    last_own_progress: Option<Slot>,
     /// Whether the ledger is ahead of this host's clock.
     is_ahead: bool,
     /// Whether the definition in force belongs to another job.
@@ -78,10 +90,32 @@ pub(crate) struct ScheduleState {
     is_backing_off: bool,
     alarm: Alarm,
     /// The task that follows the election of `led_by`.
-    _following: Option<AbortOnDrop>,
+    _leader_task: Option<AbortOnDrop>,
+    /// The source of back-off delays and jitter.
     pauses: Pauses,
-    /// The time limit of a requested stop, and who asked for it.
-    stopping: Option<(Duration, Arc<str>)>,
+    stop_request: Option<StopRequest>,
+}
+
+/// A write in progress that records in the ledger that the schedule was removed on purpose.
+struct Retirement {
+    task: JoinHandle<()>,
+    /// Whether a job may have been running when the write began.
+    was_job_running: bool,
+}
+
+/// A definition that is still in force, although all replicas that had it are gone.
+struct AbandonedDefinition {
+    definition: Definition,
+    /// When this replica may put its own definition back in force.
+    replace_at: Slot,
+}
+
+/// A request to stop the schedule on this replica.
+struct StopRequest {
+    /// How long a running job may take to end.
+    within: Duration,
+    /// Who asked for the stop.
+    by: Arc<str>,
 }
 
 /// The time between two reads, in seconds, while the ledger has another definition than this replica, or is
@@ -104,13 +138,7 @@ impl Actor for ScheduleActor {
         me: ActorRef<ScheduleMsg>,
         args: ScheduleArgs,
     ) -> Result<ScheduleState, ActorProcessingErr> {
-        let leader_task = args.led_by.clone().map(|mut position| {
-            let me = me.clone();
-            let follow = async move {
-                while position.changed().await.is_ok() && me.cast(ScheduleMsg::Refresh).is_ok() {}
-            };
-            spawn(follow).into()
-        });
+        let leader_task = args.led_by.clone().map(|position| refresh_on_leader_change(me.clone(), position));
         let subscriber = me.clone();
         let subscription =
             roster::Subscription::start(&args.settings, move || drop(subscriber.cast(ScheduleMsg::Refresh)));
@@ -120,22 +148,22 @@ impl Actor for ScheduleActor {
             args,
             cached_ledger: None,
             is_fresh: false,
-            reading: None,
+            read_task: None,
             lanes: BTreeMap::new(),
-            failed: BTreeMap::new(),
-            asleep: None,
+            failed_fences: BTreeMap::new(),
+            sleep_interval: None,
             roster_entry: None,
             _subscription: subscription,
-            notifying: None,
-            retiring: None,
+            notify_task: None,
+            retirement: None,
             abandoned: None,
-            own_through: None,
+            last_own_progress: None,
             is_ahead: false,
             is_outdated: false,
             is_backing_off: false,
             alarm: Alarm::calling(move || drop(me.cast(ScheduleMsg::Wake))),
-            _following: leader_task,
-            stopping: None,
+            _leader_task: leader_task,
+            stop_request: None,
         })
     }
 
@@ -157,18 +185,19 @@ impl Actor for ScheduleActor {
             let _ = tokio::time::timeout(roster::WITHDRAW_TIMEOUT, roster_entry.withdraw()).await;
         }
         let settings = &state.args.settings;
-        let retiring = state.retiring.take();
+        let retirement = state.retirement.take();
         let finish = async {
-            if let Some((task, was_running)) = retiring {
+            if let Some(Retirement { task, was_job_running }) = retirement {
                 let _ = task.await;
-                // The job may have skipped slots since the retirement was recorded, which undoes it.
-                if was_running {
+                // A running job records the slots that it overlaps as skipped, which undoes the retirement.
+                // Now that the job has ended, record the retirement again.
+                if was_job_running {
                     retire(settings.clone()).await;
                 }
             }
-            settings.join_hook().await;
+            settings.join_failure_hook().await;
         };
-        let within = state.stopping.as_ref().map_or(Duration::MAX, |(within, _)| *within);
+        let within = state.stop_request.as_ref().map_or(Duration::MAX, |request| request.within);
         let _ = tokio::time::timeout(within, finish).await;
         Ok(())
     }
@@ -201,10 +230,11 @@ impl Actor for ScheduleActor {
 }
 
 impl ScheduleState {
+    /// Handles the timer. A long sleep is split into several timers, so this may only set the next one.
     fn wake(&mut self) {
         self.is_backing_off = false;
-        match &self.asleep {
-            Some(asleep) if asleep.contains(&self.args.settings.now()) => self.sleep(asleep.end),
+        match &self.sleep_interval {
+            Some(interval) if interval.contains(&self.args.settings.now()) => self.sleep(interval.end),
             _ => self.refresh(),
         }
     }
@@ -218,20 +248,23 @@ impl ScheduleState {
     /// Adopts a ledger that this replica has written. A read in flight may return an older one, so another
     /// read must follow it.
     fn on_write(&mut self, ledger: StoredLedger) {
-        self.is_fresh &= self.reading.is_none();
+        if self.read_task.is_some() {
+            self.is_fresh = false;
+        }
         self.set_ledger(ledger);
     }
 
+    /// Caches a ledger that was just read or written, and acts on it.
     fn set_ledger(&mut self, ledger: StoredLedger) {
         if self.is_ending() {
             return;
         }
         let Ledger { definition, through, .. } = &*ledger.ledger;
-        self.own_through = if definition == self.args.settings.definition() {
+        self.last_own_progress = if definition == self.args.settings.definition() {
             Some(*through)
         } else {
             // A ledger that has gone back was restored from a backup, so its definition is not newer.
-            self.own_through.filter(|own| through < own)
+            self.last_own_progress.filter(|progress| through < progress)
         };
         self.publish(&ledger.ledger);
         self.cached_ledger = Some(ledger);
@@ -242,7 +275,7 @@ impl ScheduleState {
     fn back_off(&mut self, error: &dyn std::error::Error, retry: Retry) {
         telemetry::schedule_request_failed(&self.args.settings.name, error);
         self.is_backing_off = true;
-        self.asleep = None;
+        self.sleep_interval = None;
         match retry {
             Retry::Soon => self.alarm.ring_after(&Handle::current(), self.pauses.pause()),
             _ => self.alarm.ring_after(&Handle::current(), self.pauses.full_pause()),
@@ -259,35 +292,42 @@ impl ScheduleState {
         self.alarm.set_by(ctx.now().after(pause), pause);
     }
 
+    /// Drains, and asks the running jobs to end `within` this time. Only the first request counts.
     fn stop(&mut self, within: Duration, by: Arc<str>) {
-        if self.stopping.is_some() {
+        if self.stop_request.is_some() {
             return;
         }
-        self.lanes.values().for_each(|lane| lane.stop(within, &by));
-        self.stopping = Some((within, by));
+        for lane in self.lanes.values() {
+            lane.stop(within, &by);
+        }
+        self.stop_request = Some(StopRequest { within, by });
         self.drain();
     }
 
     /// Starts no further runs, and stops the actor once the running attempts have ended.
     fn drain(&mut self) {
-        self.stop_reporting();
+        self.mark_ending();
         self.lanes.retain(|_, lane| matches!(lane, Lane::Trying { .. }));
-        self.lanes.values_mut().for_each(Lane::stop_waiting);
+        for lane in self.lanes.values_mut() {
+            lane.stop_waiting();
+        }
         self.end_if_idle();
     }
 
     fn retire(&mut self) {
         self.drain();
-        if self.retiring.is_none() {
-            self.retiring = Some((spawn(retire(self.args.settings.clone())), !self.lanes.is_empty()));
+        if self.retirement.is_none() {
+            let task = spawn(retire(self.args.settings.clone()));
+            self.retirement = Some(Retirement { task, was_job_running: !self.lanes.is_empty() });
         }
     }
 
     /// Marks the schedule as ending, and removes its gauges at once, because a schedule with the same name
     /// may start on this node while a job drains.
-    fn stop_reporting(&self) {
+    fn mark_ending(&self) {
         let Settings { ctx, name, ending, .. } = &*self.args.settings;
-        if !ending.send_replace(true) {
+        let was_ending = ending.send_replace(true);
+        if !was_ending {
             ctx.meters.record(&Measurement::ScheduleEnded { schedule: name, replica: &ctx.replica });
         }
     }
@@ -307,42 +347,35 @@ impl ScheduleState {
         let me = self.me.clone();
         let settings = self.args.settings.clone();
         let is_first = self.roster_entry.is_none();
-        let own_through = self.own_through;
-        let maybe_abandoned = self.abandoned.clone().filter(|(_, at)| *at <= settings.now());
-        let reading = spawn(async move {
-            let read =
-                read_ledger(&settings, is_first, own_through, maybe_abandoned.map(|(theirs, _)| theirs))
-                    .await;
-            let _ = me.cast(ScheduleMsg::Read(read));
+        let last_own_progress = self.last_own_progress;
+        let maybe_abandoned = match &self.abandoned {
+            Some(abandoned) if abandoned.replace_at <= settings.now() => Some(abandoned.definition.clone()),
+            _ => None,
+        };
+        let task = spawn(async move {
+            let result = read_ledger(&settings, is_first, last_own_progress, maybe_abandoned).await;
+            let _ = me.cast(ScheduleMsg::Read(result));
         });
-        self.reading = Some(reading.into());
+        self.read_task = Some(task.into());
         self.is_fresh = true;
     }
 
-    fn on_read(&mut self, read: Result<LedgerRead, StoreError>) {
-        self.reading = None;
-        let earlier = self.abandoned.take();
-        let LedgerRead { ledger, displaced, is_abandoned } = match read {
-            Ok(reading) => reading,
+    fn on_read(&mut self, result: Result<LedgerRead, StoreError>) {
+        self.read_task = None;
+        let previously_abandoned = self.abandoned.take();
+        let LedgerRead { ledger, displaced, is_abandoned } = match result {
+            Ok(read) => read,
             Err(error) => return self.back_off(&error, error.retry()),
         };
-        let settings = &self.args.settings;
-        let in_force = &ledger.ledger.definition;
         if is_abandoned {
-            let earlier = earlier.filter(|(theirs, _)| theirs == in_force);
-            // A replica that restarts, or that reaches the store later than this one, has time to come back.
-            // A stall may come from an outage, after which the others pause for longer.
-            let grace_seconds = if is_stalled(settings, &ledger.ledger) {
-                LATE.as_secs().cast_signed()
-            } else {
-                SHORT_POLL_SECS
-            };
-            self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now().plus(grace_seconds))));
+            self.abandoned = Some(self.plan_replacement(&ledger.ledger, previously_abandoned));
         }
 
+        let settings = &self.args.settings;
         match &self.roster_entry {
             None => self.roster_entry = roster::enter(settings, displaced.is_some()),
-            // The store was restored from a backup, which may lack the entry.
+            // Having to replace the definition after the first read suggests that the store was restored from
+            // a backup. The backup may lack our entry, so write it again.
             Some(entry) if displaced.is_some() => entry.refresh(),
             Some(_) => {}
         }
@@ -355,9 +388,30 @@ impl ScheduleState {
                 tokio::time::sleep(Duration::from_secs(SHORT_POLL_SECS.cast_unsigned())).await;
                 roster::notify(&settings, &displaced).await;
             });
-            self.notifying = Some(task.into());
+            self.notify_task = Some(task.into());
         }
         self.set_ledger(ledger);
+    }
+
+    /// Decides when to replace the abandoned definition of `ledger`. If the `previous` read found the same
+    /// definition abandoned, its deadline is kept.
+    fn plan_replacement(
+        &self,
+        ledger: &Ledger,
+        previous: Option<AbandonedDefinition>,
+    ) -> AbandonedDefinition {
+        let settings = &self.args.settings;
+        // Leave time for a replica that is restarting, or that reconnects later than this one. Wait longer if
+        // slots are overdue: that may be due to a store outage, after which the others are still backing off.
+        let grace_secs =
+            if is_stalled(settings, ledger) { LATE.as_secs().cast_signed() } else { SHORT_POLL_SECS };
+        match previous {
+            Some(previous) if previous.definition == ledger.definition => previous,
+            _ => AbandonedDefinition {
+                definition: ledger.definition.clone(),
+                replace_at: settings.now().plus(grace_secs),
+            },
+        }
     }
 
     /// Logs a changed definition or a wrong clock, and updates the gauges.
@@ -377,7 +431,7 @@ impl ScheduleState {
                  stands by; update it, or stop the replicas of that definition"
             );
         } else if has_changed && differs {
-            telemetry::schedule_differs(&settings.name, settings.definition(), &ledger.definition, false);
+            telemetry::definition_adopted(&settings.name, settings.definition(), &ledger.definition);
         }
 
         let is_ahead = ledger.is_ahead(settings.now());
@@ -397,12 +451,15 @@ impl ScheduleState {
 
     /// Does what is due now, and sleeps until the next slot.
     fn step(&mut self) {
-        if self.may_queue() {
-            self.lanes.values_mut().for_each(Lane::notice_sharers);
-        } else {
-            self.lanes.values_mut().for_each(Lane::stop_waiting);
+        let may_queue = self.may_queue();
+        for lane in self.lanes.values_mut() {
+            if may_queue {
+                lane.notice_sharers();
+            } else {
+                lane.stop_waiting();
+            }
         }
-        if self.is_ending() || self.is_backing_off || self.reading.is_some() {
+        if self.is_ending() || self.is_backing_off || self.read_task.is_some() {
             return;
         }
         if !self.is_fresh {
@@ -412,37 +469,59 @@ impl ScheduleState {
             return self.read();
         };
 
-        // Choose when to wake up next.
         let now = self.args.settings.now();
         let outlook = self.outlook(ledger, now);
-        let is_quiet = outlook.due.is_none() && outlook.under_way.is_empty();
-        let needs_polling = self.is_ahead
-            || self.lanes.values().any(Lane::holds_up_sharers)
-            || ledger.definition != *self.args.settings.definition();
-        // A follower does not stand by, so only the ledger tells it how a run ended.
-        let next_poll = now.plus(if needs_polling || !(is_quiet || self.leads()) {
-            SHORT_POLL_SECS
-        } else {
-            IDLE_POLL_SECS
-        });
-        let next =
-            outlook.next.into_iter().chain(ledger.definition.timetable.next(now)).fold(next_poll, Slot::min);
-        let overdue = ledger.overdue_from().filter(|at| *at > now && self.args.settings.on_failure.is_some());
-        let next = overdue.map_or(next, |at| at.min(next));
-
-        // A manual run on another replica may end the retry that holds a slot back. That must be seen before
-        // the next slot replaces it.
-        let is_held_back = ledger.paused.is_none()
-            && ledger.runs.iter().any(|run| run.retry_at > Some(now))
-            && ledger.definition.timetable.next(ledger.through).is_some_and(|slot| slot <= now);
-        let next =
-            if is_held_back { next.plus(-1).clamp(now.plus(1), now.plus(SHORT_POLL_SECS)) } else { next };
-        self.asleep = Some(now..next);
-        self.sleep(next);
-        if is_quiet {
+        let has_work = outlook.due.is_some() || !outlook.under_way.is_empty();
+        let next_poll = now.plus(self.poll_interval_secs(ledger, has_work));
+        let wake_at = self.next_wake_up(ledger, &outlook, now, next_poll);
+        self.sleep_interval = Some(now..wake_at);
+        self.sleep(wake_at);
+        if !has_work {
             self.pauses.reset();
         }
+        self.update_lanes(outlook);
+    }
 
+    /// Returns how long the ledger may go unread. `has_work` is whether a slot is due or running.
+    fn poll_interval_secs(&self, ledger: &Ledger, has_work: bool) -> i64 {
+        let expects_change = self.is_ahead
+            || self.lanes.values().any(Lane::holds_up_sharers)
+            || ledger.definition != *self.args.settings.definition();
+        // A follower of `led_by` watches no lease, so it has to poll to learn how a run ended.
+        if expects_change || (has_work && !self.leads()) { SHORT_POLL_SECS } else { IDLE_POLL_SECS }
+    }
+
+    /// Returns when to read the ledger again: at the next slot, retry or overdue report, and by `next_poll`
+    /// at the latest.
+    fn next_wake_up(&self, ledger: &Ledger, outlook: &Outlook, now: Slot, next_poll: Slot) -> Slot {
+        let mut wake_at = next_poll;
+        if let Some(due_at) = outlook.next {
+            wake_at = wake_at.min(due_at);
+        }
+        if let Some(next_slot) = ledger.definition.timetable.next(now) {
+            wake_at = wake_at.min(next_slot);
+        }
+        if let Some(overdue_at) = ledger.overdue_from()
+            && overdue_at > now
+            && self.args.settings.on_failure.is_some()
+        {
+            wake_at = wake_at.min(overdue_at);
+        }
+
+        let is_blocked_by_retry = ledger.paused.is_none()
+            && ledger.runs.iter().any(|run| run.retry_at > Some(now))
+            && ledger.definition.timetable.next(ledger.through).is_some_and(|slot| slot <= now);
+        if is_blocked_by_retry {
+            // A due slot is waiting behind a retry, which a manual run on another replica may settle at any
+            // time. Poll often, and wake a second early, to run the waiting slot before the next one
+            // supersedes it.
+            wake_at = wake_at.plus(-1).clamp(now.plus(1), now.plus(SHORT_POLL_SECS));
+        }
+        wake_at
+    }
+
+    /// Starts and stops this replica's activity in each lane to match `outlook`.
+    fn update_lanes(&mut self, outlook: Outlook) {
         // Stop waiting for the lanes that have nothing to run.
         for (number, lane) in &mut self.lanes {
             if outlook.due != Some(*number) && !outlook.under_way.contains(number) {
@@ -474,8 +553,8 @@ impl ScheduleState {
     fn outlook(&self, ledger: &Ledger, now: Slot) -> Outlook {
         let mut ledger = ledger.clone();
         for run in &mut ledger.runs {
-            if run.fence.is_some() && self.failed.get(&run.lane) == Some(&run.fence) {
-                run.retry_at = run.retry_at.map(|at| at.plus(head_start(run.attempts)));
+            if run.fence.is_some() && self.failed_fences.get(&run.lane) == Some(&run.fence) {
+                run.retry_at = run.retry_at.map(|at| at.plus(head_start_secs(run.attempts)));
             }
         }
         ledger.outlook(now)
@@ -486,28 +565,36 @@ impl ScheduleState {
         self.lanes.get(&lane).is_none_or(Lane::is_idle)
     }
 
-    /// Returns whether this replica may queue for a shared lease. Queueing blocks new sharers, so only a
-    /// replica that would run the job may do it.
+    /// Returns whether this replica may queue for a lease that is held in shared mode. Queueing blocks new
+    /// shared holders, so only a replica that would run the job may do it.
     fn may_queue(&self) -> bool {
         let is_paused = self.cached_ledger.as_ref().is_some_and(|stored| stored.ledger.paused.is_some());
         !is_paused && !self.is_outdated && self.leads()
     }
 
+    /// Returns whether this replica leads the election of `led_by`, or `true` if there is no such election.
     fn leads(&self) -> bool {
-        let leads = |position: &watch::Receiver<Position>| matches!(*position.borrow(), Position::Leading(_));
-        self.args.led_by.as_ref().is_none_or(leads)
+        let Some(position) = &self.args.led_by else { return true };
+        matches!(*position.borrow(), Position::Leading(_))
     }
 
+    /// Starts a task that acquires the lane's lease, and runs the due slot under it.
     fn attempt(&mut self, lane: u8) {
         let Some(node) = self.args.node.upgrade() else { return self.me.stop(None) };
         let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
-        let queues = self.may_queue() && matches!(self.lanes.get(&lane), Some(Lane::Shared));
-        if queues {
+        let should_queue = self.may_queue() && matches!(self.lanes.get(&lane), Some(Lane::Shared));
+        if should_queue {
             tracing::info!(schedule = %self.args.settings.name, "a slot is due, and waits until the sharers of its lease have left");
         }
         let lease = Lease::with(node, name, self.args.options.clone());
-        let trying =
-            Lane::attempt(&self.me, &self.args.settings, lease, queues, lane, self.cached_ledger.clone());
+        let trying = Lane::attempt(
+            &self.me,
+            &self.args.settings,
+            lease,
+            should_queue,
+            lane,
+            self.cached_ledger.clone(),
+        );
         self.lanes.insert(lane, trying);
     }
 
@@ -517,12 +604,16 @@ impl ScheduleState {
         self.lanes.insert(lane, Lane::StandingBy(standing_by));
     }
 
+    /// Stores the handle that stops the job of a lane, and applies a stop that was requested before the
+    /// handle arrived.
     fn on_hold_start(&mut self, lane: u8, handle: StopHandle) {
         if let Some(Lane::Trying { hold, .. }) = self.lanes.get_mut(&lane) {
             *hold = Some(handle);
         }
-        if let (Some((within, by)), Some(lane)) = (&self.stopping, self.lanes.get(&lane)) {
-            lane.stop(*within, by);
+        if let Some(request) = &self.stop_request
+            && let Some(lane_state) = self.lanes.get(&lane)
+        {
+            lane_state.stop(request.within, &request.by);
         }
     }
 
@@ -532,9 +623,9 @@ impl ScheduleState {
             return self.end_if_idle();
         }
         match end {
-            AttemptEnd::Held(Ok(AttemptResult { ledger, failed })) => {
+            AttemptEnd::Held(Ok(AttemptResult { ledger, failed_fence })) => {
                 self.pauses.reset();
-                self.failed.insert(lane, failed);
+                self.failed_fences.insert(lane, failed_fence);
                 self.on_write(ledger);
             }
             AttemptEnd::Held(Err(error)) => self.back_off(&error, error.retry()),
@@ -554,7 +645,7 @@ impl ScheduleState {
 
     fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
         let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane) else { return };
-        if standing_by.is_free(record) {
+        if standing_by.observe(record) == Availability::Free {
             self.lanes.insert(lane, Lane::Free);
             self.refresh();
         } else if standing_by.is_shared && self.may_queue() {
@@ -563,8 +654,23 @@ impl ScheduleState {
     }
 }
 
+/// Spawns a task that makes `actor` read the ledger whenever this replica's position in the election changes.
+fn refresh_on_leader_change(
+    actor: ActorRef<ScheduleMsg>,
+    mut position: watch::Receiver<Position>,
+) -> AbortOnDrop {
+    let task = spawn(async move {
+        while position.changed().await.is_ok() {
+            if actor.cast(ScheduleMsg::Refresh).is_err() {
+                break;
+            }
+        }
+    });
+    task.into()
+}
+
 impl Drop for ScheduleState {
     fn drop(&mut self) {
-        self.stop_reporting();
+        self.mark_ending();
     }
 }

@@ -1,4 +1,8 @@
 //! One attempt under the lease of a lane: claims the next due slot, runs it, and records the outcome.
+//!
+//! A *slot* is one time at which the schedule is due, a *lane* is a lease that allows one run at a time, and
+//! the *ledger* is the store's record of the runs. An exactly-once job also writes a *mark* for its slot into
+//! the user's database, in the same transaction as its effect.
 
 use super::{
     Occasion, Run,
@@ -9,13 +13,19 @@ use super::{
 use crate::{observe::telemetry, term::Term};
 use leasehold_core::{
     Fence, StoreError, Verb,
-    schedule::{Begun, LATE, Ledger, Promise, Slot, SlotId, SlotOutcome, StoredLedger, Timetable},
+    schedule::{
+        Author, Begun, Definition, LATE, Ledger, Promise, Slot, SlotId, SlotOutcome, SlotReport,
+        StoredLedger, Timetable,
+    },
 };
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 use tokio::{sync::oneshot, time::timeout};
+
+/// The upper limit of [`head_start_secs`].
+const MAX_HEAD_START_SECS: u32 = 5;
 
 /// Returns the error text for a first run that finds its slot marked. A ledger keeps only 160 bytes of it, so
 /// the likely cause and its remedy come first.
@@ -32,13 +42,14 @@ fn already_marked_message(since: Slot) -> String {
 pub(crate) struct AttemptResult {
     pub(super) ledger: StoredLedger,
     /// The fencing token of the attempt, if its job failed.
-    pub(super) failed: Option<Fence>,
+    pub(super) failed_fence: Option<Fence>,
 }
 
-/// Returns for how many seconds a replica lets the others go first after its job has failed. The fault may be
-/// its own, and its clock may be ahead of theirs.
-pub(super) fn head_start(attempt: u32) -> i64 {
-    attempt.min(5).into()
+/// Returns how many seconds a replica adds to the retry pause after its own job has failed: one per attempt.
+/// The fault may be local to this host, so other replicas should get the retry, even if their clocks are
+/// slightly behind.
+pub(super) fn head_start_secs(attempt: u32) -> i64 {
+    attempt.min(MAX_HEAD_START_SECS).into()
 }
 
 /// Runs the next due slot in the lane whose lease `term` holds. `on_claim` receives the ledger when the run
@@ -50,55 +61,89 @@ pub(super) async fn attempt(
     term: Term,
     on_claim: impl Fn(StoredLedger) + Send,
 ) -> Result<AttemptResult, StoreError> {
-    // Whether a slot is left from an earlier timetable, and so may be meant for another job.
-    let is_inherited = |in_force: &Timetable, slot: Slot| {
-        let has_slot = |timetable: &Timetable| timetable.next(slot.plus(-1)) == Some(slot);
-        settings.version.is_some() && !has_slot(in_force) && !has_slot(&settings.definition().timetable)
-    };
-    let has_inherited = |ledger: &Ledger| {
-        ledger.runs.iter().any(|run| run.lane == lane && is_inherited(&ledger.definition.timetable, run.slot))
-    };
-    let inherits = match cached_ledger
-        .as_ref()
-        .map(|cached_ledger| &cached_ledger.ledger)
-        .filter(|ledger| has_inherited(ledger))
-    {
-        Some(ledger) => {
-            let inherits = versions::inherits_slots(&settings, &ledger.definition).await;
-            Some((ledger.definition.clone(), inherits.inspect_err(|_| term.pass_on())?))
+    // Whenever no job runs, `pass_on` marks the term as unused, so that the next term gets the note that this
+    // one was given.
+    let version_check = match &cached_ledger {
+        Some(StoredLedger { ledger, .. }) if has_inherited_run(&settings, ledger, lane) => {
+            let is_same_job = versions::inherits_slots(&settings, &ledger.definition)
+                .await
+                .inspect_err(|_| term.pass_on())?;
+            Some(VersionCheck { definition: ledger.definition.clone(), is_same_job })
         }
-        None => None,
+        _ => None,
     };
 
     let is_ending = *settings.ending.borrow();
-    // The ledger may have changed since the actor has read it, so the definition is checked with the claim.
     let begin = |ledger: &mut Ledger, now| {
-        let author = Settings::author(lane, &term, now);
-        let in_force = ledger.definition.clone();
-        if is_ending || versions::is_outdated(&settings, &in_force) {
+        if is_ending {
             return (None, Vec::new());
         }
-        let mut reports = match inherits.as_ref().filter(|(checked, _)| *checked == in_force) {
-            // The job versions were not checked for this ledger. The next attempt starts from it, and checks
-            // them.
-            None if has_inherited(ledger) => return (None, Vec::new()),
-            Some((_, false)) => ledger.give_up_runs(&author, |slot| is_inherited(&in_force.timetable, slot)),
-            _ => Vec::new(),
-        };
-        let (begun, new_reports) = ledger.begin(&author);
-        reports.extend(new_reports);
-        (begun, reports)
+        claim_next_slot(&settings, ledger, &Settings::author(lane, &term, now), version_check.as_ref())
     };
     let (begun, ledger) =
         settings.change(cached_ledger, Some(&term), begin).await.inspect_err(|_| term.pass_on())?;
     let Some(begun) = begun else {
         term.pass_on();
-        return Ok(AttemptResult { ledger, failed: None });
+        return Ok(AttemptResult { ledger, failed_fence: None });
     };
 
     on_claim(ledger.clone());
     let (outcome, ledger) = run_claimed(&settings, lane, begun, ledger, &term).await?;
-    Ok(AttemptResult { ledger, failed: matches!(outcome, SlotOutcome::Failed(_)).then(|| term.fence()) })
+    let failed_fence = match outcome {
+        SlotOutcome::Failed(_) => Some(term.fence()),
+        _ => None,
+    };
+    Ok(AttemptResult { ledger, failed_fence })
+}
+
+/// Whether this replica may run [inherited](is_inherited) slots. Finding that out takes a request to the
+/// store, so it is done before the ledger is changed.
+struct VersionCheck {
+    /// The definition that was in force at the time of the check.
+    definition: Definition,
+    /// Whether all earlier definitions had this replica's job version.
+    is_same_job: bool,
+}
+
+/// Returns whether `slot` is left over from an earlier timetable, and so may be meant for another version of
+/// the job. Always `false` if the job has no version.
+fn is_inherited(settings: &Settings, in_force: &Timetable, slot: Slot) -> bool {
+    let has_slot = |timetable: &Timetable| timetable.next(slot.plus(-1)) == Some(slot);
+    settings.version.is_some() && !has_slot(in_force) && !has_slot(&settings.definition().timetable)
+}
+
+fn has_inherited_run(settings: &Settings, ledger: &Ledger, lane: u8) -> bool {
+    ledger
+        .runs
+        .iter()
+        .any(|run| run.lane == lane && is_inherited(settings, &ledger.definition.timetable, run.slot))
+}
+
+/// Claims the next due slot of the author's lane. Returns the run, if this replica may begin one, and the
+/// reports of the slots that were skipped or given up on the way.
+fn claim_next_slot(
+    settings: &Settings,
+    ledger: &mut Ledger,
+    author: &Author,
+    version_check: Option<&VersionCheck>,
+) -> (Option<Begun>, Vec<SlotReport>) {
+    // The ledger may have changed since the actor read it, so check the definition again.
+    let in_force = ledger.definition.clone();
+    if versions::is_outdated(settings, &in_force) {
+        return (None, Vec::new());
+    }
+    let mut reports = match version_check.filter(|check| check.definition == in_force) {
+        // The job versions were not checked for this ledger, so claim nothing. The next attempt starts from
+        // this ledger, and checks them.
+        None if has_inherited_run(settings, ledger, author.lane) => return (None, Vec::new()),
+        Some(check) if !check.is_same_job => {
+            ledger.give_up_runs(author, |slot| is_inherited(settings, &in_force.timetable, slot))
+        }
+        _ => Vec::new(),
+    };
+    let (begun, new_reports) = ledger.begin(author);
+    reports.extend(new_reports);
+    (begun, reports)
 }
 
 /// How one run of a job has ended.
@@ -111,9 +156,13 @@ pub(super) struct JobEnd {
 }
 
 impl JobEnd {
-    /// Records the end with `finish`. A slot that was marked already ends as under [`Promise::AtMostOnce`]: a
-    /// retry would only find the mark again, and the window may have had its effect, so no later run may
-    /// cover it. The job may be sound, so such failures never pause the schedule.
+    /// Calls `finish` to record the end of the run in the ledger.
+    ///
+    /// If the slot was marked already, the ledger's policies are overridden for the duration of that call:
+    ///
+    /// * The slot ends as under [`Promise::AtMostOnce`], because a retry would only find the mark again.
+    /// * The time that the slot covers is not passed on to the next run, because its effect may be committed.
+    /// * The failure does not count towards pausing the schedule, because the job itself may be sound.
     pub(super) fn record<T>(
         &self,
         ledger: &mut Ledger,
@@ -196,6 +245,7 @@ pub(super) async fn run_claimed(
     let (done_tx, done_rx) = oneshot::channel();
     let ledger_at_claim = ledger.ledger.clone();
     let job = async move {
+        // Dropping the sender at the end of the job ends `record_overlaps`.
         let _done_tx = done_tx;
         run_job(settings, begun, Occasion::Due, &ledger_at_claim, term).await
     };
@@ -241,8 +291,9 @@ async fn record_overlaps(
         }
         let record =
             |ledger: &mut Ledger, now| ((), ledger.still_running(&Settings::author(lane, term, now)));
+        let cached_ledger = Some(stored_ledger.clone());
         match settings
-            .ask(Verb::WriteSchedule, settings.change(Some(stored_ledger.clone()), Some(term), record))
+            .with_timeout(Verb::WriteSchedule, settings.change(cached_ledger, Some(term), record))
             .await
         {
             Ok(((), ledger)) => stored_ledger = ledger,

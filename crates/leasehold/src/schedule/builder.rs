@@ -1,4 +1,7 @@
 //! [`ScheduleBuilder`], which configures and starts a schedule.
+//!
+//! A *slot* is one time at which the schedule is due. The *definition* is the part of the configuration that
+//! all replicas share. It is kept in the *ledger*, the store's record of which slots were run.
 
 use super::{
     Failure, Promise, Run, Schedule, ScheduleError,
@@ -265,14 +268,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let timetable = match &self.timetable {
-            Some(timetable) => timetable.clone(),
-            None => return Err(ScheduleError::NoSlots { name: self.checked_name()? }),
-        };
-        let timetable = timetable.map_err(|why| match self.checked_name() {
-            Ok(name) => ScheduleError::Timetable { name, why },
-            Err(error) => error,
-        })?;
+        let timetable = self.checked_timetable()?;
         let now = Slot::at(self.node.context().wall_clock.time());
         let settings = Arc::new(self.settings(timetable, now, job)?);
         telemetry::timetable_read(&settings.name, &settings.definition().timetable, now);
@@ -322,6 +318,34 @@ impl<P: Promise> ScheduleBuilder<P> {
         Ok(self.name.clone().map_err(ConfigError::from)?)
     }
 
+    /// Returns the timetable, or the error that its setter has deferred.
+    fn checked_timetable(&self) -> Result<Timetable, ScheduleError> {
+        match self.timetable.clone() {
+            Some(Ok(timetable)) => Ok(timetable),
+            Some(Err(why)) => Err(ScheduleError::Timetable { name: self.checked_name()?, why }),
+            None => Err(ScheduleError::NoSlots { name: self.checked_name()? }),
+        }
+    }
+
+    fn definition(&self, timetable: Timetable) -> Definition {
+        let missed = match self.missed {
+            // Round to whole seconds, as the ledger does. Otherwise the stored definition would never equal
+            // this one.
+            Missed::CatchUp { max, window } => {
+                Missed::CatchUp { max, window: Duration::from_secs(window.as_secs()) }
+            }
+            other => other,
+        };
+        Definition {
+            revision: self.revision,
+            timetable,
+            promise: self.promise.stated(),
+            missed,
+            overlap: self.overlap,
+            pause_after: self.pause_after,
+        }
+    }
+
     /// Checks the settings and combines them. Slots up to `since` do not belong to this schedule.
     pub(super) fn settings<F, Fut, E>(
         &self,
@@ -335,7 +359,8 @@ impl<P: Promise> ScheduleBuilder<P> {
         E: Into<BoxError>,
     {
         let name = self.checked_name()?;
-        // The name of the last lane is the longest, and must be valid too.
+        // Overlapping runs each hold a numbered lease, called a lane. The last lane has the longest name, so
+        // checking it covers all of them.
         lease_name(&name, self.overlap.lanes() - 1).map_err(ConfigError::from)?;
         if let Missed::CatchUp { max, .. } = self.missed
             && !(1..=MAX_CATCH_UP).contains(&max)
@@ -343,23 +368,10 @@ impl<P: Promise> ScheduleBuilder<P> {
             return Err(ScheduleError::CatchUp { name, max });
         }
         let ctx = self.node.context().clone();
+        // Validate the lease options now, so that a mistake is reported before the first run.
         self.options.settings(&ctx)?;
 
-        let definition = Definition {
-            revision: self.revision,
-            timetable,
-            promise: self.promise.stated(),
-            missed: match self.missed {
-                // Round to whole seconds, as the ledger does. Otherwise the stored definition would never
-                // equal this one.
-                Missed::CatchUp { max, window } => {
-                    Missed::CatchUp { max, window: Duration::from_secs(window.as_secs()) }
-                }
-                other => other,
-            },
-            overlap: self.overlap,
-            pause_after: self.pause_after,
-        };
+        let definition = self.definition(timetable);
         let job = Job::new::<P, _, _, _>(job, self.at_least_for, self.at_most_for);
         Ok(Settings {
             ctx,

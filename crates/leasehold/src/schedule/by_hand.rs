@@ -1,10 +1,14 @@
 //! Manual runs of a schedule's job: [`Schedule::run_now`] and [`Schedule::backfill`].
+//!
+//! A manual run takes the schedule's lease like any other run, and is recorded in the *ledger*, the store's
+//! record of the schedule. Its *window* is the span of time that the job should process. A slot is *open*
+//! while it is running or waiting for a retry.
 
 use super::{
     Occasion, Schedule, ScheduleError,
     attempt::{job_has_run, run_job},
     message::ScheduleMsg,
-    settings::Settings,
+    settings::{FIRST_LANE, Settings},
 };
 use crate::{lease::Lease, term::Term};
 use leasehold_core::{
@@ -12,6 +16,15 @@ use leasehold_core::{
     schedule::{Begun, Ledger, Promise, Slot, SlotOutcome, SlotReport, StoredLedger},
 };
 use std::{convert::Infallible, ops::RangeInclusive};
+
+/// What a manual run covers.
+#[derive(Clone, Copy)]
+enum ManualRun {
+    /// The time up to now that no slot has covered yet.
+    Now,
+    /// One past slot.
+    Backfill(Begun),
+}
 
 impl Schedule {
     /// Runs the job once on this replica, as soon as no other run is in progress, even if the schedule is
@@ -46,7 +59,7 @@ impl Schedule {
     /// [`ScheduleError::Hold`] if the lease was not acquired, or was lost; [`ScheduleError::Store`]. A failed
     /// job is not an error here: the result is [`SlotOutcome::Failed`].
     pub async fn run_now(&self) -> Result<SlotOutcome, ScheduleError> {
-        self.run_by_hand(None).await
+        self.run_by_hand(ManualRun::Now).await
     }
 
     /// Runs all slots of a range on this replica, with the oldest first, even if they were run before. Each
@@ -69,10 +82,15 @@ impl Schedule {
     ) -> Result<Vec<(Slot, SlotOutcome)>, ScheduleError> {
         let timetable = self.ledger().await?.definition.timetable;
         let (from, until) = range.into_inner();
+        // The timetable's ranges exclude their start, so begin one second earlier.
         let before = from.plus(-1);
         let now = self.settings.now();
-        let external_slot = (timetable.is_external() && from == until).then_some(from);
-        if let Some(slot) = timetable.latest(before, until).or(external_slot).filter(|slot| *slot > now) {
+        // An external timetable lists no slots, so the caller has to name exactly one.
+        let external_slot = if timetable.is_external() && from == until { Some(from) } else { None };
+        let last_slot = timetable.latest(before, until).or(external_slot);
+        if let Some(slot) = last_slot
+            && slot > now
+        {
             return Err(ScheduleError::Early {
                 name: self.name().clone(),
                 slot,
@@ -80,23 +98,25 @@ impl Schedule {
             });
         }
 
+        // The first window starts at the last slot before the range.
         let mut previous = timetable.latest(Slot::from_unix(i64::MIN), before).unwrap_or(before);
         let mut outcomes = Vec::new();
         for slot in timetable.between(before, until).chain(external_slot) {
-            let result = self.run_by_hand(Some(Begun { slot, previous, attempt: 1 })).await;
+            let result = self.run_by_hand(ManualRun::Backfill(Begun { slot, previous, attempt: 1 })).await;
             let last_run = if outcomes.is_empty() { None } else { Some(previous) };
-            let outcome = result.map_err(|error| error.after(last_run))?;
+            let outcome = result.map_err(|error| error.after_run_of(last_run))?;
             outcomes.push((slot, outcome));
             previous = slot;
         }
         Ok(outcomes)
     }
 
-    /// Acquires the lease, and runs the job: for the slot of a `backfill`, or else for the current time.
-    async fn run_by_hand(&self, backfill: Option<Begun>) -> Result<SlotOutcome, ScheduleError> {
+    /// Acquires the lease, runs the job, and passes the resulting ledger on to the actor.
+    async fn run_by_hand(&self, manual_run: ManualRun) -> Result<SlotOutcome, ScheduleError> {
         let settings = self.settings.clone();
-        let work =
-            move |term: Term| async move { Ok::<_, Infallible>(run(&settings, backfill, &term).await) };
+        let work = move |term: Term| async move {
+            Ok::<_, Infallible>(run_and_record(&settings, manual_run, &term).await)
+        };
         let mut lease = Lease::with(self.node.clone(), self.name().clone(), self.options.clone());
         if let Some(wait) = self.wait {
             lease = lease.wait(wait);
@@ -108,49 +128,65 @@ impl Schedule {
 }
 
 /// Runs the job under the schedule's lease, and records the run in the ledger.
-async fn run(
+async fn run_and_record(
     settings: &Settings,
-    backfill: Option<Begun>,
+    manual_run: ManualRun,
     term: &Term,
 ) -> Result<(SlotOutcome, StoredLedger), StoreError> {
-    let begin = |ledger: &mut Ledger, now| {
-        let begun = match (backfill, settings.definition().promise) {
-            (Some(backfill), _) => {
-                let open_run = ledger.runs.iter().find(|run| run.slot == backfill.slot);
-                Begun { previous: open_run.map_or(backfill.previous, |run| run.previous), ..backfill }
-            }
-            (None, Promise::ExactlyOnce { .. }) => ledger.begin_by_hand(&Settings::author(0, term, now)),
-            (None, _) => {
-                let mut previous = ledger.last_run.min(now);
-                if ledger.definition.promise != Promise::AtMostOnce {
-                    // The windows of open slots are not covered yet.
-                    previous = ledger.runs.iter().map(|run| run.previous).fold(previous, Slot::min);
-                }
-                Begun { slot: now, previous, attempt: 1 }
-            }
-        };
-        (begun, Vec::new())
-    };
-    let (begun, ledger) = settings.ask(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
+    let begin = |ledger: &mut Ledger, now| (begin_run(settings, manual_run, term, ledger, now), Vec::new());
+    let (begun, ledger) =
+        settings.with_timeout(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
 
-    let occasion = if backfill.is_some() { Occasion::Backfill } else { Occasion::ByHand };
+    let is_backfill = matches!(manual_run, ManualRun::Backfill(_));
+    let occasion = if is_backfill { Occasion::Backfill } else { Occasion::ByHand };
     let end = run_job(settings, begun, occasion, &ledger.ledger, term).await;
     let outcome = end.outcome.clone();
     let is_done = outcome == SlotOutcome::Done;
-    let is_open =
-        backfill.is_some() && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
+    // A failed backfill leaves a pending retry of its slot in place.
+    let is_open = is_backfill && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
     let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open };
     settings.report(vec![report], Some(term));
 
-    let author = Settings::author(0, term, settings.now());
+    let author = Settings::author(FIRST_LANE, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
         end.record(ledger, begun.slot, |ledger| ledger.finish_by_hand(&author, begun.slot, outcome.clone()));
         ledger.keep_output(&author, begun.slot, &end.output);
-        if backfill.is_some() && is_done {
+        if is_backfill && is_done {
             ledger.settle(&author, begun);
         }
         ((), Vec::new())
     };
     let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await.map_err(job_has_run)?;
     Ok((outcome, ledger))
+}
+
+/// Chooses the slot and the window of a manual run. Only an exactly-once run for the current time changes the
+/// ledger, because no later slot may cover its window again.
+fn begin_run(
+    settings: &Settings,
+    manual_run: ManualRun,
+    term: &Term,
+    ledger: &mut Ledger,
+    now: Slot,
+) -> Begun {
+    match (manual_run, settings.definition().promise) {
+        (ManualRun::Backfill(backfill), _) => {
+            // An open slot keeps its window, so that a successful backfill can replace the retry.
+            let open_run = ledger.runs.iter().find(|run| run.slot == backfill.slot);
+            Begun { previous: open_run.map_or(backfill.previous, |run| run.previous), ..backfill }
+        }
+        (ManualRun::Now, Promise::ExactlyOnce { .. }) => {
+            ledger.begin_by_hand(&Settings::author(FIRST_LANE, term, now))
+        }
+        (ManualRun::Now, _) => {
+            let mut window_start = ledger.last_run.min(now);
+            if ledger.definition.promise != Promise::AtMostOnce {
+                // Open slots have not succeeded yet, so include their windows.
+                for run in &ledger.runs {
+                    window_start = window_start.min(run.previous);
+                }
+            }
+            Begun { slot: now, previous: window_start, attempt: 1 }
+        }
+    }
 }

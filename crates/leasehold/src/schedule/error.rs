@@ -1,4 +1,5 @@
-//! The errors of schedules.
+//! The errors of schedules. A *slot* is one time at which a schedule is due, and a *timetable* is the cron
+//! expression or interval that defines the slots.
 
 use crate::error::{ConfigError, HoldError, StartError};
 use leasehold_core::{
@@ -102,10 +103,10 @@ impl ScheduleError {
         }
     }
 
-    /// Adapts the error for a call that has already run the job for the slot `last`, so that it does not
-    /// claim to have had no effect.
-    pub(super) fn after(self, last: Option<Slot>) -> Self {
-        match (self, last) {
+    /// Adapts the error of a call that runs the job several times. `last_run` is the slot of the latest run,
+    /// or `None` if there was none. After a run, the error must not claim that the call had no effect.
+    pub(super) fn after_run_of(self, last_run: Option<Slot>) -> Self {
+        match (self, last_run) {
             (Self::Store(error), Some(_)) => Self::Store(error.with_unknown(true)),
             (Self::Hold(error), Some(last)) if !error.is_unknown() => Self::Incomplete { last, error },
             (error, _) => error,

@@ -1,4 +1,7 @@
 //! The callback for slots that are given up or overdue.
+//!
+//! A *slot* is one time at which a schedule is due, and the *ledger* is the store's record of the slots'
+//! runs.
 
 use futures_util::{FutureExt, future::BoxFuture};
 use leasehold_core::{
@@ -35,13 +38,22 @@ pub enum Failure {
 }
 
 impl Failure {
+    const fn slot(&self) -> Slot {
+        match self {
+            Self::GivenUp { run, .. } => run.slot,
+            Self::Overdue { slot } => *slot,
+        }
+    }
+
     /// Returns the failure that a report announces, if any. `ledger` is the result of the change that made
     /// the report.
     pub(super) fn of(report: &SlotReport, ledger: &Ledger) -> Option<Self> {
+        // An open slot will be retried, so it has not been given up yet.
         if report.is_open || matches!(report.outcome, SlotOutcome::Done | SlotOutcome::Skipped(_)) {
             return None;
         }
         let last = ledger.past.iter().find(|run| run.slot == report.slot && !run.is_manual())?;
+        // The job's output is stored with the attempt, which its fencing token identifies.
         let failed_attempt =
             ledger.failed_attempts(last).into_iter().find(|attempt| attempt.run.fence == last.fence);
         Some(match failed_attempt {
@@ -70,9 +82,9 @@ impl FailureHook {
     pub(super) fn call(&self, name: &LeaseName, failure: Failure, runtime: &tokio::runtime::Handle) {
         let callback = self.callback.clone();
         let mut calls = lock(&self.calls);
+        // Reap the finished calls, so that the set does not grow without bound.
         while calls.try_join_next().is_some() {}
-        let (Failure::GivenUp { run: PastRun { slot, .. }, .. } | Failure::Overdue { slot }) = failure;
-        let mut guard = WarnOnDrop(Some((name.clone(), slot)));
+        let mut guard = WarnOnDrop { schedule: name.clone(), slot: failure.slot(), is_armed: true };
         let call = async move {
             callback(failure).await;
             guard.disarm();
@@ -88,18 +100,22 @@ impl FailureHook {
 }
 
 /// A guard that logs a warning if a call is aborted or panics, because nobody repeats the call.
-struct WarnOnDrop(Option<(LeaseName, Slot)>);
+struct WarnOnDrop {
+    schedule: LeaseName,
+    slot: Slot,
+    is_armed: bool,
+}
 
 impl WarnOnDrop {
     fn disarm(&mut self) {
-        self.0 = None;
+        self.is_armed = false;
     }
 }
 
 impl Drop for WarnOnDrop {
     fn drop(&mut self) {
-        if let Some((schedule, slot)) = &self.0 {
-            tracing::warn!(%schedule, %slot, "the on-failure hook was cut short, so the failure may not have been reported");
+        if self.is_armed {
+            tracing::warn!(schedule = %self.schedule, slot = %self.slot, "the on-failure hook was cut short, so the failure may not have been reported");
         }
     }
 }

@@ -1,4 +1,7 @@
 //! [`Schedule`], the user's handle to the actor and the ledger of a schedule.
+//!
+//! The *ledger* is the store's record of which slots (due times) were run. All replicas share it, so methods
+//! that use the ledger apply to all of them. Methods that message the actor apply only to this replica.
 
 use super::{ScheduleError, message::ScheduleMsg, settings::Settings};
 use crate::{lease_options::LeaseOptions, node::Node, stopped::Stopped, support::early_drop::EarlyDrop};
@@ -41,6 +44,7 @@ pub struct Schedule {
     pub(super) node: Node,
     pub(super) settings: Arc<Settings>,
     pub(super) options: LeaseOptions,
+    /// How long a manual run waits for the lease; `None` for no limit.
     pub(super) wait: Option<Duration>,
     /// The actor that runs the slots; `None` for a handle from `attach`.
     pub(super) actor: Option<ActorRef<ScheduleMsg>>,
@@ -131,22 +135,26 @@ impl Schedule {
         self.change(Ledger::unpause).await
     }
 
+    /// Reads the ledger. If the store has none, returns the one that this replica would create.
     pub(super) async fn ledger(&self) -> Result<Ledger, ScheduleError> {
-        let stored = self.settings.read().await?;
-        Ok(stored
-            .map_or_else(|| self.settings.fallback_ledger(), |stored| Arc::unwrap_or_clone(stored.ledger)))
+        match self.settings.read().await? {
+            Some(stored) => Ok(Arc::unwrap_or_clone(stored.ledger)),
+            None => Ok(self.settings.fallback_ledger()),
+        }
     }
 
+    /// Applies `edit` to the ledger without taking the lease, and passes the result on to the actor.
     async fn change(
         &self,
-        mut change: impl FnMut(&mut Ledger, Slot) -> Vec<SlotReport> + Send,
+        mut edit: impl FnMut(&mut Ledger, Slot) -> Vec<SlotReport> + Send,
     ) -> Result<(), ScheduleError> {
-        let request = self.settings.change(None, None, |ledger, now| ((), change(ledger, now)));
-        let ((), ledger) = self.settings.ask(Verb::WriteSchedule, request).await?;
+        let request = self.settings.change(None, None, |ledger, now| ((), edit(ledger, now)));
+        let ((), ledger) = self.settings.with_timeout(Verb::WriteSchedule, request).await?;
         self.send(ScheduleMsg::Changed(ledger));
         Ok(())
     }
 
+    /// Sends a message to the actor. Does nothing if there is no actor, or if it has stopped.
     pub(super) fn send(&self, message: ScheduleMsg) {
         if let Some(actor) = &self.actor {
             let _ = actor.cast(message);
@@ -171,6 +179,7 @@ impl Schedule {
         self.send_and_wait(ScheduleMsg::Retire).await;
     }
 
+    /// Sends a message that ends the actor, and waits until it has stopped.
     async fn send_and_wait(&self, message: ScheduleMsg) {
         self.send(message);
         if let Some(actor) = &self.actor {
@@ -185,10 +194,9 @@ impl Schedule {
     /// [`ScheduleError::Store`]
     pub async fn remove(self) -> Result<(), ScheduleError> {
         self.drain().await;
-        Ok(self
-            .settings
-            .ask(Verb::WriteSchedule, self.settings.ctx.store.shared().remove_ledger(self.name()))
-            .await?)
+        let store = self.settings.ctx.store.shared();
+        self.settings.with_timeout(Verb::WriteSchedule, store.remove_ledger(self.name())).await?;
+        Ok(())
     }
 
     /// Ends the schedule on this replica. No further slot is begun. A running job has `within` to finish, and
@@ -214,12 +222,15 @@ impl Schedule {
 
 impl Drop for Schedule {
     fn drop(&mut self) {
-        // If the schedule was stopped before, the first request counts.
-        if !self.node.is_shutting_down() {
-            if self.actor.as_ref().is_some_and(|actor| actor.get_status() < ActorStatus::Stopping) {
-                self.early_drop.warn_if_early("schedule", &self.settings.name);
-            }
-            self.request_stop(DROP_TIMEOUT);
+        // A node that shuts down stops its schedules itself, with its own deadline.
+        if self.node.is_shutting_down() {
+            return;
         }
+        let is_running = self.actor.as_ref().is_some_and(|actor| actor.get_status() < ActorStatus::Stopping);
+        if is_running {
+            self.early_drop.warn_if_early("schedule", &self.settings.name);
+        }
+        // The actor heeds only the first request, so this does not shorten an earlier `stop`.
+        self.request_stop(DROP_TIMEOUT);
     }
 }

@@ -24,11 +24,14 @@ type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 #[derive(Clone)]
 pub(super) struct Job {
     work: Arc<dyn Fn(Run) -> Work + Send + Sync>,
+    /// How long the lease is kept from the start of a run, even if the job ends sooner.
     pub(super) at_least_for: Duration,
+    /// The timeout of one run.
     pub(super) at_most_for: Option<Duration>,
 }
 
 impl Job {
+    /// Erases the type of `work`. The promise `P` checks the value that each run returns.
     pub(super) fn new<P, F, Fut, E>(work: F, at_least_for: Duration, at_most_for: Option<Duration>) -> Self
     where
         P: Promise,
@@ -36,18 +39,20 @@ impl Job {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let work = move |run: Run| -> Work {
+        let boxed_work = move |run: Run| -> Work {
             let future = work(run.clone());
             Box::pin(async move { P::check(&run, future.await.map_err(Into::into)?) })
         };
-        Self { work: Arc::new(work), at_least_for, at_most_for }
+        Self { work: Arc::new(boxed_work), at_least_for, at_most_for }
     }
 
     /// Runs the job once. A panic counts as a failure.
     pub(super) async fn run(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
-        let outcome = self.attempt(run).await;
-        // The next attempt needs the state that this one began with.
+        let outcome = self.call(run).await;
+        // A note is the state that one term of a lease leaves for the next. After an unsuccessful run, leave
+        // the job's own note if it wrote one, and otherwise the inherited one, so that the next attempt does
+        // not start without state.
         if outcome != SlotOutcome::Done
             && let Some(note) = term.claim.take_note().as_ref().or_else(|| term.inherited())
         {
@@ -57,7 +62,8 @@ impl Job {
         outcome
     }
 
-    async fn attempt(&self, run: Run) -> SlotOutcome {
+    /// Calls the job with its timeout, and converts the result into an outcome.
+    async fn call(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
         let work = self.work.clone();
         // Called inside `catch_unwind`, because the closure itself may panic.
@@ -73,9 +79,10 @@ impl Job {
             None => future.await,
         };
 
-        // Record the failure in the term here. Its worker goes on to write the ledger, so the worker's own
-        // result does not show it.
-        if !matches!(result, Ok(Ok(()))) && term.work.end() == WorkEnd::Finished {
+        // The task that holds the lease goes on to record the outcome and then returns normally, so the term
+        // would count as finished. Mark it as failed, unless it already has another ending.
+        let has_succeeded = matches!(result, Ok(Ok(())));
+        if !has_succeeded && term.work.end() == WorkEnd::Finished {
             term.work_ended(WorkEnd::Failed);
         }
         match result {
@@ -105,13 +112,15 @@ impl fmt::Debug for Job {
 /// The version of this replica's job.
 #[derive(Debug)]
 pub(super) struct JobVersion {
+    /// The hash of the text that was passed to `ScheduleBuilder::job_version`.
     pub(super) hash: u64,
     pub(super) state: Mutex<VersionState>,
 }
 
+/// What the `versions` module remembers between two reads of the schedule.
 #[derive(Debug, Default)]
 pub(super) struct VersionState {
-    /// When the version must be announced again.
+    /// When the version must be written to the store again; `None` until the first write succeeds.
     pub(super) renew_at: Option<Moment>,
     /// Another definition that was last found to have the same job.
     pub(super) followed: Option<Definition>,

@@ -1,6 +1,9 @@
 //! The state of one *lane* of a schedule: a lease that allows one run at a time.
 //!
-//! A schedule has one lane, or several if its runs may overlap.
+//! A schedule has one lane, or several if its runs may overlap. A lane's lease is an ordinary lease, so other
+//! code may hold it too, even in shared mode, like a read lock. Such *sharers* can follow each other for
+//! ever. A replica that finds them therefore queues for the lease, which keeps new sharers out, instead of
+//! only watching it.
 
 use super::{
     attempt::attempt,
@@ -34,15 +37,19 @@ use std::{
 };
 use tokio::{sync::oneshot, task::AbortHandle};
 
+/// How long to wait before reading a lease again after a read has failed.
+const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// What this replica is doing in a lane. Dropping the value cancels that activity.
 pub(super) enum Lane {
     /// This replica asks for the lease, or runs a due slot under it.
     Trying {
         task: AbortHandle,
+        /// Stops the job. `None` until the task has sent it with `ScheduleMsg::HoldStarted`.
         hold: Option<StopHandle>,
         /// Set while the task may queue for the lease. Dropping the sender ends that wait, but not a running
         /// job.
-        queued: Option<oneshot::Sender<()>>,
+        cancel_wait: Option<oneshot::Sender<()>>,
     },
     /// Another replica holds the lease, and this one waits for the end of its term.
     StandingBy(StandingBy),
@@ -54,18 +61,19 @@ pub(super) enum Lane {
 }
 
 impl Lane {
-    /// Asks once for the lease, or `queues` for it, and runs due slots under it.
+    /// Spawns a task that acquires the lease, runs the next due slot, and reports `ScheduleMsg::Ended`. If
+    /// the lease is held, the task gives up at once, unless `should_queue` is set.
     pub(super) fn attempt(
         me: &ActorRef<ScheduleMsg>,
         settings: &Arc<Settings>,
         lease: Lease,
-        queues: bool,
+        should_queue: bool,
         lane: u8,
         cached_ledger: Option<StoredLedger>,
     ) -> Self {
         let me = me.clone();
         let settings = settings.clone();
-        let lease = if queues { lease } else { lease.try_once() };
+        let lease = if should_queue { lease } else { lease.try_once() };
         let (cancel_tx, cancel_rx) = oneshot::channel();
         let task = spawn(async move {
             let on_start = |hold: &StopHandle| {
@@ -74,25 +82,28 @@ impl Lane {
             let actor = me.clone();
             let on_claim = move |ledger| drop(actor.cast(ScheduleMsg::Changed(ledger)));
 
-            // Either the work begins, or the wait is given up, whichever sets this first.
+            // A cancellation can race with the grant of the lease, and must never drop a job that has begun.
+            // Whichever side sets this flag first wins. A cancelled wait yields `Ok(None)`.
             let is_decided = Arc::new(AtomicBool::new(false));
-            let is_given_up = is_decided.clone();
+            let is_decided_for_work = is_decided.clone();
             let work = move |term: Term| async move {
-                if is_given_up.swap(true, Ordering::Relaxed) {
+                let is_cancelled = is_decided_for_work.swap(true, Ordering::Relaxed);
+                if is_cancelled {
                     term.pass_on();
                     return Ok(None);
                 }
                 Ok::<_, Infallible>(Some(attempt(settings, lane, cached_ledger, term, on_claim).await))
             };
-            let give_up = async {
+            let cancelled_before_work = async {
                 let _ = cancel_rx.await;
-                !is_decided.swap(true, Ordering::Relaxed)
+                let has_work_begun = is_decided.swap(true, Ordering::Relaxed);
+                !has_work_begun
             };
 
             let hold_result = tokio::select! {
                 biased;
                 hold_result = lease.hold_as(work, on_start) => hold_result.map(|finished| finished.output),
-                true = give_up, if queues => Ok(None),
+                true = cancelled_before_work, if should_queue => Ok(None),
             };
             let end = match hold_result {
                 Ok(Some(result)) => AttemptEnd::Held(result),
@@ -101,11 +112,11 @@ impl Lane {
             };
             let _ = me.cast(ScheduleMsg::Ended { lane, end });
         });
-        Self::Trying { task: task.abort_handle(), hold: None, queued: queues.then_some(cancel_tx) }
+        let cancel_wait = if should_queue { Some(cancel_tx) } else { None };
+        Self::Trying { task: task.abort_handle(), hold: None, cancel_wait }
     }
 
-    /// Stops standing by if sharers hold the lease, so that the next attempt queues for it. Only watching
-    /// would never end a shared term.
+    /// Stops standing by if sharers hold the lease, so that the next attempt queues for it.
     pub(super) fn notice_sharers(&mut self) {
         if matches!(self, Self::StandingBy(standing_by) if standing_by.is_shared) {
             *self = Self::Shared;
@@ -114,14 +125,14 @@ impl Lane {
 
     /// Leaves the queue of the lease. A job that has begun goes on.
     pub(super) fn stop_waiting(&mut self) {
-        if let Self::Trying { queued, .. } = self {
-            *queued = None;
+        if let Self::Trying { cancel_wait, .. } = self {
+            *cancel_wait = None;
         }
     }
 
     /// Returns whether sharers may be waiting behind this replica, or soon will.
     pub(super) const fn holds_up_sharers(&self) -> bool {
-        matches!(self, Self::Shared | Self::Trying { queued: Some(_), .. })
+        matches!(self, Self::Shared | Self::Trying { cancel_wait: Some(_), .. })
     }
 
     /// Returns whether this replica is neither trying nor standing by in this lane.
@@ -145,19 +156,30 @@ impl Drop for Lane {
     }
 }
 
-/// Waits until another replica's claim ends, by watching the lease and by its remaining time.
+/// Whether a watched lease can be acquired.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Availability {
+    Free,
+    /// The lease is held, or reserved for a successor.
+    Taken,
+}
+
+/// Waits until another replica releases the lease of a lane, or lets it expire.
 pub(super) struct StandingBy {
     settings: Arc<Settings>,
     lease: LeaseName,
     _lease_watch: LeaseWatch,
     lane: u8,
     me: ActorRef<ScheduleMsg>,
+    /// The task that reads the lease next.
     timer: Option<AbortOnDrop>,
     /// Whether sharers had the lease when it was last seen.
     pub(super) is_shared: bool,
 }
 
 impl StandingBy {
+    /// Starts to watch the lease, and reads it once. Each record reaches the actor as
+    /// `ScheduleMsg::LeaseSeen`.
     pub(super) fn begin(
         me: &ActorRef<ScheduleMsg>,
         settings: &Arc<Settings>,
@@ -166,11 +188,11 @@ impl StandingBy {
     ) -> Self {
         let actor = me.clone();
         let subscriber = move |record| drop(actor.cast(ScheduleMsg::LeaseSeen { lane, record }));
-        let _lease_watch = LeaseWatch::begin(&settings.ctx.watcher, &lease, subscriber);
+        let lease_watch = LeaseWatch::begin(&settings.ctx.watcher, &lease, subscriber);
         let mut standing_by = Self {
             settings: settings.clone(),
             lease,
-            _lease_watch,
+            _lease_watch: lease_watch,
             lane,
             me: me.clone(),
             timer: None,
@@ -180,18 +202,18 @@ impl StandingBy {
         standing_by
     }
 
-    /// Returns whether the lease is free now. If not, it is read again when the claim would expire, because
-    /// the watch reports neither expiry nor renewals.
-    pub(super) fn is_free(&mut self, record: &LeaseRecord) -> bool {
+    /// Processes a record of the lease. If the lease is taken, schedules another read for when it would
+    /// expire, because the watch reports neither expiry nor renewals.
+    pub(super) fn observe(&mut self, record: &LeaseRecord) -> Availability {
         self.is_shared = record.claim().is_some_and(|claim| claim.replica.is_shared());
         match record.state {
             LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. }
                 if !remaining.is_zero() =>
             {
                 self.read_after(remaining);
-                false
+                Availability::Taken
             }
-            _ => true,
+            _ => Availability::Free,
         }
     }
 
@@ -202,8 +224,8 @@ impl StandingBy {
         let me = self.me.clone();
         let read = async move {
             tokio::time::sleep(pause).await;
-            let done = Reply::new(move |read| {
-                let message = match read {
+            let done = Reply::new(move |result| {
+                let message = match result {
                     Ok(record) => ScheduleMsg::LeaseSeen { lane, record },
                     Err(_) => ScheduleMsg::LeaseUnreadable { lane },
                 };
@@ -216,6 +238,6 @@ impl StandingBy {
 
     /// Schedules another read of the lease after one has failed.
     pub(super) fn retry_read(&mut self) {
-        self.read_after(Duration::from_secs(1));
+        self.read_after(READ_RETRY_DELAY);
     }
 }

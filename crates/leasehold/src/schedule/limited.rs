@@ -1,7 +1,7 @@
-//! Gives each request for a ledger a time limit.
+//! Adds a timeout to each request for a ledger, the store's record of a schedule's runs.
 //!
-//! A change under a lease is repeated for as long as the lease lasts. One request that is never answered
-//! would keep that lease for ever.
+//! A run retries its change of the ledger for as long as it holds the lease, and the lease is renewed
+//! meanwhile. Without a timeout, one unanswered request would keep the lease held for ever.
 
 use crate::client::handle::StoreHandle;
 use leasehold_core::{
@@ -14,14 +14,16 @@ use tokio::time::timeout;
 ///
 /// The requests do not count towards the handle's requests in flight, because the change that makes them may
 /// be counted already.
-pub(super) struct TimeLimitedLedgers(pub(super) StoreHandle);
+pub(super) struct TimeLimitedLedgers {
+    pub(super) store: StoreHandle,
+}
 
 impl TimeLimitedLedgers {
-    async fn limit<T>(&self, verb: Verb, request: BoxFuture<'_, T>) -> Result<T, StoreError> {
-        let limit = self.0.limit(verb);
+    async fn with_timeout<T>(&self, verb: Verb, request: BoxFuture<'_, T>) -> Result<T, StoreError> {
+        let limit = self.store.limit(verb);
         timeout(limit, request)
             .await
-            .map_err(|_| StoreError::new(StoreErrorKind::TimedOut(limit), verb, self.0.address()))
+            .map_err(|_| StoreError::new(StoreErrorKind::TimedOut(limit), verb, self.store.address()))
     }
 }
 
@@ -30,7 +32,7 @@ impl Ledgers for TimeLimitedLedgers {
         &'a self,
         schedule: &'a LeaseName,
     ) -> BoxFuture<'a, Result<Option<StoredLedger>, StoreError>> {
-        Box::pin(async { self.limit(Verb::ReadSchedule, self.0.shared().ledger(schedule)).await? })
+        Box::pin(async { self.with_timeout(Verb::ReadSchedule, self.store.shared().ledger(schedule)).await? })
     }
 
     fn write_ledger<'a>(
@@ -39,11 +41,13 @@ impl Ledgers for TimeLimitedLedgers {
         before: Option<&'a StoredLedger>,
         next: &'a Ledger,
     ) -> BoxFuture<'a, WriteLedger> {
-        let write = self.limit(Verb::WriteSchedule, self.0.shared().write_ledger(schedule, before, next));
+        let write =
+            self.with_timeout(Verb::WriteSchedule, self.store.shared().write_ledger(schedule, before, next));
+        // A write that timed out may still have been applied, so its outcome is unknown.
         Box::pin(async { write.await.unwrap_or_else(|error| WriteLedger::Unknown(error.on(schedule))) })
     }
 
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>> {
-        Box::pin(async { self.limit(Verb::List, self.0.shared().ledgers(prefix)).await? })
+        Box::pin(async { self.with_timeout(Verb::List, self.store.shared().ledgers(prefix)).await? })
     }
 }

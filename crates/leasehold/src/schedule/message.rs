@@ -1,4 +1,7 @@
 //! The messages that the actor of a schedule receives from its handle and its tasks.
+//!
+//! The *ledger* is the store's record of which slots (due times) were run. A *lane* is a numbered lease that
+//! allows one run at a time.
 
 use super::{attempt::AttemptResult, reading::LedgerRead};
 use crate::{error::HoldError, lease::StopHandle};
@@ -17,9 +20,9 @@ pub(crate) enum ScheduleMsg {
     Retire,
     /// The ledger was read, or could not be.
     Read(Result<LedgerRead, StoreError>),
-    /// A run has begun, or another replica has changed the ledger.
+    /// This replica has changed the ledger, for example by claiming a slot, and this is the result.
     Changed(StoredLedger),
-    /// A hold of the lease of a lane has started.
+    /// An attempt has started to use the lease of a lane. `hold` lets the actor stop it.
     HoldStarted { lane: u8, hold: StopHandle },
     /// The attempt in this lane has ended.
     Ended { lane: u8, end: AttemptEnd },
@@ -27,14 +30,14 @@ pub(crate) enum ScheduleMsg {
     LeaseSeen { lane: u8, record: LeaseRecord },
     /// The lease of a lane could not be read.
     LeaseUnreadable { lane: u8 },
-    /// Start no more runs, give the running job this much time to end, and then stop.
+    /// Start no more runs, give the running job `within` to end, and then stop. `by` names the requester.
     Stop { within: Duration, by: Arc<str> },
 }
 
 #[cfg(feature = "cluster")]
 impl ractor::Message for ScheduleMsg {}
 
-/// The result of an attempt.
+/// How an attempt to acquire the lease of a lane and run a slot has ended.
 #[derive(Debug)]
 pub(crate) enum AttemptEnd {
     /// The lease was held, with this result.

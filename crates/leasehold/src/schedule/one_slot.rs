@@ -1,21 +1,24 @@
 //! [`ScheduleBuilder::run_slot`], which runs one slot on an external trigger, such as each host's cron or a
 //! message.
+//!
+//! A *slot* is one time at which a schedule is due. Every host calls `run_slot` with the same slot. The hosts
+//! take the schedule's lease in turn, and consult the *ledger*, the store's record of the runs, until the
+//! slot is *decided*: it has succeeded, was skipped, or has used up its attempts.
 
 use super::{
     Promise, Run, ScheduleBuilder, ScheduleError,
-    attempt::{head_start, run_claimed},
-    settings::Settings,
+    attempt::{head_start_secs, run_claimed},
+    settings::{FIRST_LANE, Settings},
 };
 use crate::{lease::Lease, observe::telemetry, term::Term, worker::BoxError};
 use leasehold_core::schedule::{Claimed, Ledger, Skipped, Slot, SlotOutcome, Timetable};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
-/// The largest accepted difference between a slot and this host's clock. It covers the differences between
-/// the clocks of hosts.
+/// How far a slot may be ahead of this host's clock, to allow for clock skew between hosts.
 const MAX_AHEAD: Duration = Duration::from_secs(300);
-/// The timeout for reading the ledger before the lease is requested anyway.
-const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of each request of [`is_already_decided`]. After it, the lease is requested anyway.
+const PRECHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<P: Promise> ScheduleBuilder<P> {
     /// Runs one slot that another program found due, such as the cron of each host, and returns when the slot
@@ -64,6 +67,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
+        // A new ledger starts one second before the slot, so that the slot is still undecided in it.
         let settings = Arc::new(self.settings(Timetable::external(), slot.plus(-1), job)?);
         let name = settings.name.clone();
         if let Some(Ok(timetable)) = self.timetable.clone() {
@@ -74,20 +78,21 @@ impl<P: Promise> ScheduleBuilder<P> {
             return Err(ScheduleError::Early { name, slot, ahead });
         }
         let result = self.decide_slot(&settings, slot).await;
-        settings.join_hook().await;
+        settings.join_failure_hook().await;
         result
     }
 
-    /// Tries the slot until it is decided, by this replica or another.
+    /// Tries the slot until it is decided, by this replica or another. Returns the outcome of this replica's
+    /// last attempt, or `None` if it made none. A slot of a paused schedule counts as skipped.
     async fn decide_slot(
         self,
         settings: &Arc<Settings>,
         slot: Slot,
     ) -> Result<Option<SlotOutcome>, ScheduleError> {
         let mut outcome = None;
-        let mut failures = 0;
+        let mut local_attempts = 0;
         loop {
-            if is_settled(settings, slot).await {
+            if is_already_decided(settings, slot).await {
                 return Ok(outcome);
             }
 
@@ -99,19 +104,23 @@ impl<P: Promise> ScheduleBuilder<P> {
                 let settings = settings.clone();
                 move |term| async move { Ok::<_, Infallible>(claim_and_run(&settings, slot, &term).await) }
             };
-            let held = lease.hold(work).await;
-            let step = held.map_err(ScheduleError::from).and_then(|held| held.output);
+            let step = match lease.hold(work).await {
+                Ok(finished) => finished.output,
+                Err(error) => Err(ScheduleError::from(error)),
+            };
 
-            let last_run = outcome.is_some().then_some(slot);
-            match step.map_err(|error| error.after(last_run))? {
+            let last_run = if outcome.is_some() { Some(slot) } else { None };
+            match step.map_err(|error| error.after_run_of(last_run))? {
                 SlotStep::Ran(SlotOutcome::Interrupted) => return Ok(Some(SlotOutcome::Interrupted)),
+                // The next iteration learns from the ledger whether the slot needs a retry.
                 SlotStep::Ran(run_outcome) => {
                     outcome = Some(run_outcome);
-                    failures += 1;
+                    local_attempts += 1;
                 }
                 SlotStep::RetryAt(at) => {
-                    tokio::time::sleep(at.plus(head_start(failures)).until(settings.ctx.wall_clock.time()))
-                        .await;
+                    // If the job has failed here, let the other replicas retry first.
+                    let retry_at = at.plus(head_start_secs(local_attempts));
+                    tokio::time::sleep(retry_at.until(settings.ctx.wall_clock.time())).await;
                 }
                 SlotStep::Decided => return Ok(outcome),
                 SlotStep::Paused => return Ok(outcome.or(Some(SlotOutcome::Skipped(Skipped::Paused)))),
@@ -120,10 +129,10 @@ impl<P: Promise> ScheduleBuilder<P> {
     }
 }
 
-/// Returns whether the slot is already decided. Most replicas arrive after the slot has run, and this check
-/// saves them from acquiring the lease.
-async fn is_settled(settings: &Settings, slot: Slot) -> bool {
-    let Ok(Ok(Some(stored))) = timeout(SHORTCUT_TIMEOUT, settings.read()).await else { return false };
+/// Checks without the lease whether the slot is decided, because most replicas arrive after it has run.
+/// Returns `false` if the store fails or is slow, so that the caller checks again under the lease.
+async fn is_already_decided(settings: &Settings, slot: Slot) -> bool {
+    let Ok(Ok(Some(stored))) = timeout(PRECHECK_TIMEOUT, settings.read()).await else { return false };
     let mut ledger = Ledger::clone(&stored.ledger);
     let now = settings.now();
     if !(ledger.definition.timetable.is_external() && ledger.is_settled(slot)) {
@@ -133,42 +142,52 @@ async fn is_settled(settings: &Settings, slot: Slot) -> bool {
         telemetry::ledger_ahead(&settings.name, ledger.through);
     }
 
-    // If a later slot has overtaken this one, record it as missed.
-    let by = &settings.ctx.replica;
-    if ledger.overtaken(slot, by, now).is_none() {
+    // A slot that never ran because a later one was claimed first must be recorded as missed. Try that on the
+    // local copy, and write to the store only if there is something to record.
+    let replica = &settings.ctx.replica;
+    if ledger.overtaken(slot, replica, now).is_none() {
         return true;
     }
-    let report = |ledger: &mut Ledger, now| ((), Vec::from_iter(ledger.overtaken(slot, by, now)));
-    matches!(timeout(SHORTCUT_TIMEOUT, settings.change(Some(stored), None, report)).await, Ok(Ok(_)))
+    let report = |ledger: &mut Ledger, now| ((), Vec::from_iter(ledger.overtaken(slot, replica, now)));
+    matches!(timeout(PRECHECK_TIMEOUT, settings.change(Some(stored), None, report)).await, Ok(Ok(_)))
 }
 
 /// The result of holding the lease.
 enum SlotStep {
+    /// This replica has run the job once.
     Ran(SlotOutcome),
+    /// The slot cannot be claimed before this time.
     RetryAt(Slot),
+    /// Nothing is left to do for the slot.
     Decided,
+    /// The schedule is paused.
     Paused,
 }
 
+/// Claims `slot` in the ledger under the lease of `term`, and runs the job if the claim succeeds.
 async fn claim_and_run(settings: &Settings, slot: Slot, term: &Term) -> Result<SlotStep, ScheduleError> {
     let claim = |ledger: &mut Ledger, now| {
         if !ledger.definition.timetable.is_external() {
             return (Err(ledger.definition.timetable.clone()), Vec::new());
         }
         ledger.definition = settings.definition().clone();
-        let (claim_result, mut reports) = ledger.claim(slot, &Settings::author(0, term, now));
+        let (decision, mut reports) = ledger.claim(slot, &Settings::author(FIRST_LANE, term, now));
         reports.extend(ledger.overtaken(slot, term.replica(), now));
-        (Ok(claim_result), reports)
+        (Ok(decision), reports)
     };
     let (claim_result, ledger) =
         settings.change(None, Some(term), claim).await.inspect_err(|_| term.pass_on())?;
+    // If no job runs, mark the term as unused, so that the next term gets the note that this one was given.
     if !matches!(claim_result, Ok(Claimed::Begun(_))) {
         term.pass_on();
     }
-    let claim_result = claim_result
+    let decision = claim_result
         .map_err(|timetable| ScheduleError::HasTimetable { name: settings.name.clone(), timetable })?;
-    Ok(match claim_result {
-        Claimed::Begun(begun) => SlotStep::Ran(run_claimed(settings, 0, begun, ledger, term).await?.0),
+    Ok(match decision {
+        Claimed::Begun(begun) => {
+            let (outcome, _ledger) = run_claimed(settings, FIRST_LANE, begun, ledger, term).await?;
+            SlotStep::Ran(outcome)
+        }
         Claimed::RetryAt(at) => SlotStep::RetryAt(at),
         Claimed::Decided => SlotStep::Decided,
         Claimed::Paused => SlotStep::Paused,

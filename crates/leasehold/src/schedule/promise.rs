@@ -1,5 +1,7 @@
 //! The delivery guarantees of a schedule. They are types, because each requires its own return value of the
 //! job.
+//!
+//! A *slot* is one time at which the schedule is due. To *mark* a slot is to record that it has been run.
 
 use super::run::Run;
 use crate::worker::BoxError;

@@ -1,7 +1,12 @@
-//! Reads the ledger for the actor, and makes the changes that need no lease.
+//! Reads a schedule's ledger for its actor, and makes the changes that need no lease.
 //!
-//! These are replacing the definition, retiring the schedule, and recording that an overdue slot was
-//! reported.
+//! The *ledger* is the store's record of which slots (due times) were run, and of the definition that is in
+//! force for all replicas. Any replica may make these changes to it:
+//!
+//! * Put its own definition in force, if that is newer, or if the other one is *abandoned*, which means that
+//!   all of its replicas are gone.
+//! * *Retire* the schedule, which records that it was removed on purpose, or undo a retirement.
+//! * Record that an overdue slot was reported, so that only one replica reports it.
 
 use super::{Failure, roster, settings::Settings, versions};
 use crate::observe::telemetry;
@@ -26,53 +31,114 @@ pub(crate) struct LedgerRead {
     pub(super) is_abandoned: bool,
 }
 
-/// Reads the ledger, and creates it if there is none.
+/// Whether other replicas run the schedule. This is looked up only if a first read finds it retired.
+#[derive(Clone, Copy)]
+enum Peers {
+    Unknown,
+    MaybeAlive,
+    Gone,
+}
+
+/// What [`Reconciler::apply`] has done to the ledger.
+enum Reconciliation {
+    /// Nothing yet: the caller must look up the [`Peers`], and try again.
+    NeedsPeers,
+    Done(Changes),
+}
+
+/// The changes that must be reported once the ledger is written.
+#[derive(Default)]
+struct Changes {
+    /// The definition that was replaced.
+    displaced: Option<Definition>,
+    /// The overdue slot that this replica has undertaken to report.
+    overdue: Option<Slot>,
+}
+
+/// Brings a ledger in line with what this replica knows. See [`read_ledger`] for the inputs.
+struct Reconciler<'a> {
+    settings: &'a Settings,
+    is_first: bool,
+    last_own_progress: Option<Slot>,
+    abandoned: Option<Definition>,
+    peers: Peers,
+}
+
+impl Reconciler<'_> {
+    /// Edits `ledger`. Also returns the reports of the slots that the edit skips.
+    fn apply(&self, ledger: &mut Ledger, now: Slot) -> (Reconciliation, Vec<SlotReport>) {
+        let settings = self.settings;
+        // A replica that is stopping changes nothing, or it could undo its own retirement.
+        if *settings.ending.borrow() {
+            return (Reconciliation::Done(Changes::default()), Vec::new());
+        }
+
+        // This replica runs the schedule, which ends any retirement. Slots up to `retired_until` count as
+        // never due.
+        let retired_until = match self.peers {
+            Peers::Unknown if self.is_first && ledger.retired_at().is_some() => {
+                return (Reconciliation::NeedsPeers, Vec::new());
+            }
+            Peers::Unknown => None,
+            // Leave recent slots due: a peer that has not seen the retirement may be about to run one.
+            Peers::MaybeAlive => Some(earliest_on_time(now)),
+            Peers::Gone => Some(now),
+        };
+        let mut reports = ledger.reinstate(retired_until);
+
+        let is_from_backup = self.last_own_progress.is_some_and(|progress| ledger.through < progress);
+        let wins_ties = self.is_first || is_from_backup;
+        let (displaced, skipped) =
+            apply_definition(ledger, settings.definition(), wins_ties, self.abandoned.as_ref(), now);
+        reports.extend(skipped);
+
+        let overdue = if settings.on_failure.is_some() {
+            ledger.report_overdue(&settings.ctx.replica, now)
+        } else {
+            None
+        };
+        (Reconciliation::Done(Changes { displaced, overdue }), reports)
+    }
+}
+
+/// Returns the earliest slot that could begin at `now` without counting as missed.
+fn earliest_on_time(now: Slot) -> Slot {
+    now.plus(-LATE.as_secs().cast_signed())
+}
+
+/// Reads and updates the ledger, and creates it if there is none.
 ///
-/// A ledger that is behind `own_through` was restored from a backup, and gets this replica's definition as on
-/// the first read. `maybe_abandoned` is a definition that an earlier read found abandoned. It is replaced if
-/// it still is.
+/// * `is_first` is set until a read has succeeded. Among equal revisions, the replica that started last wins.
+/// * `last_own_progress` is the last decided slot that was seen under this replica's definition. A ledger
+///   that is behind it was restored from a backup, and gets the definition again as on the first read.
+/// * `maybe_abandoned` is a definition that an earlier read found abandoned. It is replaced if it still is.
 pub(super) async fn read_ledger(
     settings: &Settings,
     is_first: bool,
-    own_through: Option<Slot>,
+    last_own_progress: Option<Slot>,
     maybe_abandoned: Option<Definition>,
 ) -> Result<LedgerRead, StoreError> {
     let ours = settings.definition();
     // Announce the job version first, so that a replica that sees this definition also finds the version.
     versions::announce(settings).await;
     let abandoned = match maybe_abandoned {
-        Some(theirs) if is_abandoned(settings, &theirs, &settings.fallback_ledger()).await => Some(theirs),
+        Some(theirs) if are_replicas_gone(settings, &theirs, &settings.fallback_ledger()).await => {
+            Some(theirs)
+        }
         _ => None,
     };
 
-    // Whether other replicas may be alive. This is looked up only if a first read finds the schedule retired.
-    let mut has_peers = None;
-    let ((displaced, overdue), ledger) = loop {
-        let decide = |ledger: &mut Ledger, now: Slot| {
-            let mut reports = match has_peers {
-                // Do not undo a retirement that this replica may have recorded itself.
-                _ if *settings.ending.borrow() => return (Some((None, None)), Vec::new()),
-                None if is_first && ledger.retired_at().is_some() => return (None, Vec::new()),
-                None => ledger.reinstate(None),
-                // A peer that has not seen the retirement yet may be about to run a recent slot.
-                Some(true) => ledger.reinstate(Some(now.plus(-LATE.as_secs().cast_signed()))),
-                Some(false) => ledger.reinstate(Some(now)),
-            };
-            let is_latest = is_first || own_through.is_some_and(|own| ledger.through < own);
-            let (displaced, skipped) = apply_definition(ledger, ours, is_latest, abandoned.as_ref(), now);
-            reports.extend(skipped);
-            let overdue = if settings.on_failure.is_some() {
-                ledger.report_overdue(&settings.ctx.replica, now)
-            } else {
-                None
-            };
-            (Some((displaced, overdue)), reports)
-        };
-        match settings.ask(Verb::ReadSchedule, settings.change(None, None, decide)).await? {
-            (Some(decision), ledger) => break (decision, ledger),
-            (None, retired_ledger) => {
-                has_peers =
-                    Some(roster::may_have_replicas(settings, &retired_ledger.ledger.definition).await);
+    let mut reconciler =
+        Reconciler { settings, is_first, last_own_progress, abandoned, peers: Peers::Unknown };
+    let (Changes { displaced, overdue }, stored) = loop {
+        let decide = |ledger: &mut Ledger, now| reconciler.apply(ledger, now);
+        let (reconciliation, stored) =
+            settings.with_timeout(Verb::ReadSchedule, settings.change(None, None, decide)).await?;
+        match reconciliation {
+            Reconciliation::Done(changes) => break (changes, stored),
+            Reconciliation::NeedsPeers => {
+                let may_have_peers = roster::may_have_replicas(settings, &stored.ledger.definition).await;
+                reconciler.peers = if may_have_peers { Peers::MaybeAlive } else { Peers::Gone };
             }
         }
     };
@@ -81,41 +147,42 @@ pub(super) async fn read_ledger(
         settings.report_failure(Failure::Overdue { slot });
     }
     if let Some(old_definition) = &displaced {
-        telemetry::schedule_differs(&settings.name, ours, old_definition, true);
+        telemetry::definition_replaced(&settings.name, ours, old_definition);
     }
 
-    let in_force = &ledger.ledger.definition;
+    let in_force = &stored.ledger.definition;
     versions::compare(settings, in_force).await?;
-    let is_abandoned = in_force != ours && is_abandoned(settings, in_force, &ledger.ledger).await;
-    Ok(LedgerRead { ledger, displaced, is_abandoned })
+    let is_abandoned = in_force != ours && are_replicas_gone(settings, in_force, &stored.ledger).await;
+    Ok(LedgerRead { ledger: stored, displaced, is_abandoned })
 }
 
-/// Returns whether a slot is overdue while this replica stands by for another job's definition.
+/// Returns whether a slot is overdue that this replica may not run, because the definition in force belongs
+/// to another version of the job.
 pub(super) fn is_stalled(settings: &Settings, ledger: &Ledger) -> bool {
     versions::is_outdated(settings, &ledger.definition) && ledger.overdue(settings.now()).is_some()
 }
 
-async fn is_abandoned(settings: &Settings, definition: &Definition, ledger: &Ledger) -> bool {
+async fn are_replicas_gone(settings: &Settings, definition: &Definition, ledger: &Ledger) -> bool {
     roster::is_abandoned(settings, definition, is_stalled(settings, ledger)).await
 }
 
-/// Puts this replica's definition in force, if it has priority. Returns the one that it has replaced.
+/// Puts `ours` in force if the ledger's definition is `abandoned` or has a lower revision. With `wins_ties`,
+/// an equal revision is enough. Returns the replaced definition, if any, and the reports of skipped slots.
 fn apply_definition(
     ledger: &mut Ledger,
     ours: &Definition,
-    is_latest: bool,
+    wins_ties: bool,
     abandoned: Option<&Definition>,
     now: Slot,
 ) -> (Option<Definition>, Vec<SlotReport>) {
     let theirs = ledger.definition.clone();
+    let is_tie = ours.revision == theirs.revision && *ours != theirs;
     if abandoned == Some(&theirs) {
         // Start early enough to run the slot at which this replica found the definition abandoned.
-        let recent = now.plus(-LATE.as_secs().cast_signed()).max(ledger.through);
+        let recent = earliest_on_time(now).max(ledger.through);
         let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
         (Some(theirs), ledger.redefine(ours, from))
-    } else if ours.revision > theirs.revision
-        || (is_latest && ours.revision == theirs.revision && *ours != theirs)
-    {
+    } else if ours.revision > theirs.revision || (wins_ties && is_tie) {
         (Some(theirs), ledger.redefine(ours, now))
     } else {
         (None, ledger.sweep(now))
@@ -137,7 +204,7 @@ pub(super) async fn retire(settings: Arc<Settings>) {
                 }
             }
         };
-        // The messenger ends with its node.
+        // The messenger actor lives as long as the node, so its end is the signal to stop retrying.
         let messenger = settings.ctx.messenger.get_cell();
         tokio::select! {
             biased;
@@ -153,7 +220,7 @@ pub(super) async fn retire(settings: Arc<Settings>) {
 /// including a new schedule of that name on this node.
 async fn mark_retired(settings: &Settings) -> Result<(), StoreError> {
     let mark = |ledger: &mut Ledger, now| (ledger.retire(&settings.ctx.replica, now), Vec::new());
-    let ((), stored) = settings.ask(Verb::WriteSchedule, settings.change(None, None, mark)).await?;
+    let ((), stored) = settings.with_timeout(Verb::WriteSchedule, settings.change(None, None, mark)).await?;
     roster::notify(settings, &stored.ledger.definition).await;
     Ok(())
 }

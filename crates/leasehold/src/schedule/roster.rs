@@ -1,12 +1,15 @@
-//! Tracks which definitions of a schedule have a living replica.
+//! Tracks which definitions of a schedule have a live replica.
 //!
-//! Each replica has an entry in a roster that is named after its definition. A replica whose definition can
-//! displace others also leaves a marker there, which outlives it. A marker without other entries means that
-//! the definition is abandoned. An empty roster proves nothing: the store may have lost it, or the replicas
-//! may be of a release that makes no entries.
+//! During a rollout, replicas may define a schedule differently. One definition is in force, and *displaces*
+//! the others. When all its replicas are gone, it is *abandoned*, and the others go back to their own.
 //!
-//! The roster also says whom to notify of a change, because a replica that waits for a distant slot reads the
-//! ledger seldom.
+//! To detect that, each replica keeps an entry in a *roster*, a list in the store whose entries expire. There
+//! is one roster per definition. An empty roster proves nothing: the store may have lost it, or the replicas
+//! may run a release that makes no entries. So a replica whose definition can displace others also leaves a
+//! *marker*, an entry that outlives it. A roster with only the marker means that the definition is abandoned.
+//!
+//! The roster also says whom to notify when the schedule's stored state, the ledger, changes. A replica whose
+//! next run is far off would otherwise not notice for a long time.
 
 use super::settings::Settings;
 use crate::{
@@ -22,7 +25,12 @@ use std::{collections::BTreeSet, time::Duration};
 /// The first ttl of the entry of a replica that has displaced a definition. It doubles with each
 /// announcement, so a short-lived canary is soon forgotten, and a long-lived replica makes few requests.
 const FIRST_TTL: Duration = Duration::from_secs(10);
+/// The longest ttl of an entry, and so the longest time for which a killed replica counts as alive.
 const MAX_TTL: Duration = Duration::from_hours(4);
+/// How often an entry is written within its ttl.
+const REFRESHES_PER_TTL: u32 = 2;
+/// The priority that tells the entry of a replica from the marker.
+const REPLICA_PRIORITY: i32 = 0;
 /// How long a replica that stops waits for the store to remove its entry.
 pub(super) const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -32,44 +40,53 @@ const LEDGER_CHANGED: &str = "ledger-changed";
 
 /// Hashes a text with FNV-1a, which gives the same result in every build.
 pub(super) fn hash(text: &str) -> u64 {
-    let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, mix)
+    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const PRIME: u64 = 0x100_0000_01b3;
+    text.bytes().fold(OFFSET_BASIS, |state, byte| (state ^ u64::from(byte)).wrapping_mul(PRIME))
 }
 
 /// Returns the name of a definition's roster.
-fn roster(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {
-    let hash = hash(&format!("{schedule}\n{definition:#}"));
-    LeaseName::new(format!("definition~{hash:016x}").as_str()).ok()
+fn roster_name(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {
+    let digest = hash(&format!("{schedule}\n{definition:#}"));
+    LeaseName::new(format!("definition~{digest:016x}").as_str()).ok()
 }
 
-/// Keeps this replica on the roster of its definition.
+/// Keeps this replica on the roster of its definition until the result is dropped. `has_displaced` is whether
+/// it has just replaced another definition.
 pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEntry> {
-    let name = roster(&settings.name, settings.definition())?;
-    let own = Candidacy { name, replica: settings.ctx.replica.clone(), id: AttemptId::random(), priority: 0 };
-    let marker = (has_displaced || settings.definition().revision > 0).then_some(Marker);
-    let refresh =
-        Refresh { ttl: if has_displaced { FIRST_TTL } else { MAX_TTL }, longest: MAX_TTL, times: 2, marker };
-    Some(RosterEntry::keep(&settings.ctx, own, Duration::ZERO, refresh))
+    let name = roster_name(&settings.name, settings.definition())?;
+    let entry = Candidacy {
+        name,
+        replica: settings.ctx.replica.clone(),
+        id: AttemptId::random(),
+        priority: REPLICA_PRIORITY,
+    };
+    let can_displace = has_displaced || settings.definition().revision > 0;
+    let marker = if can_displace { Some(Marker) } else { None };
+    let ttl = if has_displaced { FIRST_TTL } else { MAX_TTL };
+    let refresh = Refresh { ttl, longest: MAX_TTL, times: REFRESHES_PER_TTL, marker };
+    Some(RosterEntry::keep(&settings.ctx, entry, Duration::ZERO, refresh))
 }
 
-/// Returns whether all replicas that had this definition are known to be gone. If the work `is_stalled`, an
-/// empty roster is proof enough.
+/// Returns whether all replicas that had this definition are known to be gone; `false` if the store fails.
+/// `is_stalled` says that a run is overdue, in which case an empty roster is accepted as proof too.
 pub(super) async fn is_abandoned(settings: &Settings, definition: &Definition, is_stalled: bool) -> bool {
-    let Some(name) = roster(&settings.name, definition) else { return false };
-    let roster = settings.ctx.store.candidates(&name).await;
-    roster.is_ok_and(|roster| Marker::is_alone(&roster) || (is_stalled && roster.is_empty()))
+    let Some(name) = roster_name(&settings.name, definition) else { return false };
+    let Ok(roster) = settings.ctx.store.candidates(&name).await else { return false };
+    Marker::is_alone(&roster) || (is_stalled && roster.is_empty())
 }
 
 /// Reads the roster of a definition, without its marker. Returns `None` if the store fails.
 async fn replicas(settings: &Settings, definition: &Definition) -> Option<Vec<Candidacy>> {
-    let mut roster = settings.ctx.store.candidates(&roster(&settings.name, definition)?).await.ok()?;
-    roster.retain(|entry| entry.priority == 0);
+    let name = roster_name(&settings.name, definition)?;
+    let mut roster = settings.ctx.store.candidates(&name).await.ok()?;
+    roster.retain(|entry| entry.priority == REPLICA_PRIORITY);
     Some(roster)
 }
 
 /// Returns whether a replica with this definition may be alive.
 pub(super) async fn may_have_replicas(settings: &Settings, definition: &Definition) -> bool {
-    replicas(settings, definition).await.is_none_or(|replicas| !replicas.is_empty())
+    replicas(settings, definition).await.is_none_or(|entries| !entries.is_empty())
 }
 
 /// Asks the replicas with this definition to read the ledger. Messages may be lost.
@@ -91,12 +108,13 @@ pub(super) async fn notify(settings: &Settings, definition: &Definition) {
 pub(super) struct Subscription {
     ctx: Context,
     name: LeaseName,
+    /// Tells this subscription from others to the same name.
     id: u64,
 }
 
 impl Subscription {
     pub(super) fn start(settings: &Settings, on_change: impl Fn() + Send + Sync + 'static) -> Option<Self> {
-        let name = roster(&settings.name, settings.definition())?;
+        let name = roster_name(&settings.name, settings.definition())?;
         let id = seed::fresh();
         let reader = Callback::new(move |message: Message| {
             if &*message.kind == LEDGER_CHANGED {

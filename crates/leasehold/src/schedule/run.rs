@@ -1,4 +1,8 @@
 //! [`Run`], the argument of a schedule's job.
+//!
+//! A *slot* is one time at which the schedule is due, and the *ledger* is the store's record of the runs.
+//! Each run takes place in a *term*: one uninterrupted holding of the schedule's lease, under one fencing
+//! token.
 
 use crate::{observe::spans::SlotSpanFields, term::Term};
 use leasehold_core::{
@@ -22,7 +26,7 @@ pub struct Run {
     pub(super) late: Duration,
     pub(super) occasion: Occasion,
     pub(super) output: Output,
-    /// Set if the job has changed nothing, because its slot was marked.
+    /// Set if an exactly-once job found its slot already marked as committed, and so changed nothing.
     pub(super) found_mark: Arc<AtomicBool>,
 }
 
@@ -31,6 +35,7 @@ pub struct Run {
 pub(super) struct Output(Arc<Mutex<String>>);
 
 impl Output {
+    /// Stores `text`, and returns the previous text.
     pub(super) fn replace(&self, text: String) -> String {
         std::mem::replace(&mut lock(&self.0), text)
     }

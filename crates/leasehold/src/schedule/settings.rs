@@ -1,5 +1,8 @@
 //! The state that the actor, the handle and the runs of a schedule share on one replica. They read and change
 //! the ledger through it.
+//!
+//! The *ledger* is the store's record of which slots (due times) were run or skipped. A *lane* is a lease
+//! that allows one run at a time; a schedule has several only if its runs may overlap.
 
 use super::{
     failure::{Failure, FailureHook},
@@ -13,7 +16,9 @@ use crate::{
 };
 use leasehold_core::{
     LeaseName, NameError, StoreError, Verb,
-    schedule::{Author, Definition, Ledger, Slot, SlotOutcome, SlotReport, StoredLedger, change},
+    schedule::{
+        Author, Definition, Ledger, SkippedRange, Slot, SlotOutcome, SlotReport, StoredLedger, change,
+    },
     sync::lock,
 };
 use std::{
@@ -28,8 +33,11 @@ use tokio::sync::watch;
 /// The longest sleep, so that a change of the system clock, or a suspend, is noticed within this time.
 pub(super) const LONGEST_SLEEP: Duration = Duration::from_secs(30);
 /// More skipped slots than this share one line of the log.
-const MAX_LOGGED: usize = 10;
+const MAX_SKIPS_LOGGED_SINGLY: usize = 10;
+/// The lane that every schedule has. Manual and externally triggered runs use only this one.
+pub(super) const FIRST_LANE: u8 = 0;
 
+/// One replica's configuration of a schedule, and its access to the ledger.
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) ctx: Context,
@@ -47,11 +55,21 @@ pub(super) struct Settings {
     pub(super) newest: Mutex<Option<Arc<Ledger>>>,
 }
 
+/// The result of one edit of the ledger. It is acted on only after the edit has been stored.
+struct Decision<A> {
+    answer: A,
+    reports: Vec<SlotReport>,
+    /// Skipped slots that were too many to get a report each.
+    skipped_range: Option<SkippedRange>,
+}
+
 impl Settings {
+    /// Returns the wall-clock time, in whole seconds.
     pub(super) fn now(&self) -> Slot {
         Slot::at(self.ctx.wall_clock.time())
     }
 
+    /// Returns this replica's definition, which need not be the one in force.
     pub(super) const fn definition(&self) -> &Definition {
         &self.first.definition
     }
@@ -61,8 +79,8 @@ impl Settings {
         Author { replica: term.replica().clone(), fence: term.fence(), lane, now }
     }
 
-    /// Gives a request to the store a timeout.
-    pub(super) async fn ask<T>(
+    /// Awaits `request`, with the store's timeout for `verb`.
+    pub(super) async fn with_timeout<T>(
         &self,
         verb: Verb,
         request: impl Future<Output = Result<T, StoreError>>,
@@ -72,14 +90,15 @@ impl Settings {
 
     /// Reads the ledger, and writes nothing.
     pub(super) async fn read(&self) -> Result<Option<StoredLedger>, StoreError> {
-        let read = self.ask(Verb::ReadSchedule, self.ctx.store.shared().ledger(&self.name)).await?;
+        let read = self.with_timeout(Verb::ReadSchedule, self.ctx.store.shared().ledger(&self.name)).await?;
         Ok(read.inspect(|stored| self.remember(&stored.ledger)))
     }
 
-    /// Changes the ledger, and reports the slots that this decides. Retries for as long as the caller waits.
+    /// Changes the ledger, and reports the slots that the change decides. Retries for as long as the caller
+    /// waits. Returns the last answer of `decide`, and the ledger as it is stored now.
     ///
-    /// `decide` edits the ledger, and may run several times. `cached_ledger` is the caller's copy of the
-    /// ledger, if it has one.
+    /// `decide` gets the ledger to edit and the current time, and may run several times. `cached_ledger` is
+    /// the caller's copy of the ledger, and `term` the lease that it holds, if any.
     pub(super) async fn change<A: Send>(
         &self,
         cached_ledger: Option<StoredLedger>,
@@ -87,11 +106,12 @@ impl Settings {
         mut decide: impl FnMut(&mut Ledger, Slot) -> (A, Vec<SlotReport>) + Send,
     ) -> Result<(A, StoredLedger), StoreError> {
         let was_lost = AtomicBool::new(false);
-        let begin = || {
+        // Called if the store has no ledger. If this replica has seen one before, the store has lost it.
+        let create = || {
             was_lost.store(lock(&self.newest).is_some(), Ordering::Relaxed);
             self.fallback_ledger()
         };
-        let decide = |ledger: &mut Ledger| {
+        let edit = |ledger: &mut Ledger| {
             let before = ledger.clone();
             let now = self.now();
             let (answer, reports) = decide(ledger, now);
@@ -99,18 +119,18 @@ impl Settings {
                 ledger.attribute_crashes(&reports, term.predecessor());
             }
             ledger.remember_missed(&reports, &self.ctx.replica, now);
-            (answer, reports, before.skipped_range(ledger, now))
+            Decision { answer, reports, skipped_range: before.skipped_range(ledger, now) }
         };
 
-        let store = TimeLimitedLedgers(self.ctx.store.clone());
-        let changing = Box::pin(change(&store, &self.name, cached_ledger, begin, decide));
-        let ((answer, reports, range), stored) = changing.await?;
+        let store = TimeLimitedLedgers { store: self.ctx.store.clone() };
+        let request = Box::pin(change(&store, &self.name, cached_ledger, create, edit));
+        let (Decision { answer, reports, skipped_range }, stored) = request.await?;
 
         if was_lost.into_inner() {
             telemetry::ledger_restored(&self.name);
         }
         self.remember(&stored.ledger);
-        if let Some(range) = range {
+        if let Some(range) = skipped_range {
             self.ctx.events.emit(&self.name, term.map(Term::fence), Happening::SlotsSkipped(range));
         }
         for failure in reports.iter().filter_map(|report| Failure::of(report, &stored.ledger)) {
@@ -127,14 +147,14 @@ impl Settings {
     }
 
     /// Waits until the calls of `on_failure` have returned.
-    pub(super) async fn join_hook(&self) {
+    pub(super) async fn join_failure_hook(&self) {
         if let Some(hook) = &self.on_failure {
             hook.join().await;
         }
     }
 
-    /// Returns the ledger to use if the store has none. A ledger that is ahead of the clock is not restored,
-    /// because removing it is how an operator repairs that.
+    /// Returns the ledger to use if the store has none: normally the newest one seen. If that is ahead of the
+    /// clock, a fresh one is returned, because operators repair such a ledger by removing it.
     pub(super) fn fallback_ledger(&self) -> Ledger {
         let now = self.now();
         match lock(&self.newest).as_deref().unwrap_or(&self.first) {
@@ -143,20 +163,19 @@ impl Settings {
         }
     }
 
-    /// Keeps the ledger for [`fallback_ledger`](Self::fallback_ledger), and raises the floors of the lanes'
-    /// fencing tokens.
+    /// Keeps the ledger for [`fallback_ledger`](Self::fallback_ledger), and notes the fencing tokens in it.
     fn remember(&self, ledger: &Arc<Ledger>) {
-        // An open run refuses lower fencing tokens, which a store would issue after it has lost the lease.
+        // A store that has lost a lease could issue lower tokens again, with which an unfinished run cannot
+        // be taken over. Raising the floor makes the next acquisition ask for a higher token.
         for run in &ledger.runs {
             if let Ok(lease) = lease_name(&self.name, run.lane) {
                 self.ctx.floors.raise(&lease, run.fence);
             }
         }
         let mut newest = lock(&self.newest);
-        if newest
-            .as_ref()
-            .is_none_or(|newest| newest.through <= ledger.through || newest.is_ahead(self.now()))
-        {
+        let should_replace =
+            newest.as_ref().is_none_or(|known| known.through <= ledger.through || known.is_ahead(self.now()));
+        if should_replace {
             *newest = Some(ledger.clone());
         }
     }
@@ -165,7 +184,7 @@ impl Settings {
     pub(super) fn report(&self, reports: Vec<SlotReport>, term: Option<&Term>) {
         let is_skipped = |report: &SlotReport| matches!(report.outcome, SlotOutcome::Skipped(_));
         for series in reports.chunk_by(|one, next| is_skipped(one) && one.outcome == next.outcome) {
-            let is_summarized = series.len() > MAX_LOGGED;
+            let is_summarized = series.len() > MAX_SKIPS_LOGGED_SINGLY;
             if is_summarized && let [first, .., last] = series {
                 telemetry::slots_skipped(
                     &self.name,
@@ -176,12 +195,13 @@ impl Settings {
                 );
             }
             for report in series {
-                self.ctx.events.emit_as(
-                    &self.name,
-                    term.map(Term::fence),
-                    Happening::Slot(report.clone()),
-                    !is_summarized,
-                );
+                let fence = term.map(Term::fence);
+                let event = Happening::Slot(report.clone());
+                if is_summarized {
+                    self.ctx.events.emit_unlogged(&self.name, fence, event);
+                } else {
+                    self.ctx.events.emit(&self.name, fence, event);
+                }
             }
         }
     }
@@ -190,5 +210,9 @@ impl Settings {
 /// Returns the lease of a lane. The first lane uses the schedule's own name, so a command that an operator
 /// runs under that lease delays the schedule.
 pub(super) fn lease_name(schedule: &LeaseName, lane: u8) -> Result<LeaseName, NameError> {
-    if lane == 0 { Ok(schedule.clone()) } else { LeaseName::new(format!("{schedule}~{lane}").as_str()) }
+    if lane == FIRST_LANE {
+        Ok(schedule.clone())
+    } else {
+        LeaseName::new(format!("{schedule}~{lane}").as_str())
+    }
 }

@@ -1,13 +1,13 @@
 //! Tracks which versions of a job belong to which definitions of its schedule.
 //!
-//! The ledger shares the definition, but each replica has its own job. So a replica with a [job
+//! All replicas follow the definition (timetable and policies) in the *ledger*, the store's record of the
+//! schedule, but each runs its own code. So a replica with a [job
 //! version](super::ScheduleBuilder::job_version) runs the slots of another definition only if that is known
 //! to have the same job.
 //!
-//! Each replica records its definition and its job version in the schedule's roster `versions~HASH`. The
-//! ledger cannot hold them, because release 0.1.0 refuses unknown fields. The id of an entry is the hash of
-//! the definition, followed by the hash of the version. Entries are not withdrawn, so they outlast a restart.
-//! A definition without entries is assumed to have a different job.
+//! Each replica records a [`VersionEntry`] in the *roster* `versions~HASH`, a list in the store whose entries
+//! expire. The ledger cannot hold them, because release 0.1.0 refuses unknown fields. Entries are not
+//! withdrawn, so they outlast a restart. A definition without entries is assumed to have a different job.
 
 use super::{job::JobVersion, roster::hash, settings::Settings};
 use crate::observe::telemetry;
@@ -17,17 +17,40 @@ use std::time::Duration;
 /// The ttl of an entry. It is renewed at the first read of the ledger after half of that.
 const TTL: Duration = Duration::from_hours(24);
 
+/// States that some replica has this definition and this job version. It is stored as the 128-bit id of a
+/// roster entry, with the definition in the high half.
+struct VersionEntry {
+    definition_hash: u64,
+    job_hash: u64,
+}
+
+impl VersionEntry {
+    fn encode(&self) -> AttemptId {
+        let bits = (u128::from(self.definition_hash) << u64::BITS) | u128::from(self.job_hash);
+        AttemptId::from_bytes(bits.to_be_bytes())
+    }
+
+    fn decode(id: AttemptId) -> Self {
+        let bits = u128::from_be_bytes(*id.as_bytes());
+        Self { definition_hash: (bits >> u64::BITS) as u64, job_hash: bits as u64 }
+    }
+}
+
 impl JobVersion {
-    /// Returns whether the definitions that `is_wanted` selects by their hashes have this job, and no other.
+    /// Returns whether the definitions whose hashes pass `is_selected` have at least one entry, and all their
+    /// entries have this job version.
     async fn is_only_job(
         &self,
         settings: &Settings,
-        is_wanted: impl Fn(u64) -> bool,
+        is_selected: impl Fn(u64) -> bool,
     ) -> Result<bool, StoreError> {
         let entries = settings.ctx.store.candidates(&roster_name(settings)).await?;
-        let ids = entries.iter().map(|entry| u128::from_be_bytes(*entry.id.as_bytes()));
-        let mut jobs = ids.filter(|id| is_wanted((id >> 64) as u64)).map(|id| id as u64).peekable();
-        Ok(jobs.peek().is_some() && jobs.all(|job| job == self.hash))
+        let mut versions = entries
+            .iter()
+            .map(|entry| VersionEntry::decode(entry.id))
+            .filter(|version| is_selected(version.definition_hash))
+            .peekable();
+        Ok(versions.peek().is_some() && versions.all(|version| version.job_hash == self.hash))
     }
 }
 
@@ -48,8 +71,8 @@ pub(super) async fn announce(settings: &Settings) {
     if lock(&version.state).renew_at.is_some_and(|at| now < at) {
         return;
     }
-    let id = (u128::from(hash_of(settings.definition())) << 64) | u128::from(version.hash);
-    let id = AttemptId::from_bytes(id.to_be_bytes());
+    let id =
+        VersionEntry { definition_hash: hash_of(settings.definition()), job_hash: version.hash }.encode();
     let replica = settings.ctx.replica.clone();
     let entry = Candidacy { name: roster_name(settings), replica, id, priority: 0 };
     match settings.ctx.store.announce(&[(entry, TTL)]).await {
@@ -58,25 +81,24 @@ pub(super) async fn announce(settings: &Settings) {
     }
 }
 
-/// Finds out whether the definition in force has this replica's job, for [`is_outdated`].
+/// Asks the store whether the definition in force has this replica's job, and caches the answer for
+/// [`is_outdated`].
 pub(super) async fn compare(settings: &Settings, in_force: &Definition) -> Result<(), StoreError> {
     if let Some(version) = &settings.version
         && in_force != settings.definition()
     {
         let in_force_hash = hash_of(in_force);
         let is_same = version.is_only_job(settings, |definition| definition == in_force_hash).await?;
-        lock(&version.state).followed = is_same.then(|| in_force.clone());
+        lock(&version.state).followed = if is_same { Some(in_force.clone()) } else { None };
     }
     Ok(())
 }
 
-/// Returns whether this replica must leave the slots of a definition to others.
+/// Returns whether this replica must leave the slots of `in_force` to others, because that definition is not
+/// known to have the same job. A job without a version runs under any definition.
 pub(super) fn is_outdated(settings: &Settings, in_force: &Definition) -> bool {
-    in_force != settings.definition()
-        && settings
-            .version
-            .as_ref()
-            .is_some_and(|version| lock(&version.state).followed.as_ref() != Some(in_force))
+    let Some(version) = &settings.version else { return false };
+    in_force != settings.definition() && lock(&version.state).followed.as_ref() != Some(in_force)
 }
 
 /// Returns whether the definitions before the one in force had this replica's job, so that it may run the

@@ -3,7 +3,11 @@
 //! The worker is a child of [`LockHolder`], and so ends with it. Two tasks run outside of that tree:
 //!
 //! * The *monitor* owns the lock, checks that its session is alive, and reports a loss to the actor.
-//! * The *joiner* waits for the worker and its children, and only then releases the lock (invariant I6).
+//! * The *joiner* waits for the worker and its children, and only then releases the lock, so that the next
+//!   holder cannot overlap with them.
+//!
+//! The *worker* runs the user's code. It checks the lock through the *grant* of its [`Term`], which records
+//! until when the lock can be trusted. The monitor extends the grant, and ends it on a loss.
 
 use crate::{
     holding::renewer::KillOnDrop,
@@ -32,6 +36,8 @@ const TRUST_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long linked actors may go on stopping or draining after the work has ended. Under a lease, they get
 /// its ttl.
 const WIND_DOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of a release, which normally takes much less.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) enum LockHolderMsg {
@@ -59,8 +65,8 @@ pub(super) struct Report {
 }
 
 pub(super) struct LockHolder {
-    // Stored in the handler, not in the state, so that it is dropped with the actor's task, whatever ended
-    // it.
+    /// Kills the worker. It is stored here and not in the state, so that it is dropped with the actor's task,
+    /// however that ends.
     kill_on_drop: KillOnDrop,
 }
 
@@ -72,6 +78,7 @@ impl LockHolder {
 
 /// The state of [`LockHolder`].
 pub(super) struct LockHolderState {
+    /// Taken by `post_start`.
     args: Option<LockHolderArgs>,
     term: Term,
 }
@@ -95,6 +102,8 @@ impl Actor for LockHolder {
             let _ = child_failure.set(why);
             holder.stop(None);
         });
+        // If a resource has accepted a higher fencing token, there is a newer holder, so treat the lock as
+        // lost.
         term.claim
             .on_outranked(move |stale| drop(me.cast(LockHolderMsg::LockLost(stale.to_string().into()))));
         Ok(LockHolderState { args: Some(args), term })
@@ -114,6 +123,7 @@ impl Actor for LockHolder {
             match factory.spawn_worker(term.clone(), me.get_cell(), &app) {
                 Ok(spawned_worker) => spawned_worker,
                 Err(error) => {
+                    // Tell the guard that there is no worker to kill.
                     self.kill_on_drop.fill(None);
                     return Err(Box::new(error));
                 }
@@ -125,6 +135,7 @@ impl Actor for LockHolder {
         // The joiner runs outside of the supervision tree, so that it still waits for the worker and releases
         // the lock if the tree is killed.
         app.spawn(async move {
+            // `join` resolves when the worker has started, and yields the handle of its task.
             if let Ok(Ok(worker)) = join.await {
                 let _ = worker.await;
             }
@@ -143,8 +154,8 @@ impl Actor for LockHolder {
         LockHolderMsg::LockLost(why): LockHolderMsg,
         state: &mut LockHolderState,
     ) -> Result<(), ActorProcessingErr> {
-        // End the grant first, so that all checks fail, and then the tasks. The worker ends with this actor
-        // (invariant I5).
+        // End the grant first, so that all checks fail, and then abort the tasks. Returning an error stops
+        // this actor, and the worker with it.
         let cause = LostCause::SessionEnded(why);
         state.term.claim.grant.end(cause.clone());
         state.term.work.children.abort();
@@ -186,7 +197,7 @@ async fn monitor_session(
     mut joined_rx: watch::Receiver<bool>,
 ) -> Result<SessionLock, SessionLost> {
     let _report_loss = ReportLossOnDrop(holder.clone());
-    let lost = {
+    let loss = {
         let mut loss_signal = pin!(lock.lost());
         let mut ticks = interval(TRUST_CHECK_INTERVAL);
         loop {
@@ -200,9 +211,9 @@ async fn monitor_session(
             }
         }
     };
-    let Some(lost) = lost else { return Ok(lock) };
+    let Some(lost) = loss else { return Ok(lock) };
 
-    // Every check in this process fails at once, whatever the holder is doing.
+    // End the grant here, so that checks fail at once, even before the actor handles the message.
     term.claim.grant.end(LostCause::SessionEnded(lost.to_string().into()));
     let _ = holder.cast(LockHolderMsg::LockLost(lost.to_string().into()));
 
@@ -223,13 +234,14 @@ impl Drop for ReportLossOnDrop {
     }
 }
 
-/// The timeout of a release, which normally takes much less.
-const RELEASE_WITHIN: Duration = Duration::from_secs(10);
-
 /// Takes the lock back from the monitor, and releases it. Returns the loss, if there was one.
 async fn release(monitor: JoinHandle<Result<SessionLock, SessionLost>>) -> Option<SessionLost> {
     match monitor.await {
-        Ok(Ok(lock)) => timeout(RELEASE_WITHIN, lock.release()).await.ok().and_then(Result::err),
+        Ok(Ok(lock)) => match timeout(RELEASE_TIMEOUT, lock.release()).await {
+            Ok(result) => result.err(),
+            // The timeout drops the lock, which closes its connection. No loss was observed.
+            Err(_) => None,
+        },
         Ok(Err(lost)) => Some(lost),
         // The runtime is shutting down, which closes the connection.
         Err(_) => None,

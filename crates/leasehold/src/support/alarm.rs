@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 #[derive(Debug)]
 pub(crate) struct Alarm<T: Copy + Ord = Moment> {
     at: Option<T>,
+    /// Called at the deadline. `None` if the owner does its own sleeping.
     ring: Option<Callback<()>>,
+    /// The task that sleeps and then calls `ring`.
     timer: Option<AbortOnDrop>,
 }
 
@@ -38,7 +40,7 @@ impl<T: Copy + Ord> Alarm<T> {
 
     /// Sets the deadline to `at`, which is `wait` from now, unless an earlier deadline is set.
     pub(crate) fn set_by(&mut self, at: T, wait: Duration) {
-        if self.at.is_none_or(|set| at < set) {
+        if self.at.is_none_or(|current| at < current) {
             self.set_on(&Handle::current(), at, wait);
         }
     }
@@ -49,13 +51,17 @@ impl<T: Copy + Ord> Alarm<T> {
         self.at = Some(at);
     }
 
-    /// Clears the deadline, and fires the alarm when the future `wait` completes.
-    pub(crate) fn ring_after(&mut self, runtime: &Handle, wait: impl Future<Output = ()> + Send + 'static) {
+    /// Clears the deadline, and fires the alarm when `trigger` completes.
+    pub(crate) fn ring_after(
+        &mut self,
+        runtime: &Handle,
+        trigger: impl Future<Output = ()> + Send + 'static,
+    ) {
         self.clear();
-        if let Some(ring) = self.ring.clone() {
+        if let Some(callback) = self.ring.clone() {
             let timer = spawn_on(runtime, async move {
-                wait.await;
-                ring.call(());
+                trigger.await;
+                callback.call(());
             });
             self.timer = Some(timer.into());
         }
@@ -66,6 +72,7 @@ impl<T: Copy + Ord> Alarm<T> {
         self.at.take_if(|at| *at <= now).is_some()
     }
 
+    /// Removes the deadline, and cancels the timer task.
     pub(crate) fn clear(&mut self) {
         self.at = None;
         self.timer = None;

@@ -13,6 +13,7 @@ const EARLY_DROP_WINDOW: Duration = Duration::from_millis(100);
 pub(crate) struct EarlyDrop(Option<Instant>);
 
 impl EarlyDrop {
+    /// Never warns. For a handle that was stopped explicitly, or whose drop stops nothing.
     pub(crate) const ALLOWED: Self = Self(None);
 
     pub(crate) fn from_now() -> Self {

@@ -38,7 +38,7 @@ impl<T> Mailbox<T> {
         lock(&self.0).messages.pop_front()
     }
 
-    /// Waits for the next message. Cancel safe.
+    /// Waits for the next message, even if no sender is left. Cancel safe.
     pub(crate) fn recv(&mut self) -> impl Future<Output = T> {
         poll_fn(|context| {
             let mut state = lock(&self.0);
@@ -53,6 +53,7 @@ impl<T> Mailbox<T> {
 
 impl<T> Drop for Mailbox<T> {
     fn drop(&mut self) {
+        // Move the messages out, so that they are dropped after the lock is released.
         let closed = State { messages: VecDeque::new(), receiver: None, is_closed: true };
         let old_state = std::mem::replace(&mut *lock(&self.0), closed);
         drop(old_state);
@@ -60,9 +61,11 @@ impl<T> Drop for Mailbox<T> {
 }
 
 impl<T> Sender<T> {
+    /// Queues a message, or drops it if the mailbox is gone.
     pub(crate) fn send(&self, message: T) {
         let mut state = lock(&self.0);
         if state.is_closed {
+            // Unlock before `message` is dropped.
             drop(state);
             return;
         }

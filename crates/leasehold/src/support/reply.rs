@@ -30,14 +30,15 @@ impl<T> Callback<T> {
         Self(Arc::new(deliver))
     }
 
-    /// Returns a [`Reply`] that wraps its answer with `kind`, usually an enum variant, and passes it to this
+    /// Returns a [`Reply`] that converts its answer with `wrap`, usually an enum variant, and passes it to
+    /// this
     /// callback.
-    pub(crate) fn reply<A: 'static>(&self, kind: fn(A) -> T) -> Reply<A>
+    pub(crate) fn reply<A: 'static>(&self, wrap: fn(A) -> T) -> Reply<A>
     where
         T: 'static,
     {
-        let me = self.clone();
-        Reply::new(move |answer| me.call(kind(answer)))
+        let callback = self.clone();
+        Reply::new(move |answer| callback.call(wrap(answer)))
     }
 
     pub(crate) fn call(&self, value: T) {

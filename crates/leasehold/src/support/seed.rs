@@ -4,7 +4,8 @@ use leasehold_core::AttemptId;
 
 /// Derives a seed from the last eight bytes of an id, because related ids share their first bytes.
 pub(crate) fn of(id: AttemptId) -> u64 {
-    u64::from_le_bytes(std::array::from_fn(|at| id.as_bytes()[8 + at]))
+    let bits = u128::from_le_bytes(*id.as_bytes());
+    (bits >> u64::BITS) as u64
 }
 
 /// Returns a new random seed.
