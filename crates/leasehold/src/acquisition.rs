@@ -1,8 +1,9 @@
 //! The steps of acquiring a lease that holds and elections have in common: driving a [`Campaign`], tracking
 //! its attempts, and turning a grant into a claim.
 //!
-//! Holds and elections differ in how they wait for a lease that is held. `election/candidate.rs` leaves that
-//! to the campaign. `lease/request.rs` ends the campaign, and returns to its queue.
+//! A *hold* uses a lease once, whereas an *election* campaigns again after each term. They differ in how they
+//! wait for a lease that is held. `election/candidate.rs` leaves that to the campaign. `lease/request.rs`
+//! ends the campaign, and returns to its queue.
 
 mod campaign_trace;
 mod obstacle_log;
@@ -27,7 +28,9 @@ use std::{sync::Arc, time::Duration};
 pub(crate) struct AcquireOptions {
     pub(crate) name: LeaseName,
     pub(crate) timing: Timing,
+    /// How long to keep trying.
     pub(crate) patience: Patience,
+    /// Whether the store should end the lease as soon as this process dies.
     pub(crate) crash_witness: bool,
     pub(crate) trace: TraceContext,
     /// When the wait for the lease began.
@@ -66,15 +69,15 @@ impl Win {
         };
         ctx.events.emit_of(&claim, acquired, options.is_quiet);
 
-        let mut claim = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
-        claim.store = Some(Arc::downgrade(ctx.store.shared()));
-        claim.predecessor = predecessor;
-        claim.inherited = inherited;
-        if !claim.grant.is_shared() {
-            claim.max_note = ctx.store.capabilities().max_note;
+        let mut state = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
+        state.store = Some(Arc::downgrade(ctx.store.shared()));
+        state.predecessor = predecessor;
+        state.inherited = inherited;
+        if !state.grant.is_shared() {
+            state.max_note = ctx.store.capabilities().max_note;
         }
-        claim.acquired_in = acquired_in;
-        Self { sent, remaining, claim }
+        state.acquired_in = acquired_in;
+        Self { sent, remaining, claim: state }
     }
 
     /// Returns a copy of a sharer's grant, to which other holds of this node can attach.
@@ -93,13 +96,13 @@ impl Win {
 pub(crate) struct Acquisition {
     pub(crate) ctx: Context,
     pub(crate) options: AcquireOptions,
-    /// The id of the caller's roster entry. Attempt ids share their prefix with it.
+    /// The id of the caller's entry in the store's list of waiters. Attempt ids share their prefix with it.
     pub(crate) id: AttemptId,
     pub(crate) campaign: Campaign,
     /// The latest attempt, until it is won or undone.
     attempt: Option<AttemptId>,
     /// The trace of the last request that was answered.
-    answered_in: TraceContext,
+    answer_trace: TraceContext,
     /// Set for an election.
     campaign_trace: Option<Box<CampaignTrace>>,
     obstacle_log: ObstacleLog,
@@ -131,13 +134,14 @@ impl Acquisition {
             id,
             campaign,
             attempt: None,
-            answered_in: TraceContext::NONE,
+            answer_trace: TraceContext::NONE,
             campaign_trace: None,
             obstacle_log: ObstacleLog::default(),
         };
         (acquisition, actions)
     }
 
+    /// Passes an event to the campaign, and shares the highest fencing token that it has seen with the node.
     pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
         let now = self.ctx.now();
         if let Some(trace) = &mut self.campaign_trace {
@@ -149,11 +153,14 @@ impl Acquisition {
     }
 
     pub(crate) fn on_answer(&mut self, Acquired { sent, answer, trace }: Acquired) -> Vec<Action> {
-        self.answered_in = trace;
+        self.answer_trace = trace;
         self.step(Event::Answered { sent, answer })
     }
 
     /// Builds the message that carries out [`Action::Acquire`].
+    ///
+    /// Unless `is_fresh`, the previous attempt id is reused, so that the store recognizes the repetition. The
+    /// fencing token of a grant will exceed `floor`. An election ignores `mode`.
     pub(crate) fn request(
         &mut self,
         is_fresh: bool,
@@ -210,9 +217,9 @@ impl Acquisition {
         self.attempt = None;
         let ctx = &self.ctx;
         if let Some(trace) = &self.campaign_trace {
-            trace.on_won(ctx, &granted, self.options.timing.ttl(), &self.answered_in);
+            trace.on_won(ctx, &granted, self.options.timing.ttl(), &self.answer_trace);
         }
-        Win::new(ctx, &self.options, sent, granted, std::mem::take(&mut self.answered_in))
+        Win::new(ctx, &self.options, sent, granted, std::mem::take(&mut self.answer_trace))
     }
 
     /// Logs trouble with the store while the campaign goes on. A single try ends soon, and its caller is told

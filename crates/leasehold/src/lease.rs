@@ -107,6 +107,8 @@ use tracing::Span;
 #[must_use = "a lease is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Lease {
     node: Node,
+    /// The lease to acquire, or the leases of a semaphore. An invalid name is kept as an error until the
+    /// lease is used, so that the setters can be chained.
     wanted: Result<LeaseChoice, ConfigError>,
     access: Access,
     /// The leases that were added by `and` and `and_shared`.
@@ -114,12 +116,21 @@ pub struct Lease {
     options: LeaseOptions,
     wait: Wait,
     owner: Owner,
+    /// Whether a shutdown of the node stops the hold. Otherwise the shutdown only waits for it.
     obeys_shutdown: bool,
     /// Whether the hold ends within its caller's span. A guard outlives that span, and must not keep it open.
     is_in_span: bool,
     /// Whether the hold waits for admission while the store is saturated. The holds of schedules skip that
     /// wait, and so does each lease of a hold after the first.
     needs_admission: bool,
+}
+
+/// The level at which the routine events of a hold are logged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verbosity {
+    Normal,
+    /// Only trouble with the lease is logged above level debug.
+    Quiet,
 }
 
 /// How long a caller waits for the lease.
@@ -138,6 +149,7 @@ impl Wait {
         }
     }
 
+    /// Converts the limit into a deadline for a wait that begins at `now`.
     fn patience(self, now: Moment) -> Patience {
         match self {
             Self::Forever => Patience::Forever,
@@ -150,11 +162,11 @@ impl Wait {
 impl Lease {
     lease_option_setters!(options);
 
-    fn new(node: Node, wanted: Result<LeaseChoice, ConfigError>) -> Self {
+    fn new(node: Node, choice: Result<LeaseChoice, ConfigError>) -> Self {
         Self {
             owner: Owner::current(node.context()),
             node,
-            wanted,
+            wanted: choice,
             access: Access::Exclusive,
             others: Vec::new(),
             options: LeaseOptions::default(),
@@ -174,8 +186,7 @@ impl Lease {
 
     /// Holds the lease together with other *sharers*, like the readers of a read-write lock. An exclusive
     /// hold of the same name never overlaps with any of them. This setting applies only to the name that was
-    /// given to
-    /// [`Node::lease`].
+    /// given to [`Node::lease`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -385,13 +396,14 @@ impl Lease {
         erased::downcast(self.hold_erased(ErasedWork::new(work)))
     }
 
+    /// The non-generic part of [`Self::hold`]. It is never inlined, so that it is compiled only once.
     #[inline(never)]
     fn hold_erased(self, work: ErasedWork) -> ErasedHold<'static> {
         let node = self.node.clone();
         Box::pin(async move {
             let work = work.in_current_span(&node.context().traces);
             if !self.others.is_empty() {
-                return MultiHold::new(self, false)?.spawn(work).await;
+                return MultiHold::new(self, Verbosity::Normal)?.spawn(work).await;
             }
             let result = self.hold_one(work, |_| ()).await;
             // Keep the node alive until here, because dropping its last handle ends its leases.
@@ -430,30 +442,30 @@ impl Lease {
         Fut: Future<Output = Result<T, E>>,
     {
         let _keeps_node = self.node.clone();
-        let describe = |_: &E| "the work returned an error".into();
-        let Outcome { returned, ended, has_begun } = if self.others.is_empty() {
+        let describe_error = |_: &E| "the work returned an error".into();
+        let Outcome { work_result, hold_result, has_begun } = if self.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
             let nesting = self.nesting()?;
-            let start = self.begin(WorkSite::Caller(term_tx), &nesting, None, true)?;
+            let start = self.begin(WorkSite::Caller(term_tx), &nesting, None, Verbosity::Quiet)?;
             let mut hold = start.await?;
             let mut has_begun = false;
-            let work = |term| {
+            let run_work = |term| {
                 has_begun = true;
                 nesting.enclose(term, work)
             };
-            let returned = match term_rx.await {
-                Ok(term) => term.run(work, describe).await,
+            let work_result = match term_rx.await {
+                Ok(term) => term.run(run_work, describe_error).await,
                 Err(_) => None,
             };
-            Outcome { returned, ended: hold.join().await, has_begun }
+            Outcome { work_result, hold_result: hold.join().await, has_begun }
         } else {
             // Boxed, so that this branch does not enlarge the future of a hold with one name.
-            Box::pin(MultiHold::new(self, true)?.run(work, describe)).await
+            Box::pin(MultiHold::new(self, Verbosity::Quiet)?.run(work, describe_error)).await
         };
 
-        let returned = returned.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        ended
-            .and_then(|ended| ended.into_result(returned.map(Ok)))
+        let work_result = work_result.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        hold_result
+            .and_then(|report| report.into_result(work_result.map(Ok)))
             .map_err(|error| error.with_begun(has_begun))
     }
 
@@ -500,6 +512,7 @@ impl Lease {
         erased::downcast(Box::pin(self.hold_one(ErasedWork::new(work), on_start))).await
     }
 
+    /// Holds a single lease, and runs the work in a worker actor.
     async fn hold_one(
         self,
         work: ErasedWork,
@@ -508,48 +521,51 @@ impl Lease {
         let result_slot = ResultSlot::new();
         let nesting = self.nesting()?;
         let enclosing = nesting.clone();
-        let work = once(move |term| enclosing.enclose(term, |term| work.run(term)), &result_slot);
-        let start = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(work))), &nesting, None, false)?;
+        let run_once = once(move |term| enclosing.enclose(term, |term| work.run(term)), &result_slot);
+        let site = WorkSite::Worker(Arc::new(TaskFactory::new(run_once)));
+        let start = self.begin(site, &nesting, None, Verbosity::Normal)?;
         let mut hold = start.await?;
         on_start(&hold.stop);
-        let ended = hold.join().await;
-        // If the node was killed, the worker may still be about to start.
+        let hold_result = hold.join().await;
+        // If the node was killed, the worker may still be about to start. Taking its right to start prevents
+        // that, so `has_begun` cannot become outdated.
         let has_begun = !result_slot.take_start();
-        ended
-            .and_then(|ended| ended.into_result(result_slot.take()))
+        hold_result
+            .and_then(|report| report.into_result(result_slot.take()))
             .map_err(|error| error.with_begun(has_begun))
     }
 
     /// Returns the terms whose work makes this call. Fails or logs if the call would wait for one of them.
     fn nesting(&self) -> Result<Nesting, ConfigError> {
-        let wanted = self.wanted.as_ref().map_err(Clone::clone)?;
+        let choice = self.wanted.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());
-        if !wanted.is_semaphore() {
-            nesting.refuse_sharing(&wanted.name, self.access)?;
+        if !choice.is_semaphore() {
+            nesting.refuse_sharing(&choice.name, self.access)?;
         }
         if !self.wait.limit().is_zero() {
-            nesting.warn(wanted);
+            nesting.warn_if_self_deadlock(choice);
         }
         Ok(nesting)
     }
 
-    /// Checks the settings, and starts the hold once it is admitted. `work` is set if the work needs other
-    /// leases too.
+    /// Checks the settings, and starts the hold once it is admitted. `shared_work` is set if the work needs
+    /// other leases too.
     fn begin(
         self,
         site: WorkSite,
         nesting: &Nesting,
-        work: Option<Arc<WorkState>>,
-        is_quiet: bool,
+        shared_work: Option<Arc<WorkState>>,
+        verbosity: Verbosity,
     ) -> Result<StartFuture, HoldError> {
-        let wanted = self.wanted?;
-        self.options.check_access(&wanted.name, self.access)?;
+        let choice = self.wanted?;
+        self.options.check_access(&choice.name, self.access)?;
         let ctx = self.node.context();
+        let is_quiet = verbosity == Verbosity::Quiet;
         let settings = Settings { is_quiet, ..self.options.settings(ctx)? };
 
         let begun = ctx.now();
         let options = AcquireOptions {
-            name: wanted.name.clone(),
+            name: choice.name.clone(),
             timing: settings.timing,
             patience: self.wait.patience(begun),
             crash_witness: self.options.crash_witness,
@@ -568,12 +584,12 @@ impl Lease {
 
         let hold = PendingHold {
             node: self.node,
-            outer_lease: nesting.lease_after(&wanted).map(Box::new),
-            wanted,
+            outer_lease: nesting.lease_after(&choice).map(Box::new),
+            choice,
             demand,
             options,
             settings,
-            work,
+            shared_work,
             site,
             owner: self.owner,
             obeys_shutdown: self.obeys_shutdown,
@@ -599,7 +615,7 @@ impl Node {
     /// # }
     /// ```
     pub fn lease(&self, name: impl AsRef<str>) -> Lease {
-        let wanted = LeaseName::new(name.as_ref()).map(LeaseChoice::from).map_err(ConfigError::from);
-        Lease::new(self.clone(), wanted)
+        let choice = LeaseName::new(name.as_ref()).map(LeaseChoice::from).map_err(ConfigError::from);
+        Lease::new(self.clone(), choice)
     }
 }

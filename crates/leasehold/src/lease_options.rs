@@ -4,8 +4,13 @@ use crate::{context::Context, error::ConfigError, holding::holder::Settings, que
 use leasehold_core::{LeaseName, Timing};
 use std::time::Duration;
 
-/// The settings of a lease. They are checked when the lease is first used, so that the setters can be
-/// chained.
+/// The shortest timeout of a release.
+const MIN_RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The longest timeout of a release, unless the store needs more time for a request.
+const MAX_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The settings of a lease, which are documented at their setters below. They are checked when the lease is
+/// first used, so that the setters can be chained.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaseOptions {
     pub(crate) ttl: Duration,
@@ -49,7 +54,8 @@ impl LeaseOptions {
         Ok(timing.with_grace(self.grace)?)
     }
 
-    /// Rejects a shared hold with a crash witness.
+    /// Rejects a shared hold with a crash witness, the connection or file lock by which a store notices at
+    /// once that a holder has died.
     pub(crate) fn check_access(&self, name: &LeaseName, access: Access) -> Result<(), ConfigError> {
         if access.is_shared() && self.crash_witness {
             return Err(ConfigError::SharedCrashWitness { name: name.clone() });
@@ -72,16 +78,20 @@ impl LeaseOptions {
         Ok(Settings {
             timing,
             join_within: self.join_within,
-            release_within: timing
-                .ttl()
-                .clamp(Duration::from_millis(500), Duration::from_secs(5))
-                .max(timing.ttl().min(ctx.store.time_limit())),
+            release_within: release_timeout(timing.ttl(), ctx.store.time_limit()),
             abort_on_overrun: self.abort_on_overrun,
             max_silence: self.max_silence,
             noticed_within: ctx.store.capabilities().wake_up * 2,
             is_quiet: false,
         })
     }
+}
+
+/// Returns how long a holder waits for its release: the ttl, within fixed bounds. A store with a longer time
+/// limit for its requests gets that time, up to the ttl.
+fn release_timeout(ttl: Duration, store_limit: Duration) -> Duration {
+    let usual_timeout = ttl.clamp(MIN_RELEASE_TIMEOUT, MAX_RELEASE_TIMEOUT);
+    usual_timeout.max(ttl.min(store_limit))
 }
 
 /// Defines the setters that all builders share. The argument is the path of the builder's `LeaseOptions`

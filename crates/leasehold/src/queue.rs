@@ -5,6 +5,9 @@
 //! the roster can cost fairness or time, but never mutual exclusion. Only `seats` affects safety.
 //! `docs/reference/holds.md` has the rules.
 //!
+//! A *place* is one of the leases that would satisfy a caller. A *sharer* is a caller that wants shared
+//! access, and a *seat* is the store's entry for the overlapping sharers of one node.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | `choice`, `key` | what a caller waits for, and its position |
@@ -15,7 +18,7 @@
 //! | `roster` | who is ahead |
 //! | `reads` | how old the last read of the roster or the lease is |
 //! | `window` | how long this node needs to take a free lease |
-//! | `hints` | the barrier and the lulls in the roster |
+//! | `hints` | roster entries that delay requests and stand for no waiter |
 //! | `seats` | which shared holds use one seat, and when that is released |
 //! | `entries` | which sharers use one roster entry |
 //! | `turns` | which exclusive callers use one roster entry |
@@ -39,7 +42,7 @@ mod turns;
 mod window;
 
 pub(crate) use arbiter::{Progress, held_in};
-pub(crate) use choice::{Access, Demand, LeaseChoice, should_read_places};
+pub(crate) use choice::{Access, Demand, LeaseChoice, ONLY_PLACE, should_read_places};
 pub(crate) use id::{is_attempt_of, is_exclusive_waiter, new_attempt};
 pub(crate) use reads::STALE_AFTER;
 pub(crate) use runner::{Caller, Handover, Offer, QueueEvent, Queues};

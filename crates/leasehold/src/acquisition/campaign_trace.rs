@@ -1,5 +1,8 @@
 //! Chooses the trace for each acquire request of an election. A campaign may last for months, so its requests
 //! cannot all stay in the trace that began it.
+//!
+//! Requests are children of that initial trace until the lease is found held. After that they only link to
+//! it, and a request that follows a release becomes a child of the release's trace.
 
 use crate::{
     client::store_client::AcquireMode,
@@ -15,17 +18,19 @@ use std::{sync::Arc, time::Duration};
 
 /// What an election's campaign has observed, as far as it determines the parents and links of its spans.
 pub(super) struct CampaignTrace {
-    begun_in: TraceContext,
-    /// Whether the lease was found held. From then on, requests only link to `begun_in`.
+    /// The trace in which the campaign began.
+    initial_trace: TraceContext,
+    /// Whether the lease was found held. From then on, requests only link to `initial_trace`.
     is_standby: bool,
     /// The trace of the release that has left the lease vacant.
-    released_in: TraceContext,
+    release_trace: TraceContext,
+    /// The last holder and the store outage that the campaign has observed.
     sightings: Sightings,
     incidents: Arc<Incidents>,
 }
 
 impl CampaignTrace {
-    pub(super) fn new(ctx: &Context, name: &LeaseName, ttl: Duration, begun_in: TraceContext) -> Self {
+    pub(super) fn new(ctx: &Context, name: &LeaseName, ttl: Duration, initial_trace: TraceContext) -> Self {
         let last_held = ctx.origins.last_loss(name).map(|loss| Sighting {
             at: loss.at,
             holder: ctx.replica.clone(),
@@ -33,9 +38,9 @@ impl CampaignTrace {
         });
         let sightings = Sightings::new(ctx.replica.clone(), ttl, last_held);
         Self {
-            begun_in,
+            initial_trace,
             is_standby: false,
-            released_in: TraceContext::NONE,
+            release_trace: TraceContext::NONE,
             sightings,
             incidents: ctx.store.incidents().clone(),
         }
@@ -46,11 +51,11 @@ impl CampaignTrace {
         match event {
             Event::Answered { answer: Acquire::Held(_), .. } => {
                 self.is_standby = true;
-                self.released_in = TraceContext::NONE;
+                self.release_trace = TraceContext::NONE;
             }
             Event::Observed(record) => {
                 let is_released = record.state == LeaseState::Vacant && record.predecessor.has_stopped();
-                self.released_in = match record.predecessor.ended() {
+                self.release_trace = match record.predecessor.ended() {
                     Some(ended) if is_released => ended.trace.clone(),
                     _ => TraceContext::NONE,
                 };
@@ -61,16 +66,17 @@ impl CampaignTrace {
         }
     }
 
-    /// Returns the parent of the next request. `asked_in` is the trace that began the campaign, or the trace
-    /// of a handoff to this replica.
-    pub(super) fn parent(&self, asked_in: &TraceContext) -> TraceContext {
-        let is_over = self.is_standby && *asked_in == self.begun_in;
-        if is_over || asked_in.is_none() { self.released_in.clone() } else { asked_in.clone() }
+    /// Returns the parent of the next request. `caller_trace` is the trace that began the campaign, or the
+    /// trace of a handoff to this replica.
+    pub(super) fn parent(&self, caller_trace: &TraceContext) -> TraceContext {
+        let is_outdated = self.is_standby && *caller_trace == self.initial_trace;
+        if is_outdated || caller_trace.is_none() { self.release_trace.clone() } else { caller_trace.clone() }
     }
 
+    /// Returns the mode of the next request, which carries the link for its span.
     pub(super) fn mode(&self) -> AcquireMode {
         AcquireMode::Candidate {
-            link: if self.is_standby { self.begun_in.clone() } else { TraceContext::NONE },
+            link: if self.is_standby { self.initial_trace.clone() } else { TraceContext::NONE },
         }
     }
 
@@ -78,10 +84,11 @@ impl CampaignTrace {
     pub(super) fn on_won(&self, ctx: &Context, granted: &Granted, ttl: Duration, acquired_in: &TraceContext) {
         let last_held = self.sightings.last_held.as_ref();
         let previous_fence = granted.predecessor.fence().or_else(|| last_held.map(|held| held.fence));
-        let own_loss =
+        let local_loss =
             ctx.origins.take_loss(&granted.claim.name).filter(|loss| Some(loss.fence) == previous_fence);
-        // The store shows a lease as held for a while after its holder has given it up.
-        let seen_at = own_loss.as_ref().map(|loss| loss.at).or_else(|| last_held.map(|held| held.at));
+        // If this replica lost the previous term, prefer the time of that loss, because the store shows a
+        // lease as held for a while after its holder has given it up.
+        let seen_at = local_loss.as_ref().map(|loss| loss.at).or_else(|| last_held.map(|held| held.at));
 
         let takeover = Takeover {
             granted,
@@ -90,7 +97,7 @@ impl CampaignTrace {
             last_holder: last_held.map(|held| &held.holder),
             unseen_for: seen_at.map(|at| ctx.now().since(at)),
             store_error: self.sightings.outage.as_ref().map(|outage| &outage.last_error),
-            lost_in: own_loss.as_ref().map(|loss| &loss.trace),
+            lost_in: local_loss.as_ref().map(|loss| &loss.trace),
         };
         ctx.traces.record_takeover(&takeover);
         ctx.store.incidents().on_elected(takeover.granted, takeover.ttl, takeover.store_error);

@@ -13,12 +13,15 @@ const LOG_INTERVAL: Duration = Duration::from_mins(1);
 /// Limits how often a campaign's current problem is logged.
 #[derive(Debug, Default)]
 pub(super) struct ObstacleLog {
+    /// When the current problem was first seen.
     since: Option<Moment>,
+    /// When the problem was last logged. The metrics show it while this is set.
     logged_at: Option<Moment>,
 }
 
 impl ObstacleLog {
-    /// Returns whether the present obstacle should be logged now.
+    /// Returns whether the obstacle should be logged now, and if so, records it as logged. Resets the state
+    /// once the problem is gone.
     fn is_due(&mut self, now: Moment, obstacle: Option<&Obstacle>) -> bool {
         let is_transient = match obstacle {
             Some(Obstacle::Store(error)) => error.retry() == Retry::Soon,
@@ -47,8 +50,10 @@ impl ObstacleLog {
         {
             log_or_count!(warn, target: module_path!(), ctx.store.incidents(), lease, cause: cause, "the lease was not acquired; this replica keeps trying", %cause);
         }
-        if was_reported || self.logged_at.is_some() {
-            report(ctx, lease, self.logged_at.and(obstacle));
+        if self.logged_at.is_some() {
+            report(ctx, lease, obstacle);
+        } else if was_reported {
+            report(ctx, lease, None);
         }
     }
 
@@ -60,6 +65,7 @@ impl ObstacleLog {
     }
 }
 
+/// Sets the obstacle that the metrics show for the lease. `None` clears it.
 pub(super) fn report(ctx: &Context, lease: &LeaseName, by: Option<&Obstacle>) {
     ctx.meters.record(&Measurement::Obstructed { lease, replica: &ctx.replica, by });
 }

@@ -2,6 +2,9 @@
 //!
 //! Until then, its caller waits in the [`Backlog`], where giving up costs no request. Other requests need no
 //! admission, and so go first: a hold's later requests, releases, renewals, and the requests of elections.
+//!
+//! A *hold* is one use of a lease. It is admitted if the requests in flight, together with those about to be
+//! sent, are below an adaptive [`ConcurrencyLimit`].
 
 mod backlog;
 mod limit;
@@ -29,16 +32,16 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// For this long, an admitted hold takes up the room of a request, so that a burst is not admitted at once.
+/// For this long, an admitted hold counts as a request in flight, so that a burst is not admitted at once.
 /// The reservation expires because the hold may never make a request.
 const START_WITHIN: Duration = Duration::from_millis(20);
-/// One hold is admitted in this time even without room, because the requests in flight may hang while the
+/// One hold is admitted in this time even at the limit, because the requests in flight may hang while the
 /// store works.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 /// A store that answers within this time is not slow, even if it is saturated.
 pub(crate) const QUICK_ANSWER: Duration = Duration::from_millis(500);
 /// What an answer adds to `State::waste` if its caller has left. Any other answer subtracts one.
-const WASTE_OF_AN_ANSWER: u32 = 4;
+const WASTED_ANSWER_PENALTY: u32 = 4;
 /// The waste at which the latency target is lowered.
 const MAX_WASTE: u32 = 32;
 
@@ -59,9 +62,11 @@ struct State {
     starting: usize,
     last_admission: Option<Instant>,
     backlog: Backlog,
+    /// Whether the task that serves the backlog is running.
     has_task: bool,
     /// Set while holds are between the backlog and their queue, so that no newcomer overtakes them.
     is_starting_holds: bool,
+    /// When a request last succeeded within [`QUICK_ANSWER`].
     quick_answer_at: Option<Instant>,
     /// Rises while more than a fifth of the answers come after their callers have left.
     waste: u32,
@@ -75,7 +80,9 @@ enum Step {
 }
 
 impl State {
-    fn has_room(&mut self, now: Instant, unsent: usize) -> bool {
+    /// Returns whether another hold may be admitted. Also expires the reservations of holds that have made no
+    /// request within [`START_WITHIN`].
+    fn has_capacity(&mut self, now: Instant, unsent: usize) -> bool {
         let idle = self.last_admission.map_or(Duration::MAX, |last| now.duration_since(last));
         if idle >= START_WITHIN {
             self.starting = 0;
@@ -98,7 +105,7 @@ impl State {
         if self.backlog.is_empty() {
             self.has_task = false;
             Step::Exit
-        } else if self.has_room(now, unsent) {
+        } else if self.has_capacity(now, unsent) {
             self.is_starting_holds = true;
             Step::Start(self.backlog.take_next(now))
         } else {
@@ -110,18 +117,24 @@ impl State {
 
 impl Admission {
     /// Returns whether a hold may begin at once. A hold that only queues behind other callers of its name
-    /// makes no request yet, and takes up no room. `makes_request` costs a lookup, so it is called only in a
-    /// burst.
+    /// makes no request yet, and does not count against the limit. `makes_request` costs a lookup, so it is
+    /// called only in a burst.
     pub(crate) fn try_admit(&self, makes_request: impl FnOnce() -> bool) -> bool {
         let now = Instant::now();
         let mut state = lock(&self.state);
         let is_admitted = state.backlog.is_empty()
             && !state.is_starting_holds
-            && state.has_room(now, self.unsent.load(Relaxed));
-        if is_admitted && (state.starting == 0 || !state.limit.allows(state.in_flight) || makes_request()) {
+            && state.has_capacity(now, self.unsent.load(Relaxed));
+        if !is_admitted {
+            return false;
+        }
+        // An admission above the limit is a probe. It is always recorded, so that the next probe has to wait.
+        let is_probe = !state.limit.allows(state.in_flight);
+        let is_burst = state.starting > 0;
+        if !is_burst || is_probe || makes_request() {
             state.on_admission(now);
         }
-        is_admitted
+        true
     }
 
     /// Adds a caller to the backlog. Callers with the same `queue` are started together and in order.
@@ -133,13 +146,14 @@ impl Admission {
     ) -> BacklogEntry {
         let mut state = lock(&self.state);
         let arrival = state.backlog.push(queue, start);
-        if !std::mem::replace(&mut state.has_task, true) {
+        if !state.has_task {
+            state.has_task = true;
             spawn_on(runtime, self.clone().serve_backlog());
         }
         BacklogEntry { admission: self.clone(), arrival }
     }
 
-    /// Admits callers until the backlog is empty, so this task does not outlive its node (I11).
+    /// Admits callers until the backlog is empty, so this task does not outlive its node.
     async fn serve_backlog(self: Arc<Self>) {
         loop {
             let step = lock(&self.state).next_step(Instant::now(), self.unsent.load(Relaxed));
@@ -154,7 +168,8 @@ impl Admission {
         }
     }
 
-    /// Starts the holds of one admission outside of the lock, because every request and arrival needs that.
+    /// Starts the holds of one admission outside of the lock, because every request and every new caller
+    /// takes that lock.
     fn start_holds(&self, holds: Vec<StartHold>) {
         let mut has_started = false;
         for start in holds {
@@ -171,12 +186,12 @@ impl Admission {
     pub(super) fn on_acquire_done(&self, has_caller_left: bool) {
         let mut state = lock(&self.state);
         if has_caller_left && !state.backlog.is_empty() {
-            // Otherwise each caller would be admitted just too late, until the backlog is longer than a whole
-            // wait.
+            // Make the backlog serve the newest callers first. In FIFO order, each caller would be admitted
+            // just too late to get its answer.
             state.backlog.on_caller_left(Instant::now());
         }
         state.waste =
-            if has_caller_left { state.waste + WASTE_OF_AN_ANSWER } else { state.waste.saturating_sub(1) };
+            if has_caller_left { state.waste + WASTED_ANSWER_PENALTY } else { state.waste.saturating_sub(1) };
         if state.waste >= MAX_WASTE {
             state.waste = 0;
             if !state.backlog.is_empty() {
@@ -258,7 +273,7 @@ impl Drop for BacklogEntry {
 }
 
 /// An acquire request that waits for the store client. If the processors are the bottleneck, requests pile up
-/// there and not at the store, so they must take up room too.
+/// there and not at the store, so they must count against the limit too.
 pub(crate) struct UnsentRequest(Arc<Admission>);
 
 impl Drop for UnsentRequest {

@@ -26,11 +26,15 @@ use tokio::{
 };
 
 /// The timeout of a request if the store's own limit is shorter, or if it has none.
-const MIN_LIMIT: Duration = Duration::from_secs(10);
+const DEFAULT_MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of requests in flight. Further requests wait in this handle, and not in the store's
 /// queue ahead of renewals. Holds use at most [`MAX_LIMIT`] for new acquire requests, which leaves room for
 /// elections and groups.
 const MAX_IN_FLIGHT: usize = MAX_LIMIT + 32;
+/// The first pause before a watch is reopened.
+const FIRST_REOPEN_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause before a watch is reopened.
+const MAX_REOPEN_PAUSE: Duration = Duration::from_secs(5);
 
 /// A store whose requests end within their [limit](Self::limit). A timeout or a panic of the store's code
 /// becomes an error.
@@ -52,7 +56,7 @@ impl StoreHandle {
         let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         Self {
             store,
-            min_limit: MIN_LIMIT,
+            min_limit: DEFAULT_MIN_TIMEOUT,
             in_flight,
             admission: Arc::default(),
             recovery: Arc::default(),
@@ -133,6 +137,7 @@ impl StoreHandle {
         self.call(verb, None, self.limit(verb), operation).await?.inspect(|_| self.on_answer())
     }
 
+    /// Like [`Self::ask`], but names the lease in the error for a timeout or a panic.
     async fn call_for_lease<T, F>(
         &self,
         verb: Verb,
@@ -145,6 +150,8 @@ impl StoreHandle {
         self.call(verb, Some(lease), self.limit(verb), request).await?.inspect(|_| self.on_answer())
     }
 
+    /// Runs a request with the timeout `within`, which includes any wait for the concurrency limit. Fails
+    /// only on a timeout or a panic; the store's own errors are part of `F::Output`.
     async fn call<F: Future>(
         &self,
         verb: Verb,
@@ -152,17 +159,21 @@ impl StoreHandle {
         within: Duration,
         request: impl FnOnce() -> F,
     ) -> Result<F::Output, StoreError> {
-        let with_lease = |error| lease.into_iter().fold(error, StoreError::on);
+        let with_lease = |error: StoreError| match lease {
+            Some(lease) => error.on(lease),
+            None => error,
+        };
         let timed_out = |after| with_lease(self.timeout_error(verb, after));
         let started_at = Instant::now();
         let _count;
         let _permit = match verb {
+            // These bypass the concurrency limit. Renewals and releases must not wait behind other requests.
             // Subscriptions share one connection, and may take long to open.
             Verb::Renew | Verb::Release | Verb::Watch | Verb::Inbox => None,
             _ => {
                 _count = self.admission.count_request();
-                // A request that is sent at the end of its time would load the store, and nobody would wait
-                // for the answer.
+                // Keep a quarter of the time for the request itself. Sent any later, it would load the store
+                // although nobody would wait for the answer.
                 let max_wait = within - within / 4;
                 let permit = match self.in_flight.try_acquire() {
                     Ok(permit) => Ok(Ok(permit)),
@@ -197,10 +208,10 @@ impl StoreHandle {
     pub(crate) async fn acquire(&self, request: &AcquireRequest, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
-        let answer = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
-        let answer = answer.await.unwrap_or_else(acquire_failed);
-        timer.finish(is_answer(&answer));
-        if is_answer(&answer) {
+        let call = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
+        let answer = call.await.unwrap_or_else(acquire_failed);
+        timer.finish(is_success(&answer));
+        if is_success(&answer) {
             self.on_answer();
         }
         answer
@@ -210,10 +221,9 @@ impl StoreHandle {
     pub(crate) async fn acquire_new(&self, request: &AcquireRequest, within: Duration) -> Option<Acquire> {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
-        let answer =
-            self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
-        let answer = answer.await.unwrap_or_else(|error| Some(acquire_failed(error)));
-        timer.finish(answer.as_ref().is_none_or(is_answer));
+        let call = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
+        let answer = call.await.unwrap_or_else(|error| Some(acquire_failed(error)));
+        timer.finish(answer.as_ref().is_none_or(is_success));
         answer
     }
 
@@ -221,10 +231,9 @@ impl StoreHandle {
     pub(crate) async fn share(&self, request: &AcquireRequest, mode: ShareMode, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
-        let answer =
-            self.call(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
-        let answer = answer.await.unwrap_or_else(acquire_failed);
-        timer.finish(is_answer(&answer));
+        let call = self.call(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
+        let answer = call.await.unwrap_or_else(acquire_failed);
+        timer.finish(is_success(&answer));
         answer
     }
 
@@ -259,7 +268,7 @@ impl StoreHandle {
         give_up: impl Future<Output = ()>,
     ) -> Vec<Renew> {
         let started_at = Instant::now();
-        let answers = tokio::select! {
+        let result = tokio::select! {
             biased;
             answers = self.call(Verb::Renew, None, within, || self.store.renew(renewals)) => answers,
             () = give_up => Err(self.timeout_error(Verb::Renew, started_at.elapsed())),
@@ -267,7 +276,7 @@ impl StoreHandle {
 
         // `error` fills in for missing answers. A store that returns too few has broken its contract, which
         // is reported like a panic.
-        let (mut answers, error) = match answers {
+        let (mut answers, error) = match result {
             Ok(answers) => (answers, self.panic_error(Verb::Renew)),
             Err(error) => (Vec::new(), error),
         };
@@ -301,6 +310,7 @@ impl StoreHandle {
         self.call(verb, Some(lease), self.limit(verb), request).await.unwrap_or_else(Admit::Unknown)
     }
 
+    /// Returns whether the lease's renewal seems overdue, or `false` if the store does not answer.
     pub(crate) async fn is_overdue(&self, name: &LeaseName) -> bool {
         let verb = Verb::Inspect;
         self.call(verb, None, self.limit(verb), || self.store.is_overdue(name)).await.unwrap_or(false)
@@ -366,7 +376,7 @@ impl StoreHandle {
     }
 
     fn keep_open(&self, scope: Scope, watch: Option<Watch>) -> Subscription {
-        let pauses = self.pauses(Duration::from_millis(100), Duration::from_secs(5));
+        let pauses = self.pauses(FIRST_REOPEN_PAUSE, MAX_REOPEN_PAUSE);
         let state =
             WatchState { store: self.clone(), scope, watch, pauses, has_ended: false, last_error: None };
         let events = stream::unfold(state, |mut state| async { Some((state.next().await, state)) });
@@ -374,7 +384,8 @@ impl StoreHandle {
     }
 }
 
-const fn is_answer(answer: &Acquire) -> bool {
+/// Returns whether the store has processed the request, even if the lease turned out to be held.
+const fn is_success(answer: &Acquire) -> bool {
     matches!(answer, Acquire::Granted(_) | Acquire::Held(_))
 }
 
@@ -403,6 +414,7 @@ impl fmt::Debug for Subscription {
     }
 }
 
+/// The state behind a [`Subscription`].
 struct WatchState {
     store: StoreHandle,
     scope: Scope,
@@ -410,6 +422,7 @@ struct WatchState {
     pauses: Pauses,
     /// Whether the watch has ended or failed before, so that reopening it needs a pause.
     has_ended: bool,
+    /// The last error that was reported, to suppress its repetitions.
     last_error: Option<StoreError>,
 }
 
@@ -433,6 +446,7 @@ impl WatchState {
                     }
                 }
             };
+            // The stream has ended or could not be opened, so the next iteration reopens it after a pause.
             if event.is_none() || self.watch.is_none() {
                 self.watch = None;
                 self.has_ended = true;

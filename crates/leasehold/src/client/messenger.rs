@@ -1,5 +1,9 @@
 //! The messenger, an actor that reads rosters, maintains this replica's entries in them, and exchanges
 //! messages with other replicas through the store.
+//!
+//! A *roster* is the store's list of those who wait for a lease, and a *candidacy* is one entry in it.
+//! *Sharers* hold a lease together, and a *barrier* is a roster entry that keeps new ones out. Each request
+//! runs in its own task, so the actor never waits for the store.
 
 mod barrier;
 mod candidacies;
@@ -16,11 +20,15 @@ use crate::{
     observe::telemetry,
     support::reply::{Callback, Reply},
 };
+use barrier::Barriers;
+use candidacies::Candidacies;
+use futures_util::{FutureExt, StreamExt, stream};
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, Verb, handoff::request,
     store::Sharers, sync::AbortOnDrop,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use readers::Readers;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -33,14 +41,19 @@ use tokio::{
     },
     time::timeout,
 };
-
-use barrier::Barriers;
-use candidacies::Candidacies;
-use futures_util::{FutureExt, StreamExt, stream};
-use readers::Readers;
 use withdrawal::Withdrawal;
 
-/// The record of each place of a semaphore, or `None` for one that could not be read.
+/// How long a handoff's progress report waits for the previous report, whose request may hang.
+const PREVIOUS_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The minimum timeout of the messenger's requests. It is below the default, because candidates wait for
+/// them.
+const MIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many rosters are read at once.
+const MAX_CONCURRENT_READS: usize = 64;
+/// The number of ranks to choose from when the roster cannot be read.
+const RANDOM_RANKS: usize = 16;
+
+/// The record of each lease (*place*) of a semaphore, or `None` for one that could not be read.
 pub(crate) type PlaceRecords = Arc<[Option<LeaseRecord>]>;
 
 #[derive(Debug)]
@@ -138,15 +151,15 @@ pub(crate) struct MessengerState {
     reading_places: HashMap<Arc<[LeaseName]>, Vec<Reply<PlaceRecords>>>,
     /// For each read of sharers in flight, the callers that wait for the next read. Without this batching,
     /// each writer that gives up would cost a request.
-    examining: HashMap<LeaseName, Vec<Reply<Option<Sharers>>>>,
+    examining_sharers: HashMap<LeaseName, Vec<Reply<Option<Sharers>>>>,
     calls: Calls,
     /// The task that reads the inbox. It starts on demand, because a replica that has only asked for a lease
     /// receives no messages. It is aborted on drop, so that it cannot outlive a killed messenger.
-    reader: Option<AbortOnDrop>,
+    inbox_task: Option<AbortOnDrop>,
     /// For each requester of a handoff, a channel that closes once the latest progress report to it has been
     /// sent.
     last_report: HashMap<ReplicaId, oneshot::Receiver<()>>,
-    closing: Vec<Reply<()>>,
+    close_replies: Vec<Reply<()>>,
     is_closing: watch::Sender<bool>,
 }
 
@@ -169,11 +182,11 @@ impl Actor for Messenger {
             barriers: Barriers::default(),
             readers: Readers::default(),
             reading_places: HashMap::new(),
-            examining: HashMap::new(),
+            examining_sharers: HashMap::new(),
             calls: Calls::default(),
-            reader: None,
+            inbox_task: None,
             last_report: HashMap::new(),
-            closing: Vec::new(),
+            close_replies: Vec::new(),
             is_closing: watch::Sender::new(false),
         })
     }
@@ -236,25 +249,26 @@ impl Actor for Messenger {
 impl MessengerState {
     fn listen(&mut self) {
         // No messages are read after closing has begun.
-        if self.reader.is_none() && self.closing.is_empty() {
+        if self.inbox_task.is_none() && self.close_replies.is_empty() {
             let leases = self.readers.leases.clone();
-            self.reader =
+            self.inbox_task =
                 Some(inbox::read(self.store.clone(), self.replica.clone(), leases, self.me.clone()));
         }
     }
 
+    /// Writes the candidacies that are new or due in one request, and then reads the ranks that are needed.
     fn announce(&mut self) {
-        let (batch, entries) = self.candidacies.take_fresh();
+        let (batch, entries) = self.candidacies.prepare_batch();
         if entries.is_empty() {
             return;
         }
         let me = self.me.clone();
         let store = self.store.clone();
-        let mut names: BTreeMap<LeaseName, Vec<AttemptId>> = BTreeMap::new();
-        for (candidacy, _) in
-            entries.iter().filter(|(candidacy, _)| self.candidacies.wants_rank(candidacy.id))
-        {
-            names.entry(candidacy.name.clone()).or_default().push(candidacy.id);
+        let mut ids_to_rank: BTreeMap<LeaseName, Vec<AttemptId>> = BTreeMap::new();
+        for (candidacy, _) in &entries {
+            if self.candidacies.wants_rank(candidacy.id) {
+                ids_to_rank.entry(candidacy.name.clone()).or_default().push(candidacy.id);
+            }
         }
 
         let task = self.calls.start(async move {
@@ -268,10 +282,12 @@ impl MessengerState {
 
             let store = &store;
             let me = &me;
-            let rank_reads =
-                stream::iter(names).for_each_concurrent(MAX_CONCURRENT_READS, |(name, ids)| async move {
+            let rank_reads = stream::iter(ids_to_rank).for_each_concurrent(
+                MAX_CONCURRENT_READS,
+                |(name, ids)| async move {
                     let _ = me.cast(MessengerMsg::Ranked(read_ranks(store, &name, ids).await));
-                });
+                },
+            );
             rank_reads.await;
             let _ = me.cast(MessengerMsg::BatchAnnounced { batch, should_retry });
         });
@@ -283,21 +299,21 @@ impl MessengerState {
     }
 
     fn examine_sharers(&mut self, name: LeaseName, done: Reply<Option<Sharers>>) {
-        match self.examining.get_mut(&name) {
+        match self.examining_sharers.get_mut(&name) {
             Some(next_callers) => next_callers.push(done),
             None => self.start_examining(name, vec![done]),
         }
     }
 
     fn on_sharers_examined(&mut self, name: LeaseName) {
-        let next_callers = self.examining.remove(&name).unwrap_or_default();
+        let next_callers = self.examining_sharers.remove(&name).unwrap_or_default();
         if !next_callers.is_empty() {
             self.start_examining(name, next_callers);
         }
     }
 
     fn start_examining(&mut self, name: LeaseName, callers: Vec<Reply<Option<Sharers>>>) {
-        self.examining.insert(name.clone(), Vec::new());
+        self.examining_sharers.insert(name.clone(), Vec::new());
         let me = self.me.clone();
         let barriers = self.barriers.clone();
         let store = self.store.clone();
@@ -316,6 +332,7 @@ impl MessengerState {
         });
     }
 
+    /// Delivers a message to the readers of its lease. A handoff request without a reader is refused.
     fn on_message(&mut self, message: &Message) {
         if self.readers.deliver(message) {
             return;
@@ -389,8 +406,8 @@ impl MessengerState {
             // Errors can be dropped: callers request a place that has no record, and that request reports the
             // failure.
             let read = store.ask(Verb::Inspect, || store.shared().inspect_all(&places).map(Ok)).await;
-            let mut read = read.unwrap_or_default().into_iter();
-            let records: PlaceRecords = places.iter().map(|_| read.next()?.ok()).collect();
+            let mut results = read.unwrap_or_default().into_iter();
+            let records: PlaceRecords = places.iter().map(|_| results.next()?.ok()).collect();
             let _ = me.cast(MessengerMsg::PlacesRead { places });
             for done in callers {
                 done.send(records.clone());
@@ -403,10 +420,13 @@ impl MessengerState {
         self.finish_closing();
     }
 
+    /// Answers `Close` if all requests have ended. Otherwise `Drained` arrives later, and repeats this check.
     fn finish_closing(&mut self) {
         let me = self.me.clone();
         if self.calls.drain(move || drop(me.cast(MessengerMsg::Drained))) {
-            self.closing.drain(..).for_each(|done| done.send(()));
+            for done in self.close_replies.drain(..) {
+                done.send(());
+            }
         }
     }
 
@@ -416,54 +436,44 @@ impl MessengerState {
         for withdrawal in self.candidacies.close() {
             self.withdraw(withdrawal);
         }
-        self.closing.push(done);
+        self.close_replies.push(done);
         self.finish_closing();
     }
 
     fn stop_listening(&self) {
-        if let Some(reader) = &self.reader {
-            reader.abort();
+        if let Some(task) = &self.inbox_task {
+            task.abort();
         }
     }
 }
 
-/// How long a handoff's progress report waits for the previous report, whose request may hang.
-const PREVIOUS_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The minimum timeout of the messenger's requests. It is below the default, because candidates wait for
-/// them.
-const MIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Reads the rank of each candidacy in `own_ids`. If the roster cannot be read, the ranks are random, so that
-/// the candidates do not all ask at once.
+/// Reads the rank of each candidacy in `local_ids`. If the roster cannot be read, the ranks are random, so
+/// that the candidates do not all ask at once.
 async fn read_ranks(
     store: &StoreHandle,
     name: &LeaseName,
-    own_ids: Vec<AttemptId>,
+    local_ids: Vec<AttemptId>,
 ) -> Vec<(AttemptId, Rank)> {
     match store.candidates(name).await {
         Ok(roster) => {
             let positions: HashMap<_, _> =
                 roster.iter().enumerate().map(|(position, entry)| (entry.id, position)).collect();
-            let roster: Arc<[ReplicaId]> = roster.into_iter().map(|candidacy| candidacy.replica).collect();
-            own_ids
+            let replicas: Arc<[ReplicaId]> = roster.into_iter().map(|candidacy| candidacy.replica).collect();
+            local_ids
                 .into_iter()
                 .map(|id| {
-                    (id, Rank::new(roster.clone(), positions.get(&id).copied().unwrap_or(roster.len())))
+                    // A candidacy that is not listed ranks last.
+                    let position = positions.get(&id).copied().unwrap_or(replicas.len());
+                    (id, Rank::new(replicas.clone(), position))
                 })
                 .collect()
         }
         Err(error) => {
             telemetry::roster_request_failed(name, &error);
-            own_ids
+            local_ids
                 .into_iter()
                 .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % RANDOM_RANKS)))
                 .collect()
         }
     }
 }
-
-/// How many rosters are read at once.
-const MAX_CONCURRENT_READS: usize = 64;
-/// The number of ranks to choose from when the roster cannot be read.
-const RANDOM_RANKS: usize = 16;

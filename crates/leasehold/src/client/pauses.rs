@@ -16,14 +16,18 @@ use tokio::{
 
 /// During an outage, one pause of the node ends within this time, so that its task probes the store for all.
 const PROBE_EVERY: Duration = Duration::from_secs(4);
-/// After an answer, the other pauses end in the second half of this time.
+/// After an answer, the other pauses end at random points in the second half of this time, so that their
+/// tasks do not all retry at once.
 const SPREAD: Duration = Duration::from_secs(1);
+/// How often [`SPREAD`] is doubled at most for a task that keeps failing.
+const MAX_SPREAD_DOUBLINGS: u32 = 8;
 
 /// The state that all [`Pauses`] of a node share.
 #[derive(Debug, Default)]
 pub(super) struct Recovery {
+    /// Notified when the store answers a request of this node.
     pub(super) answered: Notify,
-    /// Held by the pause that ends next. The others line up for it.
+    /// Held by the pause whose task probes the store next. The other pauses queue for this lock.
     probe: Mutex<()>,
 }
 
@@ -47,14 +51,14 @@ impl Pauses {
     pub(crate) fn pause(&mut self) -> impl Future<Output = ()> + use<> {
         let recovery = self.recovery.clone();
         let early_wakes = self.early_wakes.clone();
-        let spread = SPREAD * (1 << early_wakes.load(Relaxed).min(8));
+        let spread = SPREAD * (1 << early_wakes.load(Relaxed).min(MAX_SPREAD_DOUBLINGS));
         let max_delay = self.backoff.next_delay();
-        let spread = spread / 2 + self.jitter(spread / 2);
+        let delay_after_answer = spread / 2 + self.jitter(spread / 2);
         let probe_after = PROBE_EVERY / 2 + self.jitter(PROBE_EVERY / 2);
 
         async move {
             let probe = async {
-                let _next = recovery.probe.lock().await;
+                let _probe_guard = recovery.probe.lock().await;
                 sleep(probe_after).await;
             };
             let early_wake = async {
@@ -64,7 +68,7 @@ impl Pauses {
                     () = probe => return,
                 }
                 early_wakes.fetch_add(1, Relaxed);
-                sleep(spread).await;
+                sleep(delay_after_answer).await;
             };
             let _ = timeout(max_delay, early_wake).await;
         }

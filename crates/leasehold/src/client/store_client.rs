@@ -3,6 +3,10 @@
 //! The actor outlives the holders and candidates that use it. The store may carry out a request whose caller
 //! was killed, and the store client then cleans up. Every call runs in its own task, has the caller's
 //! timeout, and returns exactly one answer.
+//!
+//! A *claim* is the store's record that this replica holds a lease, and a *tenure* is the state machine that
+//! schedules its renewals. An *attempt* is one try to acquire a lease, whose request may be repeated under
+//! the same id.
 
 mod acquire;
 mod in_flight;
@@ -67,9 +71,9 @@ pub(crate) enum StoreClientMsg {
         job: Box<RenewalJob>,
         actions: Vec<Action>,
     },
-    /// The renewer of a claim has ended.
+    /// Stop renewing a claim.
     Forget(TenureId),
-    /// A claim is in doubt: ask the store now.
+    /// A claim may have been lost: renew it now to find out.
     Recheck(TenureId),
     /// Wakes an idle store client for an [`Urgent`](urgent::Urgent) message.
     Urgent,
@@ -116,6 +120,7 @@ pub(crate) struct StoreClientArgs {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) events: Events,
     pub(crate) meters: Meters,
+    /// Whether the node has any meters.
     pub(crate) is_metered: bool,
     pub(crate) traces: Traces,
     pub(crate) worst_end: WorstEnd,
@@ -131,9 +136,10 @@ struct Shared {
     events: Events,
     meters: Meters,
     traces: Traces,
+    /// Retries the releases that are still unconfirmed after their ttl.
     leftover_claims: Leftovers,
-    /// Separate from `leftover_claims`, because each call during an outage can add an attempt and so use up
-    /// the limit.
+    /// Does the same for cancelled attempts. They have their own limit, because each call during an outage
+    /// can add one, which would crowd out the claims.
     leftover_attempts: Leftovers,
     /// The result of the node's shutdown. Tasks update it directly, because a release can time out during a
     /// shutdown long before the store client closes.

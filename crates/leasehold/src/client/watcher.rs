@@ -32,6 +32,7 @@ pub(crate) enum WatcherMsg {
         id: u64,
         name: LeaseName,
     },
+    /// The watch of a subscribed lease has reported a record.
     Observed {
         name: LeaseName,
         record: LeaseRecord,
@@ -90,14 +91,14 @@ pub(crate) struct Watcher;
 
 pub(crate) struct Subscriptions {
     store: StoreHandle,
-    names: HashMap<LeaseName, Subscription>,
+    by_lease: HashMap<LeaseName, Subscription>,
     holdings: Holdings,
 }
 
 struct Subscription {
     subscribers: HashMap<u64, Callback<LeaseRecord>>,
-    // The last record and when it was seen. It is replayed to new subscribers, which would otherwise miss
-    // earlier changes. Watches do not report renewals, so the remaining time may be outdated.
+    /// The last record and when it was seen. It is replayed to new subscribers, which would otherwise miss
+    /// earlier changes. Watches do not report renewals, so the remaining time may be outdated.
     last: Option<(LeaseRecord, Instant)>,
     _listener: AbortOnDrop,
 }
@@ -113,7 +114,7 @@ impl Actor for Watcher {
         _: ActorRef<WatcherMsg>,
         store: StoreHandle,
     ) -> Result<Subscriptions, ActorProcessingErr> {
-        Ok(Subscriptions { store, names: HashMap::new(), holdings: Holdings::default() })
+        Ok(Subscriptions { store, by_lease: HashMap::new(), holdings: Holdings::default() })
     }
 
     async fn handle(
@@ -123,44 +124,14 @@ impl Actor for Watcher {
         state: &mut Subscriptions,
     ) -> Result<(), ActorProcessingErr> {
         match msg {
-            WatcherMsg::Subscribe { id, name, subscriber } => {
-                let Subscriptions { store, names, .. } = state;
-                let subscription = names.entry(name.clone()).or_insert_with(|| Subscription {
-                    subscribers: HashMap::new(),
-                    last: None,
-                    _listener: listen(store, Scope::Names(vec![name.clone()]), me, move |record| {
-                        WatcherMsg::Observed { name: name.clone(), record }
-                    }),
-                });
-                if let Some((record, seen_at)) = &subscription.last {
-                    subscriber.call(with_age(record, seen_at.elapsed()));
-                }
-                subscription.subscribers.insert(id, subscriber);
-            }
-            WatcherMsg::Unsubscribe { id, name } => {
-                if let Some(subscription) = state.names.get_mut(&name) {
-                    subscription.subscribers.remove(&id);
-                    if subscription.subscribers.is_empty() {
-                        state.names.remove(&name);
-                    }
-                }
-            }
+            WatcherMsg::Subscribe { id, name, subscriber } => state.subscribe(id, name, subscriber, me),
+            WatcherMsg::Unsubscribe { id, name } => state.unsubscribe(id, &name),
             WatcherMsg::Observed { name, record } => {
-                if let Some(subscription) = state.names.get_mut(&name) {
-                    subscription.subscribers.values().for_each(|subscriber| subscriber.call(record.clone()));
-                    subscription.last = Some((record, Instant::now()));
+                if let Some(subscription) = state.by_lease.get_mut(&name) {
+                    subscription.publish(record);
                 }
             }
-            WatcherMsg::Inspected(record) => {
-                // Only used to confirm that a known term continues, which the watch does not report. All
-                // other changes come from the watch, in order.
-                if let Some(subscription) = state.names.get_mut(&record.name)
-                    && subscription.last.as_ref().is_some_and(|(last, _)| last.same_standing(&record))
-                {
-                    subscription.subscribers.values().for_each(|subscriber| subscriber.call(record.clone()));
-                    subscription.last = Some((record, Instant::now()));
-                }
-            }
+            WatcherMsg::Inspected(record) => state.on_inspected(record),
             WatcherMsg::Hold { claim, holder } => state.holdings.add(claim, holder, &state.store, &me),
             WatcherMsg::LetGo { name, attempt } => state.holdings.remove(&name, attempt),
             WatcherMsg::ObservedHeld(record) => state.holdings.on_record(&record),
@@ -182,9 +153,61 @@ impl Actor for Watcher {
     }
 }
 
+impl Subscription {
+    /// Sends the record to all subscribers, and keeps it for later ones.
+    fn publish(&mut self, record: LeaseRecord) {
+        for subscriber in self.subscribers.values() {
+            subscriber.call(record.clone());
+        }
+        self.last = Some((record, Instant::now()));
+    }
+}
+
 impl Subscriptions {
+    /// Adds a subscriber, and replays the last record to it. The first subscriber of a lease opens the watch.
+    fn subscribe(
+        &mut self,
+        id: u64,
+        name: LeaseName,
+        subscriber: Callback<LeaseRecord>,
+        me: ActorRef<WatcherMsg>,
+    ) {
+        let Self { store, by_lease, .. } = self;
+        let subscription = by_lease.entry(name.clone()).or_insert_with(|| Subscription {
+            subscribers: HashMap::new(),
+            last: None,
+            _listener: listen(store, Scope::Names(vec![name.clone()]), me, move |record| {
+                WatcherMsg::Observed { name: name.clone(), record }
+            }),
+        });
+        if let Some((record, seen_at)) = &subscription.last {
+            subscriber.call(with_age(record, seen_at.elapsed()));
+        }
+        subscription.subscribers.insert(id, subscriber);
+    }
+
+    /// Removes a subscriber, and closes the watch if it was the last.
+    fn unsubscribe(&mut self, id: u64, name: &LeaseName) {
+        let Some(subscription) = self.by_lease.get_mut(name) else { return };
+        subscription.subscribers.remove(&id);
+        if subscription.subscribers.is_empty() {
+            self.by_lease.remove(name);
+        }
+    }
+
+    /// Publishes a record that another actor has read, but only if it confirms the known state. The watch
+    /// does not report renewals, but it reports all other changes, and in order.
+    fn on_inspected(&mut self, record: LeaseRecord) {
+        if let Some(subscription) = self.by_lease.get_mut(&record.name)
+            && subscription.last.as_ref().is_some_and(|(last, _)| last.same_standing(&record))
+        {
+            subscription.publish(record);
+        }
+    }
+
+    /// Closes all watches.
     fn clear(&mut self) {
-        self.names.clear();
+        self.by_lease.clear();
         self.holdings.close();
     }
 }

@@ -1,8 +1,8 @@
 //! Starts a hold at once, or lets it wait in the node's backlog while the store is saturated.
 //!
-//! Under overload, most callers give up in the backlog, so a hold has no task there. The caller's own future
-//! watches the deadline and the shutdown. The backlog spawns the task, so a caller that is not polled does
-//! not delay other callers.
+//! A *hold* is one use of a lease, and normally runs in a background task. Under overload, most callers give
+//! up in the backlog, so a hold has no task there. The caller's own future watches the deadline and the
+//! shutdown. The backlog spawns the task, so a caller that is not polled does not delay other callers.
 
 use super::{
     deadline::ANSWER_WITHIN, handle::HoldHandle, inbox::sleep_until, pending::PendingHold,
@@ -34,8 +34,8 @@ pub(super) type StartFuture =
 /// Spawns the task of `hold`, or adds the hold to the backlog. Fails if the node has stopped.
 pub(super) fn start(hold: PendingHold, needs_admission: bool) -> Result<StartFuture, HoldError> {
     let ctx = hold.node.context();
-    let stopped = || Abandoned::Stopped.into_error(hold.wanted.name.clone()).with_begun(false);
-    let makes_request = || !hold.joins_queue() || !hold.node.queues().is_in_use(&hold.wanted);
+    let stopped = || Abandoned::Stopped.into_error(hold.choice.name.clone()).with_begun(false);
+    let makes_request = || !hold.joins_queue() || !hold.node.queues().is_in_use(&hold.choice);
     if !needs_admission || ctx.store.admission().try_admit(makes_request) {
         let inbox = hold.open_inbox().ok_or_else(stopped)?;
         return Ok(Either::Left(ready(Ok(hold.spawn(inbox)))));
@@ -50,7 +50,7 @@ struct BackloggedHold {
     entry: BacklogEntry,
     /// The backlog takes the hold out when it spawns the task.
     pending: Arc<Mutex<Option<PendingHold>>>,
-    started: oneshot::Receiver<HoldHandle>,
+    handle_rx: oneshot::Receiver<HoldHandle>,
     ctx: Context,
     shutdown: ShutdownWatch,
     limits: TimeLimits,
@@ -67,32 +67,38 @@ enum WaitEnd {
 impl BackloggedHold {
     fn enqueue(mut hold: PendingHold, shutdown: ShutdownWatch) -> Self {
         let ctx = hold.node.context().clone();
-        // Observers may rely on a runtime, and the caller may run on another executor.
-        let entered = ctx.own.enter();
+        // Enter the node's runtime, because observers may need one and the caller may run on another
+        // executor.
+        let runtime_guard = ctx.own.enter();
         let access = hold.demand.access;
-        hold.telemetry = Some(HoldTelemetry::begin(&ctx, &hold.wanted, access, &mut hold.options));
-        drop(entered);
-        // A shutdown must wait for a hold that a term needs. If that term is another node's, nothing else
-        // does.
-        let running = hold.owner.term.is_some().then(|| ctx.running_holds.subscribe());
+        hold.telemetry = Some(HoldTelemetry::begin(&ctx, &hold.choice, access, &mut hold.options));
+        drop(runtime_guard);
+        // A shutdown must wait for a hold that was declared with `Lease::for_term`. The term may belong to
+        // another node, so register the hold itself with this node.
+        let shutdown_blocker = hold.owner.term.is_some().then(|| ctx.running_holds.subscribe());
         let limits = TimeLimits::of(&hold);
-        let queue = hold.joins_queue().then(|| hold.wanted.roster.clone());
+        let queue = hold.joins_queue().then(|| hold.choice.roster.clone());
         let pending = Arc::new(Mutex::new(Some(hold)));
-        let (sender, started) = oneshot::channel();
+        let (handle_tx, handle_rx) = oneshot::channel();
         let on_admission = Box::new({
             let pending = pending.clone();
             move || {
-                let _running = running;
+                let _shutdown_blocker = shutdown_blocker;
                 // The handle is sent under this lock, so the caller finds either the hold or its handle.
-                let mut pending = lock(&pending);
-                !sender.is_closed()
-                    && spawn_if_wanted(&mut pending).is_some_and(|handle| sender.send(handle).is_ok())
+                let mut slot = lock(&pending);
+                if handle_tx.is_closed() {
+                    return false;
+                }
+                let Some(handle) = try_spawn(&mut slot) else { return false };
+                handle_tx.send(handle).is_ok()
             }
         });
         let entry = ctx.store.admission().enqueue(&ctx.own, queue, on_admission);
-        Self { entry, pending, started, ctx, shutdown, limits, is_exclusive: !access.is_shared() }
+        Self { entry, pending, handle_rx, ctx, shutdown, limits, is_exclusive: !access.is_shared() }
     }
 
+    /// Waits until the task of the hold is spawned. On a timeout or a shutdown, removes the hold from the
+    /// backlog and returns the caller's error.
     async fn wait(mut self) -> Result<HoldHandle, HoldError> {
         let end = {
             // The timers belong to the node's runtime, because the caller may run on another executor.
@@ -110,7 +116,7 @@ impl BackloggedHold {
         drop(self.entry);
         let Some(mut hold) = lock(&self.pending).take() else {
             // The admission has won the race. The task observes the same deadline and the same shutdown.
-            return Ok(self.started.try_recv().expect("the handle is sent under that lock"));
+            return Ok(self.handle_rx.try_recv().expect("the handle is sent under that lock"));
         };
         let abandoned = if matches!(end, WaitEnd::TimedOut) {
             Abandoned::Defeat(not_admitted(&hold))
@@ -119,26 +125,32 @@ impl BackloggedHold {
             Abandoned::Stopped
         };
         if let Some(span) = hold.telemetry.as_mut().and_then(|telemetry| telemetry.wait_span.as_mut()) {
-            span.on_abandoned(&self.ctx, &hold.wanted, &abandoned);
+            span.on_abandoned(&self.ctx, &hold.choice, &abandoned);
         }
-        Err(abandoned.into_error(hold.wanted.name).with_begun(false))
+        Err(abandoned.into_error(hold.choice.name).with_begun(false))
     }
 
+    /// Waits for admission in stages.
+    ///
+    /// The first stage ends at the caller's own deadline. Even a very short wait should get a free lease from
+    /// a slow store, so each further stage extends the wait to a longer minimum.
     async fn wait_for_admission(&mut self) -> WaitEnd {
-        for least in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.time_for_answer] {
-            if let Some(end) = self.wait_until(self.limits.deadline(least)).await {
+        for min_wait in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.time_for_answer] {
+            if let Some(end) = self.wait_until(self.limits.deadline(min_wait)).await {
                 return end;
             }
-            if least.is_zero() {
+            if min_wait.is_zero() {
                 if self.is_exclusive {
+                    // With its wait over, the caller will send its own request, so it must be admitted
+                    // separately from the others that queue for the lease.
                     self.entry.leave_queue();
                 }
             } else if self.ctx.store.admission().is_overloaded() {
-                // More time helps with a slow store or a burst. In a lasting overload, it delays the
-                // recovery.
+                // More time helps with a slow store or a burst, but would only prolong a lasting overload.
                 break;
-            } else if least == ANSWER_WITHIN && self.limits.patience != Patience::Try {
-                // A try has named no time, so it is never overdue.
+            } else if min_wait == ANSWER_WITHIN && self.limits.patience != Patience::Try {
+                // The caller is past its time limit, which may indicate overload. `try_once` has no such
+                // limit.
                 self.entry.on_overdue();
             }
         }
@@ -150,7 +162,7 @@ impl BackloggedHold {
         while deadline.is_none_or(|deadline| self.ctx.now() < deadline) {
             let end = tokio::select! {
                 biased;
-                started = &mut self.started => match started {
+                result = &mut self.handle_rx => match result {
                     Ok(handle) => WaitEnd::Started(handle),
                     Err(_) if self.limits.have_expired(self.ctx.now()) => WaitEnd::TimedOut,
                     Err(_) => WaitEnd::Stopped,
@@ -168,7 +180,7 @@ impl BackloggedHold {
 
 /// Spawns the task of an admitted hold. If its time is over or the node refuses it, the hold stays in
 /// `pending`.
-fn spawn_if_wanted(pending: &mut Option<PendingHold>) -> Option<HoldHandle> {
+fn try_spawn(pending: &mut Option<PendingHold>) -> Option<HoldHandle> {
     let hold = pending.as_ref()?;
     if TimeLimits::of(hold).have_expired(hold.node.context().now()) {
         return None;
@@ -180,7 +192,9 @@ fn spawn_if_wanted(pending: &mut Option<PendingHold>) -> Option<HoldHandle> {
 /// For how long a hold may stay in the backlog.
 struct TimeLimits {
     begun: Moment,
+    /// The time limit that the caller has set.
     patience: Patience,
+    /// How long the store may take to answer one request.
     time_for_answer: Duration,
 }
 
@@ -193,26 +207,29 @@ impl TimeLimits {
         }
     }
 
-    /// Returns the end of the wait, if that is made to last at least `least`. `None` if the wait has no
-    /// limit.
-    fn deadline(&self, least: Duration) -> Option<Moment> {
+    /// Returns the caller's deadline, extended to at least `min_wait` after the call began. `None` if the
+    /// wait has no limit.
+    fn deadline(&self, min_wait: Duration) -> Option<Moment> {
         match self.patience {
             Patience::Forever => None,
-            Patience::Try => Some(self.begun.after(least)),
-            Patience::Until(end) => Some(end.max(self.begun.after(least))),
+            Patience::Try => Some(self.begun.after(min_wait)),
+            Patience::Until(end) => Some(end.max(self.begun.after(min_wait))),
         }
     }
 
+    /// Returns whether even the longest extension of the wait is over.
     fn have_expired(&self, now: Moment) -> bool {
         self.deadline(self.time_for_answer).is_some_and(|deadline| now >= deadline)
     }
 }
 
+/// Builds the failure of a hold that timed out in the backlog. No request was sent, so its outcome is not
+/// marked as unknown.
 fn not_admitted(hold: &PendingHold) -> Defeat {
     let ctx = hold.node.context();
     let kind = StoreErrorKind::TimedOut(ctx.now().since(hold.options.begun));
     let error = StoreError::new(kind, Verb::Acquire, ctx.store.address());
-    let error = error.on(&hold.wanted.name).with_unknown(false).because(NotAdmitted);
+    let error = error.on(&hold.choice.name).with_unknown(false).because(NotAdmitted);
     if hold.demand.is_try() {
         Defeat::Store(error)
     } else {

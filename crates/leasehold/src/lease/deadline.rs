@@ -13,16 +13,19 @@ use std::time::Duration;
 
 /// The minimum time that the store has for an answer, however short the wait is.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Multiplies the time for an answer in a `try_once`, once the store has answered at all. A try has no time
-/// limit of its own, and the join that it waits for may lose many races against other nodes.
+/// Multiplies the time for an answer in a `try_once`, once the store has answered at all. Such a call has no
+/// time limit of its own, and joining a shared lease may take many compare-and-swap attempts.
 const TRY_TIMEOUT_FACTOR: u32 = 2;
 
+/// The time limit of one call, and the rules for extending it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadline {
     begun: Moment,
+    /// The limit that the caller has set: a single try, a point in time, or none.
     patience: Patience,
+    /// How long the store may take for one answer before it counts as unresponsive.
     pub(super) time_for_answer: Duration,
-    /// Whether the caller awaits the store's answers beyond its wait.
+    /// Whether the deadline may be extended past the caller's limit while the store keeps answering.
     pub(super) awaits_answers: bool,
 }
 
@@ -31,7 +34,8 @@ impl Deadline {
         let time_for_answer = time_for_answer(ctx, options);
         let awaits_answers = match options.patience {
             Patience::Until(end) => end.since(options.begun) < time_for_answer,
-            patience => patience == Patience::Try,
+            Patience::Try => true,
+            Patience::Forever => false,
         };
         Self { begun: options.begun, patience: options.patience, time_for_answer, awaits_answers }
     }
@@ -41,23 +45,27 @@ impl Deadline {
         if let Patience::Until(end) = self.patience { Some(end) } else { None }
     }
 
-    /// Returns the current deadline. Call this again when it has passed, because the store's progress may
-    /// have extended it. `progress` is called only when needed.
+    /// Returns the current deadline, or `None` for an unlimited wait. Call this again when it has passed,
+    /// because the store's progress may have extended it. `progress` is called only when needed.
     pub(super) fn at(&self, now: Moment, progress: impl FnOnce() -> Progress) -> Option<Moment> {
         if !self.awaits_answers {
             return self.end_of_wait();
         }
-        let minimum = self.end_of_wait().max(Some(self.begun.after(self.time_for_answer)));
-        if Some(now) < minimum {
-            return minimum;
+        let first_answer_due = self.begun.after(self.time_for_answer);
+        let minimum = self.end_of_wait().map_or(first_answer_due, |end| end.max(first_answer_due));
+        if now < minimum {
+            return Some(minimum);
         }
 
         let Progress { answered_at, asked_at } = progress();
-        let Some(answered_at) = answered_at.filter(|at| self.counts_answer(*at)) else { return minimum };
-        // Other answers give no more time to a request that hangs.
+        let Some(answered_at) = answered_at.filter(|at| self.counts_answer(*at)) else {
+            return Some(minimum);
+        };
+        // Count from the unanswered request if that is older than the last answer. Otherwise answers to other
+        // requests would keep extending the wait for one that hangs.
         let since = asked_at.map_or(answered_at, |at| at.min(answered_at)).max(self.begun);
         let factor = if self.patience == Patience::Try { TRY_TIMEOUT_FACTOR } else { 1 };
-        minimum.max(Some(since.after(self.time_for_answer * factor)))
+        Some(minimum.max(since.after(self.time_for_answer * factor)))
     }
 
     /// Returns whether this is a try and the store has answered. The request's own timeouts then end the try.

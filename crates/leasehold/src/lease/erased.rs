@@ -12,14 +12,15 @@ use std::any::Any;
 use tracing::Instrument;
 
 /// The caller's closure, with its future and its output boxed.
-pub(super) struct ErasedWork(Box<dyn FnOnce(Term) -> Running + Send>);
+pub(super) struct ErasedWork(Box<dyn FnOnce(Term) -> WorkFuture + Send>);
 
 /// The output of the work. [`downcast`] restores its type.
 pub(super) struct ErasedOutput(Box<dyn Any + Send>);
 
+/// A future that acquires the lease, runs an [`ErasedWork`], and releases the lease.
 pub(super) type ErasedHold<'a> = BoxFuture<'a, Result<Finished<ErasedOutput>, HoldError>>;
 
-type Running = BoxFuture<'static, Result<ErasedOutput, BoxError>>;
+type WorkFuture = BoxFuture<'static, Result<ErasedOutput, BoxError>>;
 
 impl ErasedWork {
     pub(super) fn new<R, F, Fut>(work: F) -> Self
@@ -34,11 +35,13 @@ impl ErasedWork {
     /// Makes the work run in its caller's span and trace, although another task polls it.
     pub(super) fn in_current_span(self, traces: &Traces) -> Self {
         let span = current_span();
-        let origin = traces.caller();
-        Self(Box::new(|term| Box::pin(async move { origin.poll(self.run(term).instrument(span)).await })))
+        let trace_origin = traces.caller();
+        Self(Box::new(|term| {
+            Box::pin(async move { trace_origin.poll(self.run(term).instrument(span)).await })
+        }))
     }
 
-    pub(super) fn run(self, term: Term) -> Running {
+    pub(super) fn run(self, term: Term) -> WorkFuture {
         (self.0)(term)
     }
 }
@@ -47,9 +50,9 @@ fn erase(result: impl WorkResult<Output: Send + 'static>) -> Result<ErasedOutput
     Ok(ErasedOutput(Box::new(result.into_result()?)))
 }
 
-/// Awaits a hold whose work returns a `T`.
+/// Awaits a hold, and restores the type of its output. Panics unless the work returned a `T`.
 pub(super) async fn downcast<T: 'static>(hold: ErasedHold<'_>) -> Result<Finished<T>, HoldError> {
-    let Finished { output, fence, lost, interrupted, release, standings } = hold.await?;
-    let output = *output.0.downcast().expect("the work has this type of output");
+    let Finished { output: ErasedOutput(boxed), fence, lost, interrupted, release, standings } = hold.await?;
+    let output = *boxed.downcast().expect("the work has this type of output");
     Ok(Finished { output, fence, lost, interrupted, release, standings })
 }

@@ -1,7 +1,7 @@
 //! [`LeaseGuard`], which holds a lease until it is released or dropped.
 
 use super::{
-    Lease,
+    Lease, Verbosity,
     handle::{HoldHandle, join_all},
     holding::WorkSite,
     scoped::ScopedTerm,
@@ -59,7 +59,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 pub struct LeaseGuard {
     term: Term,
     /// Keeps the leases from being released. Taken by `release` or by the drop.
-    work: Option<ScopedTerm>,
+    scoped_term: Option<ScopedTerm>,
     /// One hold for each name.
     holds: Vec<HoldHandle>,
     node: Node,
@@ -80,24 +80,26 @@ impl LeaseGuard {
         let scoped_term = if lease.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
             let nesting = lease.nesting()?;
-            holds = vec![lease.begin(WorkSite::Caller(term_tx), &nesting, None, true)?.await?];
+            holds = vec![lease.begin(WorkSite::Caller(term_tx), &nesting, None, Verbosity::Quiet)?.await?];
             term_rx.await.ok()
         } else {
-            let mut multi_hold = MultiHold::new(lease, true)?;
+            let mut multi_hold = MultiHold::new(lease, Verbosity::Quiet)?;
             let scoped_term = Box::pin(multi_hold.acquire()).await?;
             holds = multi_hold.take_holds();
             Some(scoped_term)
         };
 
-        // A caller that was paused may find its term over.
-        let Some(work) = scoped_term.filter(ScopedTerm::is_trusted) else {
+        // There is no term if the hold gave up, and the term may be over if the caller was paused. In both
+        // cases, the reports of the holds have the cause.
+        let Some(scoped_term) = scoped_term.filter(ScopedTerm::is_trusted) else {
             return Err(join_all(holds, &name).await?.into_error());
         };
-        let mut term = work.begin_unwatched();
+        let mut term = scoped_term.begin_unwatched();
         if holds.len() > 1 {
+            // The claims are sorted by name, but the guard exposes the name that the caller gave first.
             term = term.of(&name).unwrap_or(term);
         }
-        Ok(Self { term, work: Some(work), holds, node })
+        Ok(Self { term, scoped_term: Some(scoped_term), holds, node })
     }
 
     /// Returns the term of the lease. With several names, this is the term of the first, and [`Term::of`]
@@ -127,13 +129,14 @@ impl LeaseGuard {
     /// * [`HoldError::Stopped`] if the node has ended, or its shutdown had no more time;
     /// * [`HoldError::Panicked`] if a task or actor of the term has failed.
     pub async fn release(mut self) -> Result<(), HoldError> {
-        let trust = self.term.check();
-        if let Some(work) = self.work.take() {
-            work.end(outcome(trust.is_ok()));
+        let last_check = self.term.check();
+        if let Some(scoped_term) = self.scoped_term.take() {
+            scoped_term.end(outcome(last_check.is_ok()));
         }
         let report = join_all(std::mem::take(&mut self.holds), self.term.name()).await?;
-        match trust {
+        match last_check {
             Ok(_) if report.is_intact() => Ok(()),
+            // The check can notice a loss that the hold's report does not show.
             Err(lost) if report.is_intact() && !lost.cause.is_voluntary() => Err(HoldError::Lost(lost)),
             _ => Err(report.into_error()),
         }
@@ -142,16 +145,16 @@ impl LeaseGuard {
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
-        let Some(work) = self.work.take() else { return };
-        // Ending the actors of the term needs a runtime.
+        let Some(scoped_term) = self.scoped_term.take() else { return };
+        // Ending the actors of the term needs a runtime, so enter the node's if this thread has none.
         let lacks_runtime = Handle::try_current().is_err_and(|error| error.is_missing_context());
         let _runtime = lacks_runtime.then(|| self.node.context().own.enter());
         if std::thread::panicking() {
-            work.end(WorkerOutcome::Failed("the owner of the guard panicked".into()));
+            scoped_term.end(WorkerOutcome::Failed("the owner of the guard panicked".into()));
         } else {
             // A drop cannot tell finished work from an early return or a cancellation.
             self.term.work.mark_end_unknown();
-            work.end(outcome(self.term.check().is_ok()));
+            scoped_term.end(outcome(self.term.check().is_ok()));
         }
     }
 }

@@ -1,5 +1,8 @@
 //! The caller's handle to the task of a hold, and the conversion of the task's report into the caller's
 //! result.
+//!
+//! A *hold* is one use of a lease, from the wait for it to its release. Its *term* is the time during which
+//! the lease is held, and the *standing* of a term says whether it is held, at risk or lost.
 
 use super::{
     holding::WorkSite,
@@ -33,18 +36,23 @@ pub(super) struct HoldHandle {
 /// The report of a hold whose term has ended.
 pub(super) struct EndedHold {
     report: HoldReport,
+    /// Set if the term ended involuntarily.
     lost: Option<Lost>,
+    /// Each change of the term's standing, in order.
     standings: Vec<Stood>,
 }
 
 impl HoldHandle {
     pub(super) fn spawn(task: HoldTask, site: WorkSite, standings: Standings, span: Span) -> Self {
         let ctx = task.inbox.ctx.clone();
-        let name = task.wanted.name.clone();
+        let name = task.choice.name.clone();
         let stop = task.inbox.stop_handle();
-        Self { name, task: ctx.own.spawn(Box::new(task).run(site).instrument(span)), standings, stop }
+        let node_runtime = &ctx.own;
+        let join_handle = node_runtime.spawn(Box::new(task).run(site).instrument(span));
+        Self { name, task: join_handle, standings, stop }
     }
 
+    /// Waits for the task to end. Fails if the lease was never acquired, or if the node has ended.
     pub(super) async fn join(&mut self) -> Result<EndedHold, HoldError> {
         let outcome = (&mut self.task).await.unwrap_or(Err(Abandoned::Stopped));
         let report = outcome.map_err(|abandoned| abandoned.into_error(self.name.clone()))?;
@@ -69,23 +77,32 @@ impl HoldHandle {
     }
 }
 
-/// If the task still runs, the caller has dropped its future. The result is not needed any more, so the work
-/// gets no time.
+/// Stops the work without a grace period. If the task still runs at this point, the caller has dropped its
+/// future and no longer needs the result.
 impl Drop for HoldHandle {
     fn drop(&mut self) {
         self.stop.stop(Duration::ZERO, BY_CALLER.into(), "the future that waited for the work was dropped");
     }
 }
 
-/// Waits for the holds of all leases that the work used, and merges their reports under the name `first`.
-pub(super) async fn join_all(holds: Vec<HoldHandle>, first: &LeaseName) -> Result<EndedHold, HoldError> {
-    let mut reports = Vec::new();
+/// Waits for the holds of all leases that the work used, and merges their reports under the name
+/// `primary_name`.
+pub(super) async fn join_all(
+    holds: Vec<HoldHandle>,
+    primary_name: &LeaseName,
+) -> Result<EndedHold, HoldError> {
+    // Join every hold before returning an error, so that no release is still under way.
+    let mut results = Vec::new();
     for mut hold in holds {
-        reports.push(hold.join().await);
+        results.push(hold.join().await);
     }
-    let mut reports = reports.into_iter().collect::<Result<Vec<_>, _>>()?;
-    reports.sort_by_key(|hold| hold.report.name != *first);
-    reports.into_iter().reduce(EndedHold::merge).ok_or_else(|| HoldError::Stopped { name: first.clone() })
+    let mut reports = results.into_iter().collect::<Result<Vec<_>, _>>()?;
+    // Move the primary lease to the front (`false` sorts first), because `merge` keeps the first name.
+    reports.sort_by_key(|hold| hold.report.name != *primary_name);
+    reports
+        .into_iter()
+        .reduce(EndedHold::merge)
+        .ok_or_else(|| HoldError::Stopped { name: primary_name.clone() })
 }
 
 impl EndedHold {
@@ -97,6 +114,7 @@ impl EndedHold {
     /// Merges in the loss, failure or unconfirmed release of another lease of the same work.
     fn merge(mut self, other: Self) -> Self {
         self.lost = self.lost.or(other.lost);
+        // `Killed` names no cause, so prefer the outcome that the other lease has recorded.
         if self.report.term.worker == WorkerOutcome::Killed {
             self.report.term.worker = other.report.term.worker;
         }

@@ -1,6 +1,8 @@
-//! The holding phase of a hold, from the grant to the release.
+//! The holding phase of a hold (one use of a lease), from the grant to the release.
 //!
-//! An election runs its [`HeldTerm`] in an actor. A hold drives it from the hold's own task instead.
+//! Two parts cooperate. The *holder*, a [`HeldTerm`], reports on the term and releases the lease. The
+//! *renewer* supervises the work, and ends it if the lease is lost. An election runs its holder in an actor,
+//! whereas a hold drives it from the hold's own task.
 
 use super::{
     inbox::{Inbox, Msg, earliest},
@@ -45,6 +47,7 @@ impl Renewer {
         if let Self::Scoped(renewer) = self { renewer.state.alarm.at() } else { None }
     }
 
+    /// Waits for the renewer's actor to exit. Never resolves if the renewer is not an actor.
     async fn join_actor(&mut self) {
         let Self::Actor(task) = self else { return pending().await };
         let _ = task.await;
@@ -56,7 +59,9 @@ pub(super) struct Holding {
     /// Declared first, so that a drop ends the work before the holder reports a loss.
     renewer: Renewer,
     holder: HeldTerm,
+    /// When to start watching the lease. `None` once that time has passed, and for a shared hold.
     watch_at: Option<Moment>,
+    /// Whether the holder has been given the outcome of the release.
     is_release_answered: bool,
 }
 
@@ -83,9 +88,13 @@ impl Holding {
             },
         }
         loop {
-            let check_until = self.check_time().map(|time| time.end);
-            let wake_at =
-                earliest([self.watch_at, check_until, self.holder.alarm.at(), self.renewer.wake_at()]);
+            let seat_check_deadline = self.seat_check_period().map(|time| time.end);
+            let wake_at = earliest([
+                self.watch_at,
+                seat_check_deadline,
+                self.holder.alarm.at(),
+                self.renewer.wake_at(),
+            ]);
             // Biased, so that the renewer's last messages are handled before its exit.
             tokio::select! {
                 biased;
@@ -115,8 +124,8 @@ impl Holding {
             }
             Msg::ToHolder(HolderMsg::Released(answer)) => self.on_released(answer),
             Msg::ToHolder(msg) => self.holder.on(msg),
-            Msg::ToRenewer(msg) => self.tell_renewer(msg),
-            Msg::RenewerCommand(RenewerCommand::Recheck) => self.tell_renewer(RenewerMsg::Recheck),
+            Msg::ToRenewer(msg) => self.send_to_renewer(msg),
+            Msg::RenewerCommand(RenewerCommand::Recheck) => self.send_to_renewer(RenewerMsg::Recheck),
             Msg::RenewerCommand(RenewerCommand::Stop | RenewerCommand::Kill)
                 if matches!(self.renewer, Renewer::Scoped(_)) =>
             {
@@ -127,38 +136,47 @@ impl Holding {
         }
     }
 
-    /// Returns the period in which a sharer waits for the check of its seat, unless that has been answered.
-    fn check_time(&self) -> Option<Range<Moment>> {
-        if self.is_release_answered { None } else { self.holder.ticket.as_ref()?.check_time.clone() }
+    /// Returns the period in which this hold waits for a seat check, or `None` if it awaits none.
+    ///
+    /// Shared holds of one node use one entry in the store, a *seat*, which only the last of them releases.
+    /// The others read the lease instead, to check that the seat has outlasted their work.
+    fn seat_check_period(&self) -> Option<Range<Moment>> {
+        if self.is_release_answered { None } else { self.holder.ticket.as_ref()?.seat_check_period.clone() }
     }
 
     /// Passes on only the first outcome of the release, because a seat check may answer after it has timed
     /// out.
     fn on_released(&mut self, answer: Release) {
-        if !std::mem::replace(&mut self.is_release_answered, true) {
+        if !self.is_release_answered {
+            self.is_release_answered = true;
             self.holder.on(HolderMsg::Released(answer));
         }
     }
 
+    /// Handles every timer that is due.
     fn on_wake(&mut self, ctx: &Context) {
         let now = ctx.now();
-        if let Some(time) = self.check_time().filter(|time| time.end <= now) {
+        if let Some(time) = self.seat_check_period().filter(|time| time.end <= now) {
             let kind = StoreErrorKind::TimedOut(time.end.since(time.start));
             let error = StoreError::new(kind, Verb::Inspect, ctx.store.address());
             self.on_released(Release::Unknown(error.with_unknown(true)));
         }
-        // A slow release is no reason to watch. That would add requests just when the store is saturated.
-        if self.watch_at.take_if(|at| *at <= now).is_some() && !matches!(self.renewer, Renewer::None) {
-            self.holder.watch();
+        if self.watch_at.is_some_and(|at| at <= now) {
+            self.watch_at = None;
+            // Without a renewer, only a slow release is outstanding. A watch would then add requests just
+            // when the store is saturated.
+            if !matches!(self.renewer, Renewer::None) {
+                self.holder.watch();
+            }
         }
         if self.holder.alarm.take_due(now) {
             self.holder.on(HolderMsg::Wake);
         }
-        self.tell_renewer(RenewerMsg::CheckTrust);
+        self.send_to_renewer(RenewerMsg::CheckTrust);
     }
 
     /// Passes a message to a scoped renewer. An actor receives its messages through its own mailbox.
-    fn tell_renewer(&mut self, msg: RenewerMsg) {
+    fn send_to_renewer(&mut self, msg: RenewerMsg) {
         if let Renewer::Scoped(renewer) = &mut self.renewer
             && renewer.state.on(msg).is_err()
         {

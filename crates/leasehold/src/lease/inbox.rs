@@ -1,4 +1,6 @@
 //! The inbox of a hold's task. It merges messages, a timer and the node's shutdown into one stream.
+//!
+//! A *hold* is one use of a lease. Its task first waits for the lease, and then holds it while the work runs.
 
 use super::shutdown::{Owner, ShutdownWatch};
 use crate::{
@@ -21,7 +23,8 @@ use tokio::sync::watch;
 
 #[derive(Debug)]
 pub(super) enum Msg {
-    /// Give up waiting, or give the work this time to finish.
+    /// Stop waiting for the lease, or give running work `within` to finish. `by` names who asked for the
+    /// stop.
     Stop {
         within: Duration,
         by: Cow<'static, str>,
@@ -32,10 +35,11 @@ pub(super) enum Msg {
 
     // Messages of the waiting phase.
     Queue(QueueEvent),
+    /// The records of all leases of a semaphore.
     Places(PlaceRecords),
-    /// The sharers of the term, or `None` if the term is over or could not be read.
+    /// The holders of a shared lease, or `None` if their term is over or could not be read.
     Sharers(Option<Box<Sharers>>),
-    /// The roster, or `None` if it could not be read.
+    /// The store's list of waiters, or `None` if it could not be read.
     Roster(Option<Vec<Candidacy>>),
 
     // Messages of the holding phase.
@@ -60,9 +64,10 @@ pub(super) struct Inbox {
     pub(super) ctx: Context,
     mailbox: Mailbox<Msg>,
     pub(super) shutdown: ShutdownWatch,
+    /// Whether a shutdown of the node is delivered as [`Msg::Stop`].
     obeys_shutdown: bool,
     /// A shutdown waits until this is dropped.
-    _running: watch::Receiver<()>,
+    _shutdown_blocker: watch::Receiver<()>,
 }
 
 impl Inbox {
@@ -71,7 +76,7 @@ impl Inbox {
     pub(super) fn open(ctx: &Context, owner: Owner, obeys_shutdown: bool) -> Option<Self> {
         let inbox = Self {
             // The hold is counted first, so that a shutdown either refuses it or waits for it.
-            _running: ctx.running_holds.subscribe(),
+            _shutdown_blocker: ctx.running_holds.subscribe(),
             ctx: ctx.clone(),
             mailbox: Mailbox::new(),
             shutdown: ShutdownWatch::open(ctx, owner)?,
@@ -84,14 +89,14 @@ impl Inbox {
         StopHandle(self.mailbox.sender())
     }
 
-    /// Returns a callback that wraps its argument with `kind`, and sends it to this inbox.
-    pub(super) fn callback<T: 'static>(&self, kind: fn(T) -> Msg) -> Callback<T> {
+    /// Returns a callback that wraps its argument with `wrap`, and sends it to this inbox.
+    pub(super) fn callback<T: 'static>(&self, wrap: fn(T) -> Msg) -> Callback<T> {
         let sender = self.mailbox.sender();
-        Callback::new(move |value| sender.send(kind(value)))
+        Callback::new(move |value| sender.send(wrap(value)))
     }
 
-    /// Returns a request that the hold inherited after it was stopped, if any. Discards the messages before
-    /// it.
+    /// Returns an acquire request that another caller has passed to this hold, and that is still unread. A
+    /// stopped hold uses this to pass the request on. Discards the messages before it.
     pub(super) fn take_handover(&mut self) -> Option<Handover> {
         loop {
             if let Msg::Queue(QueueEvent::Inherited { request, .. }) = self.mailbox.try_recv()? {
@@ -123,6 +128,7 @@ impl Inbox {
     }
 }
 
+/// Sleeps until `at` on the node's clock, or for ever if it is `None`.
 pub(super) async fn sleep_until(ctx: &Context, at: Option<Moment>) {
     match at {
         Some(at) => tokio::time::sleep(ctx.until(at)).await,

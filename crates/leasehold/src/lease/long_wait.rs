@@ -16,6 +16,7 @@ pub(super) struct LongWait {
     begun: Moment,
     /// When to log the wait, or `None` once it has been logged.
     pub(super) log_at: Option<Moment>,
+    /// A lease that the waiting work already holds, in violation of the lock order (ascending by name).
     outer_lease: Option<Box<LeaseName>>,
 }
 
@@ -30,11 +31,13 @@ impl LongWait {
     /// this replica gets a warning, because the two callers may be waiting for each other.
     pub(super) fn log_if_due(&mut self, ctx: &Context, lease: &LeaseName, ticket: &Ticket) {
         let now = ctx.now();
-        if self.log_at.take_if(|at| *at <= now).is_none() {
+        let is_due = self.log_at.is_some_and(|at| at <= now);
+        if !is_due {
             return;
         }
+        self.log_at = None;
         let Some(Obstacle::Held(Held { by: holder, fence, .. })) = ticket.obstacle() else {
-            // No holder is known. Store failures are logged by the request itself.
+            // No holder is known, so check again later. Store failures are logged by the request itself.
             self.log_at = Some(now.after(LONG_WAIT));
             return;
         };
@@ -55,8 +58,9 @@ impl LongWait {
     }
 }
 
-/// Describes the sharers of a term, for the error message of an exclusive caller.
-pub(super) fn describe(sharers: &Sharers) -> String {
+/// Describes the holders of a shared lease, for the error message of an exclusive caller. The store lists
+/// them in a limited number of entries, called *seats*.
+pub(super) fn describe_sharers(sharers: &Sharers) -> String {
     let mut replicas: Vec<String> = sharers.seats.iter().map(ToString::to_string).collect();
     replicas.dedup();
     if replicas.is_empty() {

@@ -3,6 +3,8 @@
 //!
 //! Nesting two exclusive holds is only logged, because the inner call may have a time limit, or its future
 //! may outlive the outer work.
+//!
+//! A task-local list records the *terms*, or periods of holding a lease, under which the current work runs.
 
 use crate::{
     context::Context,
@@ -15,17 +17,22 @@ use ractor::ActorId;
 use std::sync::{Arc, Weak};
 
 tokio::task_local! {
-    static ENCLOSING: Terms;
+    static ENCLOSING: Vec<EnclosingTerm>;
 }
 
-/// The claims of the enclosing terms, each with the id of its node's root actor.
-type Terms = Vec<(ActorId, Weak<ClaimState>)>;
+/// A lease under which the current task runs.
+#[derive(Clone)]
+pub(super) struct EnclosingTerm {
+    /// The root actor of the node that holds the lease.
+    node: ActorId,
+    claim: Weak<ClaimState>,
+}
 
 /// The terms within whose work a hold is called.
 #[derive(Clone)]
 pub(super) struct Nesting {
     node: ActorId,
-    terms: Terms,
+    terms: Vec<EnclosingTerm>,
 }
 
 impl Nesting {
@@ -52,23 +59,23 @@ impl Nesting {
         if is_shared { self.refuse(name) } else { Ok(()) }
     }
 
-    /// Logs a warning if the enclosing terms hold every place that the caller could get.
-    pub(super) fn warn(&self, wanted: &LeaseChoice) {
-        if wanted.places.iter().all(|place| self.claim_of(place).is_some()) {
+    /// Logs a warning if the enclosing terms hold every lease that the caller could get.
+    pub(super) fn warn_if_self_deadlock(&self, choice: &LeaseChoice) {
+        if choice.places.iter().all(|place| self.claim_of(place).is_some()) {
             tracing::warn!(
-                lease = %wanted.name,
+                lease = %choice.name,
                 "work waits for a lease that it holds itself; leases are not reentrant, so it cannot be granted before that work ends"
             );
         }
     }
 
-    /// Returns an enclosing lease whose name sorts after `wanted`, which violates the lock order.
-    pub(super) fn lease_after(&self, wanted: &LeaseChoice) -> Option<LeaseName> {
-        // A semaphore is never one of several names.
-        if wanted.is_semaphore() {
+    /// Returns an enclosing lease whose name sorts after `choice`, which violates the lock order.
+    pub(super) fn lease_after(&self, choice: &LeaseChoice) -> Option<LeaseName> {
+        // The lock order comes from holds of several names, which never include a semaphore.
+        if choice.is_semaphore() {
             return None;
         }
-        let outer = self.claims().find(|claim| claim.place.is_none() && *claim.grant.name() > wanted.name)?;
+        let outer = self.claims().find(|claim| claim.place.is_none() && *claim.grant.name() > choice.name)?;
         Some(outer.grant.name().clone())
     }
 
@@ -78,8 +85,11 @@ impl Nesting {
 
     /// Returns the enclosing claims that belong to this node and have not ended.
     fn claims(&self) -> impl Iterator<Item = Arc<ClaimState>> {
-        let own_terms = self.terms.iter().filter(|(node, _)| *node == self.node);
-        own_terms.filter_map(|(_, claim)| claim.upgrade()).filter(|claim| claim.grant.cause().is_none())
+        self.terms
+            .iter()
+            .filter(|term| term.node == self.node)
+            .filter_map(|term| term.claim.upgrade())
+            .filter(|claim| claim.grant.cause().is_none())
     }
 
     /// Wraps the work, so that holds made within it see `term` among their enclosing terms.
@@ -87,10 +97,13 @@ impl Nesting {
         mut self,
         term: Term,
         work: impl FnOnce(Term) -> Fut,
-    ) -> tokio::task::futures::TaskLocalFuture<Terms, Fut> {
-        // Work that starts the next hold before it ends would otherwise make the list ever longer.
-        self.terms.retain(|(_, claim)| claim.strong_count() > 0);
-        self.terms.extend(term.claims().iter().map(|claim| (self.node, Arc::downgrade(claim))));
+    ) -> tokio::task::futures::TaskLocalFuture<Vec<EnclosingTerm>, Fut> {
+        // Prune the terms that are gone. Otherwise the list would grow without bound if each work starts the
+        // next hold before it ends.
+        self.terms.retain(|enclosing| enclosing.claim.strong_count() > 0);
+        self.terms.extend(
+            term.claims().iter().map(|claim| EnclosingTerm { node: self.node, claim: Arc::downgrade(claim) }),
+        );
         ENCLOSING.scope(self.terms, work(term))
     }
 }

@@ -1,4 +1,6 @@
 //! A hold whose settings have been checked, and whose task has not been spawned yet.
+//!
+//! A *hold* is one use of a lease. It stays pending in the node's backlog while the store is saturated.
 
 use super::{
     handle::HoldHandle,
@@ -23,16 +25,18 @@ use tracing::Span;
 /// All that is needed to spawn a [`HoldTask`].
 pub(super) struct PendingHold {
     pub(super) node: Node,
-    pub(super) wanted: LeaseChoice,
+    pub(super) choice: LeaseChoice,
     pub(super) demand: Demand,
     pub(super) options: AcquireOptions,
     pub(super) settings: Settings,
-    /// A lease that the calling work holds, and that sorts after the wanted one.
+    /// A lease that the calling work holds, and whose name sorts after the requested one. That violates the
+    /// lock order, so a long wait is logged as a possible deadlock.
     pub(super) outer_lease: Option<Box<LeaseName>>,
-    /// Set if the work has other leases too.
-    pub(super) work: Option<Arc<WorkState>>,
+    /// The state that the holds of all leases share, if the work needs several.
+    pub(super) shared_work: Option<Arc<WorkState>>,
     pub(super) site: WorkSite,
     pub(super) owner: Owner,
+    /// Whether a shutdown of the node stops the hold. Otherwise the shutdown only waits for it.
     pub(super) obeys_shutdown: bool,
     /// The span in which the task runs.
     pub(super) span: Span,
@@ -57,17 +61,17 @@ impl PendingHold {
         // spawned.
         let ticket = self.joins_queue().then(|| {
             let caller = Caller { demand: self.demand, on_event: inbox.callback(Msg::Queue) };
-            Ticket::take(&inbox.ctx, self.node.queues(), &self.wanted, caller)
+            Ticket::take(&inbox.ctx, self.node.queues(), &self.choice, caller)
         });
         let (feed, standings) = Standings::open();
         let task = HoldTask {
             ticket,
             telemetry: self.telemetry,
             outer_lease: self.outer_lease,
-            wanted: self.wanted,
+            choice: self.choice,
             access: self.demand.access,
             priority: self.demand.priority,
-            work: self.work,
+            shared_work: self.shared_work,
             options: self.options,
             settings: self.settings,
             standings: feed,

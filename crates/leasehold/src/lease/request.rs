@@ -1,6 +1,9 @@
 //! A hold's request for one lease. The request is retried until the store grants the lease or names its
 //! holder. Waiting for that holder is left to the queue.
 //!
+//! The retries are decided by a *campaign*, a pure state machine whose actions this module carries out. A
+//! request for shared access is called a *join*.
+//!
 //! When a caller gives up, the next caller can *inherit* its request. Under overload, the first caller is
 //! always about to time out, so nobody would be served if each undid its own request.
 
@@ -68,20 +71,23 @@ pub(super) struct Request {
     sent_at: Moment,
     /// What the campaign wants done next.
     actions: Vec<Action>,
-    /// Set while the request is in flight. An answer of `None` means that the lease is not new.
-    answer: Option<oneshot::Receiver<Option<Acquired>>>,
+    /// Set while the request is in flight. It yields `None` if [`AcquireMode::IfNew`] found a lease that was
+    /// held before.
+    answer_rx: Option<oneshot::Receiver<Option<Acquired>>>,
+    /// Whether the request was begun by another caller, which has given up.
     is_inherited: bool,
     contention: ContentionProbe,
     /// Whether the attempt was resent after an unknown outcome that the campaign has not been told about.
-    is_continued: bool,
+    is_resent: bool,
 }
 
 /// Whether the caller of a request is in the queue.
 #[derive(Clone, Copy)]
 pub(super) enum CallerPosition<'a> {
+    /// The caller waits in the queue under this ticket.
     InQueue(&'a Ticket),
-    /// The caller bypasses the queue. Holds the time of the store's last answer to it.
-    Outside(Option<Moment>),
+    /// The caller bypasses the queue. `answered_at` is the time of the store's last answer to it.
+    Outside { answered_at: Option<Moment> },
 }
 
 impl Request {
@@ -101,13 +107,13 @@ impl Request {
         Self {
             acquisition,
             contention,
-            is_continued: false,
+            is_resent: false,
             mode,
             released_term,
             asked_at: now,
             sent_at: now,
             actions,
-            answer: None,
+            answer_rx: None,
             is_inherited: false,
         }
     }
@@ -127,7 +133,7 @@ impl Request {
     /// instead, because each caller that inherited it would fail.
     pub(super) fn hand_over(self, ticket: &Ticket) {
         let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
-        let is_unanswered = self.answer.as_ref().is_some_and(oneshot::Receiver::is_empty);
+        let is_unanswered = self.answer_rx.as_ref().is_some_and(oneshot::Receiver::is_empty);
         let appears_hung =
             is_unanswered && ctx.now().since(self.sent_at.max(self.asked_at)) > time_for_answer(ctx, options);
         if campaign.is_unsettled() && !appears_hung {
@@ -179,7 +185,7 @@ impl Request {
                     if let CallerPosition::InQueue(ticket) = position {
                         ticket.on_obstacle(store_obstacle);
                     }
-                    // The store has had its time for an answer, so the wait ends when it should.
+                    // The request has failed rather than being slow, so do not extend the caller's limit.
                     end = deadline.and_then(|deadline| deadline.end_of_wait()).or(end);
                 }
                 None => {}
@@ -187,9 +193,7 @@ impl Request {
 
             // Wait for the answer. Past the deadline, accept only one that has already arrived.
             let answer = if end.is_some_and(|end| now >= end) {
-                let ready_rx = self.answer.take_if(|answer| !answer.is_empty());
-                let ready = ready_rx.and_then(|mut answer| answer.try_recv().ok());
-                ready.ok_or_else(|| Abandoned::Defeat(self.acquisition.campaign.timed_out()))?
+                self.take_answer_or_time_out()?
             } else {
                 self.contention.read_if_due(&inbox.ctx, &self.acquisition.options.name);
                 let wake_at = earliest([wake_at, end, self.contention.next_read]);
@@ -200,7 +204,7 @@ impl Request {
                         self.actions = self.acquisition.step(Event::Wake);
                         continue;
                     }
-                    answer = next_answer(&mut self.answer) => answer,
+                    answer = next_answer(&mut self.answer_rx) => answer,
                     is_contended = self.contention.next_result(&self.acquisition.ctx) => {
                         if is_contended {
                             self.on_contention(position);
@@ -214,21 +218,40 @@ impl Request {
                 return Err(Abandoned::Stopped);
             }
 
-            // Pass the answer to the campaign.
-            let Some(mut acquired) = answer else {
+            let Some(acquired) = answer else {
+                // The condition of `AcquireMode::IfNew` was not met, so there is nothing to undo.
                 self.acquisition.forget_attempt();
                 return Ok(Answer::AskAgain);
             };
-            if self.continue_contended_join(&mut acquired.answer) {
-                continue;
-            }
-            if self.is_inherited {
-                // The term does not belong in the trace of the caller that has left.
-                acquired.trace = self.acquisition.options.trace.clone();
-            }
-            keep_in_doubt(&mut acquired, self.released_term, self.acquisition.campaign.obstacle());
-            self.actions = self.acquisition.on_answer(acquired);
+            self.on_answer(acquired);
         }
+    }
+
+    /// Takes the store's answer if it has already arrived, and otherwise fails with a timeout.
+    fn take_answer_or_time_out(&mut self) -> Result<Option<Acquired>, Abandoned> {
+        if let Some(mut answer_rx) = self.answer_rx.take_if(|answer_rx| !answer_rx.is_empty())
+            && let Ok(answer) = answer_rx.try_recv()
+        {
+            return Ok(answer);
+        }
+        Err(Abandoned::Defeat(self.acquisition.campaign.timed_out()))
+    }
+
+    /// Passes the store's answer to the campaign, unless the request is resent instead.
+    fn on_answer(&mut self, mut acquired: Acquired) {
+        if self.resend_contended_join(&mut acquired.answer) {
+            return;
+        }
+        if self.is_inherited {
+            // The term does not belong in the trace of the caller that has left.
+            acquired.trace = self.acquisition.options.trace.clone();
+        }
+        mark_unknown_if_release_pending(
+            &mut acquired,
+            self.released_term,
+            self.acquisition.campaign.obstacle(),
+        );
+        self.actions = self.acquisition.on_answer(acquired);
     }
 
     /// Counts contention as an answer of the store, also for the callers that wait for this join.
@@ -241,32 +264,36 @@ impl Request {
 
     /// Resends a join that timed out under contention, which is not a store failure. Returns whether it was
     /// resent.
-    fn continue_contended_join(&mut self, answer: &mut Acquire) -> bool {
+    fn resend_contended_join(&mut self, answer: &mut Acquire) -> bool {
         let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
-        let seen_at = self.contention.seen_at;
+        let is_recent = |seen_at: Moment| {
+            seen_at > self.sent_at && ctx.now().since(seen_at) < time_for_answer(ctx, options)
+        };
         if let Acquire::Unknown(error) = answer
             && matches!(error.kind(), StoreErrorKind::TimedOut(_))
-            && seen_at
-                .is_some_and(|at| at > self.sent_at && ctx.now().since(at) < time_for_answer(ctx, options))
+            && self.contention.seen_at.is_some_and(is_recent)
         {
-            self.send(false, campaign.floor());
+            let is_fresh = false;
+            self.send(is_fresh, campaign.floor());
             self.actions = self.acquisition.step(Event::Wake);
-            self.is_continued = true;
+            self.is_resent = true;
             return true;
         }
-        if std::mem::take(&mut self.is_continued)
+        if std::mem::take(&mut self.is_resent)
             && let Acquire::Refused(error) = answer
             && *error.kind() != StoreErrorKind::SpentAttempt
         {
-            // The earlier request may have won a seat, which the campaign must settle.
+            // Only the resent request was refused. The earlier one may have been granted, so make the
+            // campaign find out.
             *answer = Acquire::Unknown(error.clone().with_unknown(true));
         }
         false
     }
 
+    /// Sends the request, under a new attempt id if `is_fresh`. A grant's fencing token will exceed `floor`.
     fn send(&mut self, is_fresh: bool, floor: Option<Fence>) {
         let (answer_tx, answer_rx) = oneshot::channel();
-        self.answer = Some(answer_rx);
+        self.answer_rx = Some(answer_rx);
         self.sent_at = self.acquisition.ctx.now();
         let done = Reply::new(move |acquired| drop(answer_tx.send(acquired)));
         let request = self.acquisition.request(is_fresh, floor, self.mode.take_for_request(), done);
@@ -276,15 +303,15 @@ impl Request {
     /// Returns when the caller stops waiting for this request, or `None` if no deadline applies.
     fn give_up_at(&self, now: Moment, deadline: Deadline, position: CallerPosition<'_>) -> Option<Moment> {
         let end = deadline.at(now, || self.progress(position))?;
-        let ends_itself =
+        let uses_request_timeout =
             now >= end && !self.is_inherited && deadline.is_answered_try(self.progress(position));
-        (!ends_itself).then_some(end)
+        if uses_request_timeout { None } else { Some(end) }
     }
 
     fn progress(&self, position: CallerPosition<'_>) -> Progress {
         let answered_at = match position {
             CallerPosition::InQueue(ticket) => ticket.progress().answered_at,
-            CallerPosition::Outside(answered_at) => answered_at,
+            CallerPosition::Outside { answered_at } => answered_at,
         };
         Progress { answered_at, asked_at: Some(self.asked_at) }
     }
@@ -304,7 +331,11 @@ async fn next_answer(in_flight: &mut Option<oneshot::Receiver<Option<Acquired>>>
 
 /// Turns `Held` into `Unknown` if the holder is the term that an earlier, unanswered request was to release.
 /// That request may still arrive, and would then grant the attempt.
-fn keep_in_doubt(acquired: &mut Acquired, released_term: Option<Fence>, obstacle: Option<&Obstacle>) {
+fn mark_unknown_if_release_pending(
+    acquired: &mut Acquired,
+    released_term: Option<Fence>,
+    obstacle: Option<&Obstacle>,
+) {
     if let Acquire::Held(held) = &acquired.answer
         && Some(held.fence) == released_term
         && let Some(Obstacle::Store(error)) = obstacle

@@ -1,4 +1,8 @@
 //! Runs work in its caller's task. Such work may borrow, so neither the work nor its renewer can be an actor.
+//!
+//! The *renewer*, which ends the work if the lease is lost, runs in the hold's background task as a
+//! [`ScopedRenewer`]. It sends the caller a [`ScopedTerm`], under which the caller runs the work. The
+//! numbered invariants are in `docs/invariants.md`.
 
 use super::inbox::{Inbox, Msg};
 use crate::{
@@ -54,19 +58,25 @@ pub(super) struct ScopedTerm {
     ctx: Context,
     pub(super) work: Arc<WorkState>,
     claims: Vec<ScopedClaim>,
+    /// The outcome that is reported on drop.
     outcome: WorkerOutcome,
 }
 
+/// One of the leases under which the work runs.
 struct ScopedClaim {
     state: Arc<ClaimState>,
+    /// Signals that the work must be dropped.
     cell: Arc<WorkerCell>,
+    /// Reports the end of the work to the hold's task, which then releases the lease.
     holder: Callback<RenewerEvent>,
 }
 
 impl ScopedTerm {
     fn new(args: &RenewerArgs, cell: Arc<WorkerCell>) -> Self {
+        // Register work that has no actor, so that the release waits for its end.
         cell.fill_with_none();
-        // A caller that has stopped polling must not keep a lease that it knows nothing about.
+        // Count the work as blocked until its first poll. Otherwise a caller that has stopped polling would
+        // keep a lease that it knows nothing about.
         args.term.work.liveness.expect_poll();
         let claims = vec![ScopedClaim { state: args.term.claim.clone(), cell, holder: args.holder.clone() }];
         Self { ctx: args.ctx.clone(), work: args.term.work.clone(), claims, outcome: WorkerOutcome::Killed }
@@ -81,6 +91,7 @@ impl ScopedTerm {
     /// Takes over the claims of `other`, which belongs to the same work.
     pub(super) fn add(&mut self, mut other: Self) {
         self.claims.append(&mut other.claims);
+        // Waiting for the next lease does not count as being blocked.
         self.work.liveness.set_idle();
     }
 
@@ -89,6 +100,7 @@ impl ScopedTerm {
         !self.work.quiesce.is_asked() && self.is_trusted()
     }
 
+    /// Returns whether every lease can still be relied on.
     pub(super) fn is_trusted(&self) -> bool {
         self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
     }
@@ -102,7 +114,7 @@ impl ScopedTerm {
         self.term()
     }
 
-    /// Reports the end of [unwatched](Self::begin_unwatched) work.
+    /// Ends [unwatched](Self::begin_unwatched) work. This drops `self`, which reports the outcome.
     pub(super) fn end(mut self, outcome: WorkerOutcome) {
         self.outcome = outcome;
     }
@@ -126,33 +138,35 @@ impl ScopedTerm {
     pub(super) async fn run<T, E, Fut>(
         mut self,
         work: impl FnOnce(Term) -> Fut,
-        describe: fn(&E) -> Arc<str>,
+        describe_error: fn(&E) -> Arc<str>,
     ) -> Option<std::thread::Result<Result<T, E>>>
     where
         Fut: Future<Output = Result<T, E>>,
     {
+        // This outcome is reported if the term ends first, or if this future is dropped.
         self.outcome = WorkerOutcome::Killed;
         let term = self.term();
-        let work = async {
+        let work_future = async {
             term.work.begin();
             work(term).await
         };
-        let work = pin!(AssertUnwindSafe(work).catch_unwind());
+        let guarded = pin!(AssertUnwindSafe(work_future).catch_unwind());
         let result = tokio::select! {
             biased;
             () = self.wait_for_kill() => return None,
-            result = self.work.liveness.watch(paced(work, || self.work.quiesce.is_pending())) => result,
+            result = self.work.liveness.watch(paced(guarded, || self.work.quiesce.is_pending())) => result,
         };
 
         self.outcome = match &result {
             Ok(Ok(_)) => WorkerOutcome::Finished,
-            Ok(Err(error)) => WorkerOutcome::Failed(describe(error)),
+            Ok(Err(error)) => WorkerOutcome::Failed(describe_error(error)),
             Err(panic) => WorkerOutcome::Failed(panic_text("the work", &**panic)),
         };
         Some(result)
     }
 }
 
+/// Reports the outcome at once, and allows the release once the tasks that the work has spawned have ended.
 impl Drop for ScopedTerm {
     fn drop(&mut self) {
         let claims = std::mem::take(&mut self.claims);

@@ -13,11 +13,14 @@ use crate::{
 use leasehold_core::{LeaseName, name::MAX_NAME_BYTES};
 use std::time::Duration;
 
+/// The longest suffix that is appended to a semaphore's name: that of the last possible place.
+const LONGEST_SUFFIX: &str = "/place/255";
+
 /// Lets a limited number of callers work at once, on all replicas together. Created by [`Node::semaphore`].
 ///
 /// Each *place* is the lease `NAME/place/I`, with `I` from 0. So it expires if its holder crashes, and has
-/// fencing tokens of its own. Tokens of different places cannot be compared. A holder that was paused past
-/// its lease can be one worker too many.
+/// fencing tokens of its own. Tokens of different places cannot be compared. A holder that is paused until
+/// its lease has expired may resume beside its successor, and so exceed the limit.
 ///
 /// The limit is not stored. While callers disagree about it, the highest applies.
 ///
@@ -169,12 +172,13 @@ impl Node {
     }
 }
 
-/// Validates the name and the limit of a semaphore, and returns the names of its places and its roster.
+/// Validates the name and the limit of a semaphore, and returns the names of its places and of its list of
+/// waiters.
 fn build_places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
     if !(1..=Semaphore::MAX_LIMIT).contains(&limit) {
         return Err(ConfigError::Limit { limit, max: Semaphore::MAX_LIMIT });
     }
-    let max = MAX_NAME_BYTES - "/place/255".len();
+    let max = MAX_NAME_BYTES - LONGEST_SUFFIX.len();
     if name.len() > max {
         return Err(ConfigError::SemaphoreName { bytes: name.len(), max });
     }

@@ -1,4 +1,7 @@
 //! Decides when a node's shutdown stops a hold: at once, or after the hold's [`Owner`] no longer needs it.
+//!
+//! A *hold* is one use of a lease. Work that is winding down may still need one, for example for a last
+//! flush. Such holds stay allowed until the `hold_until` of the [`StopPlan`].
 
 use crate::{
     context::Context,
@@ -22,8 +25,8 @@ pub(super) struct Owner {
     pub(super) worker: Option<ElectedWorker>,
     /// The term that was passed to `Lease::for_term`.
     pub(super) term: Option<Grant>,
-    /// Whether the caller may be a request handler of a draining server. Handlers cannot be told from other
-    /// tasks.
+    /// Whether the caller may be a request handler of a draining server. Handlers cannot be distinguished
+    /// from other tasks.
     pub(super) may_be_request: bool,
 }
 
@@ -34,21 +37,23 @@ impl Owner {
         Self { may_be_request: worker.is_none(), worker, term: None }
     }
 
-    fn has_term(&self) -> bool {
+    fn has_valid_term(&self) -> bool {
         self.term.as_ref().is_some_and(|term| term.check().is_ok())
     }
 
+    /// Returns whether the owner is still allowed to hold leases during a shutdown.
     fn may_hold(&self, ctx: &Context) -> bool {
-        self.has_term()
+        self.has_valid_term()
             || (self.may_be_request && *ctx.is_draining.borrow())
             || self.worker.as_ref().is_some_and(ElectedWorker::may_hold)
     }
 
+    /// Waits until each of the conditions in [`Self::may_hold`] has ceased to apply.
     async fn wait_until_refused(&self, ctx: &Context) {
         if self.may_be_request {
             ctx.wait_until_drained().await;
         }
-        while self.has_term() {
+        while self.has_valid_term() {
             sleep(TERM_POLL_INTERVAL).await;
         }
         if let Some(worker) = &self.worker {
@@ -59,7 +64,8 @@ impl Owner {
 
 /// Tells one hold when the shutdown of its node applies to it.
 pub(super) struct ShutdownWatch {
-    shutdown: watch::Receiver<Option<StopPlan>>,
+    /// The deadlines of the shutdown, or `None` until one begins.
+    plan_rx: watch::Receiver<Option<StopPlan>>,
     /// Whether a shutdown has begun that has not reached the hold yet.
     is_pending: bool,
     pub(super) owner: Owner,
@@ -70,20 +76,21 @@ pub(super) struct ShutdownWatch {
 impl ShutdownWatch {
     /// Subscribes to the shutdown. Returns `None` if a shutdown has begun and refuses the hold.
     pub(super) fn open(ctx: &Context, owner: Owner) -> Option<Self> {
-        let mut shutdown = ctx.stop_holds.subscribe();
-        let plan = *shutdown.borrow_and_update();
-        let is_open = plan.is_none_or(|plan| owner.may_hold(ctx) && Instant::now() < plan.hold_until);
-        let watch = Self { shutdown, is_pending: plan.is_some(), owner, work: None };
-        if !is_open {
-            watch.on_abandoned();
+        let mut plan_rx = ctx.stop_holds.subscribe();
+        let plan = *plan_rx.borrow_and_update();
+        let is_allowed = plan.is_none_or(|plan| owner.may_hold(ctx) && Instant::now() < plan.hold_until);
+        let this = Self { plan_rx, is_pending: plan.is_some(), owner, work: None };
+        if !is_allowed {
+            this.on_abandoned();
+            return None;
         }
-        is_open.then_some(watch)
+        Some(this)
     }
 
     /// Handles a hold that ends before its work has begun. Past the shutdown's deadline for holds, the owning
     /// worker is told, because one of its calls may have been cut off.
     pub(super) fn on_abandoned(&self) {
-        let is_too_late = self.shutdown.borrow().is_some_and(|plan| Instant::now() >= plan.hold_until);
+        let is_too_late = self.plan_rx.borrow().is_some_and(|plan| Instant::now() >= plan.hold_until);
         if is_too_late && let Some(worker) = &self.owner.worker {
             worker.on_hold_refused();
         }
@@ -92,7 +99,7 @@ impl ShutdownWatch {
     /// Resolves when a shutdown reaches the hold, with the time that its work has to finish. Cancel safe.
     pub(super) async fn next(&mut self, ctx: &Context) -> Duration {
         if !self.is_pending {
-            if self.shutdown.changed().await.is_err() {
+            if self.plan_rx.changed().await.is_err() {
                 return pending().await;
             }
             // Running work is asked to stop without waiting for the drain, because the draining server may be
@@ -106,15 +113,18 @@ impl ShutdownWatch {
         let plan = Box::pin(self.wait_for_owner(ctx)).await;
         self.is_pending = false;
         let worker_deadline = self.owner.worker.as_ref().and_then(ElectedWorker::deadline);
-        worker_deadline.map_or(plan.work_until, |deadline| deadline.min(plan.work_until)) - Instant::now()
+        let work_until = worker_deadline.map_or(plan.work_until, |deadline| deadline.min(plan.work_until));
+        work_until - Instant::now()
     }
 
+    /// Waits until the owner may no longer hold leases, or the deadline for holds has passed. Returns the
+    /// latest plan, because the plan can change meanwhile.
     async fn wait_for_owner(&mut self, ctx: &Context) -> StopPlan {
         loop {
-            let plan = self.shutdown.borrow_and_update().expect("a shutdown has begun");
+            let plan = self.plan_rx.borrow_and_update().expect("a shutdown has begun");
             tokio::select! {
                 biased;
-                Ok(()) = self.shutdown.changed() => {}
+                Ok(()) = self.plan_rx.changed() => {}
                 () = self.owner.wait_until_refused(ctx) => return plan,
                 () = sleep_until(plan.hold_until) => return plan,
             }

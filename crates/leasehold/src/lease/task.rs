@@ -29,21 +29,24 @@ pub(super) struct HoldReport {
     pub(super) term: Box<TermReport>,
 }
 
+/// The state of one hold: a single use of a lease, from the wait for it to its release.
 pub(super) struct HoldTask {
     /// The position in the queue. `None` for an exclusive `try_once`, which bypasses the queue.
     pub(super) ticket: Option<Ticket>,
-    /// Set if the hold was already reported in the backlog.
+    /// Set if the start of the hold was already reported, while it waited for a saturated store.
     pub(super) telemetry: Option<HoldTelemetry>,
-    /// A lease that the calling work holds, and that sorts after the wanted one.
+    /// A lease that the calling work holds, and whose name sorts after the requested one. That violates the
+    /// lock order, so a long wait is logged as a possible deadlock.
     pub(super) outer_lease: Option<Box<LeaseName>>,
-    pub(super) wanted: LeaseChoice,
+    pub(super) choice: LeaseChoice,
     pub(super) access: Access,
     pub(super) priority: i32,
     pub(super) options: AcquireOptions,
     pub(super) settings: Settings,
+    /// Reports to the caller whether the lease is held, at risk or lost.
     pub(super) standings: StandingFeed,
-    /// Set if the work has other leases too.
-    pub(super) work: Option<Arc<WorkState>>,
+    /// The state that the holds of all leases share, if the work needs several.
+    pub(super) shared_work: Option<Arc<WorkState>>,
     /// Declared last, because a shutdown considers the hold finished once the inbox is dropped.
     pub(super) inbox: Inbox,
 }
@@ -53,13 +56,14 @@ impl HoldTask {
     /// the lease, and starts as soon as the ticket is dropped.
     pub(super) async fn run(mut self: Box<Self>, site: WorkSite) -> Result<HoldReport, Abandoned> {
         let mut telemetry = self.telemetry.take().unwrap_or_else(|| {
-            HoldTelemetry::begin(&self.inbox.ctx, &self.wanted, self.access, &mut self.options)
+            HoldTelemetry::begin(&self.inbox.ctx, &self.choice, self.access, &mut self.options)
         });
         let outcome = self.wait_and_hold(site, telemetry.wait_span.take()).await;
         if outcome.is_err()
-            && let Some(work) = &self.work
+            && let Some(work) = &self.shared_work
         {
-            // A caller that has stopped polling must not keep the other leases.
+            // The caller must now release its other leases. Count it as blocked until it is polled, so that
+            // those leases expire if that never happens.
             work.liveness.expect_poll();
         }
         outcome
@@ -71,21 +75,22 @@ impl HoldTask {
         site: WorkSite,
         mut span: Option<Box<WaitSpan>>,
     ) -> Result<HoldReport, Abandoned> {
-        let won = self.wait(span.as_deref_mut()).await;
+        let wait_result = self.wait(span.as_deref_mut()).await;
         if let Some(mut span) = span {
-            match &won {
-                Ok(won) => span.on_granted(&self.inbox.ctx, &won.win),
-                Err(abandoned) => span.on_abandoned(&self.inbox.ctx, &self.wanted, abandoned),
+            match &wait_result {
+                Ok(won_place) => span.on_granted(&self.inbox.ctx, &won_place.win),
+                Err(abandoned) => span.on_abandoned(&self.inbox.ctx, &self.choice, abandoned),
             }
         }
-        let won = won?;
-        let name = self.wanted.places[won.place].clone();
-        let _count = self.access.is_shared().then(|| SharedHoldCount::new(&self.inbox.ctx.meters, &name));
+        let won_place = wait_result?;
+        let name = self.choice.places[won_place.place].clone();
+        let _shared_hold_count =
+            self.access.is_shared().then(|| SharedHoldCount::new(&self.inbox.ctx.meters, &name));
 
-        let mut holding = self.begin_term(won);
+        let mut holding = self.begin_term(won_place);
         let report = holding.run(&mut self.inbox, site).await;
         self.ticket = holding.into_ticket();
-        if self.wanted.is_semaphore() {
+        if self.choice.is_semaphore() {
             self.record_leaving(&name);
         }
         Ok(HoldReport { name, term: report.ok_or(Abandoned::Stopped)? })
@@ -94,7 +99,7 @@ impl HoldTask {
     async fn wait(&mut self, span: Option<&mut WaitSpan>) -> Result<WonPlace, Abandoned> {
         let waiting = Waiting::new(
             &mut self.inbox,
-            &self.wanted,
+            &self.choice,
             &self.options,
             self.access,
             self.priority,
@@ -104,8 +109,8 @@ impl HoldTask {
         Box::pin(waiting.acquire(&mut self.ticket)).await
     }
 
-    fn begin_term(&mut self, won: WonPlace) -> Box<Holding> {
-        let args = self.holder_args(won);
+    fn begin_term(&mut self, won_place: WonPlace) -> Box<Holding> {
+        let args = self.holder_args(won_place);
         self.inbox.shutdown.work = Some(args.term.work.clone());
         Box::new(Holding::new(&self.inbox, args, self.ticket.take()))
     }
@@ -113,8 +118,8 @@ impl HoldTask {
     fn holder_args(&self, WonPlace { place, win }: WonPlace) -> HolderArgs {
         let ctx = &self.inbox.ctx;
         let Win { sent, remaining, mut claim } = *win;
-        if self.wanted.is_semaphore() {
-            claim.place = Some(SemaphorePlace { semaphore: self.wanted.name.clone(), number: place as u32 });
+        if self.choice.is_semaphore() {
+            claim.place = Some(SemaphorePlace { semaphore: self.choice.name.clone(), number: place as u32 });
         }
         let new_work = || {
             Arc::new(WorkState::new(
@@ -126,7 +131,7 @@ impl HoldTask {
         HolderArgs {
             ctx: ctx.clone(),
             settings: self.settings.clone(),
-            term: Term::new(claim, self.work.clone().unwrap_or_else(new_work)),
+            term: Term::new(claim, self.shared_work.clone().unwrap_or_else(new_work)),
             standings: self.standings.clone(),
             sent,
             remaining,
@@ -134,6 +139,8 @@ impl HoldTask {
         }
     }
 
+    /// Tells the meters that this replica no longer uses one lease of a semaphore. [`HoldTelemetry`] does so
+    /// only for the name of the semaphore itself.
     fn record_leaving(&self, lease: &LeaseName) {
         let ctx = &self.inbox.ctx;
         ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });

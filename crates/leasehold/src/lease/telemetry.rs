@@ -1,4 +1,6 @@
 //! Reports the beginning and the end of a hold to observers, meters and traces.
+//!
+//! A *hold* is one use of a lease. It is reported with the same events as a candidate in an election.
 
 use super::wait_span::WaitSpan;
 use crate::{
@@ -22,16 +24,18 @@ impl HoldTelemetry {
     /// Emits the event `Campaigning`, and makes the span of the wait the parent in `options.trace`.
     pub(super) fn begin(
         ctx: &Context,
-        wanted: &LeaseChoice,
+        choice: &LeaseChoice,
         access: Access,
         options: &mut AcquireOptions,
     ) -> Self {
-        ctx.events.emit_campaigning(&wanted.name, access.is_shared(), options.is_quiet);
+        ctx.events.emit_campaigning(&choice.name, access.is_shared(), options.is_quiet);
         let wait_span = match options.patience {
             Patience::Try => None,
-            _ => WaitSpan::begin(ctx, wanted, access, &mut options.trace),
+            Patience::Until(_) | Patience::Forever => {
+                WaitSpan::begin(ctx, choice, access, &mut options.trace)
+            }
         };
-        let exclusive_lease = (!access.is_shared()).then(|| wanted.name.clone());
+        let exclusive_lease = (!access.is_shared()).then(|| choice.name.clone());
         Self { ctx: ctx.clone(), exclusive_lease, wait_span }
     }
 }

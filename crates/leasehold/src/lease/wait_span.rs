@@ -16,6 +16,7 @@ use tracing::Span;
 /// Records the outcome of the wait, and the holder that it waited for, when dropped.
 pub(super) struct WaitSpan {
     span: Span,
+    /// The value for the span's field `outcome`. It stays "cancelled" unless a result is recorded.
     outcome: &'static str,
     /// The holder and the fencing token of the last term known to have blocked the caller.
     holder: Option<(ReplicaId, Fence)>,
@@ -25,11 +26,11 @@ impl WaitSpan {
     /// Opens the span, and makes it the parent in `trace`. Returns `None` if the hold is not traced.
     pub(super) fn begin(
         ctx: &Context,
-        wanted: &LeaseChoice,
+        choice: &LeaseChoice,
         access: Access,
         trace: &mut TraceContext,
     ) -> Option<Box<Self>> {
-        let span = ctx.traces.wait(&wanted.name, &ctx.replica, access.is_shared(), trace)?;
+        let span = ctx.traces.wait(&choice.name, &ctx.replica, access.is_shared(), trace)?;
         let span_context = ctx.traces.of(&span);
         if span_context.is_none() {
             return None;
@@ -48,9 +49,11 @@ impl WaitSpan {
         self.holder = Some((holder.clone(), fence));
     }
 
+    /// Records the grant, and links the span to the trace of the holder that the caller waited for.
     pub(super) fn on_granted(&mut self, ctx: &Context, win: &Win) {
         self.outcome = "granted";
-        // A queue may remember an obstacle from before this caller came, or one of another place.
+        // Keep the holder only if its term directly preceded this grant. The queue may have reported a holder
+        // from before this caller arrived, or the holder of another lease of the semaphore.
         if let Some((_, fence)) = self.holder.take()
             && let Some(ended) = win.claim.predecessor.ended()
             && ended.fence == fence
@@ -61,7 +64,7 @@ impl WaitSpan {
     }
 
     /// Records a wait that ended without the lease. Only a store failure marks the span as an error.
-    pub(super) fn on_abandoned(&mut self, ctx: &Context, wanted: &LeaseChoice, abandoned: &Abandoned) {
+    pub(super) fn on_abandoned(&mut self, ctx: &Context, choice: &LeaseChoice, abandoned: &Abandoned) {
         match abandoned {
             Abandoned::Stopped => {}
             Abandoned::Defeat(
@@ -78,7 +81,7 @@ impl WaitSpan {
             }
         }
         if let Some((_, fence)) = &self.holder {
-            ctx.traces.link(&self.span, &ctx.origins.of(&wanted.name, *fence));
+            ctx.traces.link(&self.span, &ctx.origins.of(&choice.name, *fence));
         }
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! A caller in a queue sends one [`Request`] for each offer that the queue makes. An exclusive `try_once`
 //! bypasses the queue, and asks for each place in turn.
+//!
+//! A *place* is one of the leases that would satisfy the caller: a semaphore has several, and a plain lease
+//! is its own only place. A *sharer* asks for shared access. The *roster* is the store's list of waiters, and
+//! a *barrier* is an entry in it that keeps new sharers out, so that the term of crashed sharers can expire.
 
 use super::{
     deadline::Deadline,
@@ -14,7 +18,8 @@ use crate::{
     acquisition::{AcquireOptions, Win},
     client::{messenger::MessengerMsg, store_client::AcquireMode},
     queue::{
-        Access, LeaseChoice, Offer, QueueEvent, Ticket, held_in, is_exclusive_waiter, should_read_places,
+        Access, LeaseChoice, ONLY_PLACE, Offer, QueueEvent, Ticket, held_in, is_exclusive_waiter,
+        should_read_places,
     },
     support::{reply::Reply, seed},
 };
@@ -52,7 +57,7 @@ enum QueueEnd {
 /// The state of a hold while it waits.
 pub(super) struct Waiting<'a> {
     inbox: &'a mut Inbox,
-    wanted: &'a LeaseChoice,
+    choice: &'a LeaseChoice,
     options: &'a AcquireOptions,
     access: Access,
     priority: i32,
@@ -70,7 +75,7 @@ pub(super) struct Waiting<'a> {
 impl<'a> Waiting<'a> {
     pub(super) fn new(
         inbox: &'a mut Inbox,
-        wanted: &'a LeaseChoice,
+        choice: &'a LeaseChoice,
         options: &'a AcquireOptions,
         access: Access,
         priority: i32,
@@ -80,7 +85,7 @@ impl<'a> Waiting<'a> {
         let deadline = Deadline::new(&inbox.ctx, options);
         Self {
             inbox,
-            wanted,
+            choice,
             options,
             access,
             priority,
@@ -97,7 +102,7 @@ impl<'a> Waiting<'a> {
     /// dropped.
     pub(super) async fn acquire(mut self, ticket: &mut Option<Ticket>) -> Result<WonPlace, Abandoned> {
         let Some(mut queue_ticket) = ticket.take() else {
-            let result = self.try_places((0..self.wanted.places.len()).collect(), None).await;
+            let result = self.try_places((0..self.choice.places.len()).collect(), None).await;
             if let Err(Abandoned::Defeat(Defeat::Busy(held))) = &result {
                 self.examine_sharers(held, Reply::new(drop));
             }
@@ -140,7 +145,7 @@ impl<'a> Waiting<'a> {
 
         let mut untried_places = Vec::new();
         if let Some(Obstacle::Held(held)) = refusal {
-            self.refusals.insert(0, held);
+            self.refusals.insert(ONLY_PLACE, held);
         } else if self.is_impatient {
             if blockers.is_none() && self.refusals.is_empty() {
                 // The sharer could have joined that term, so the real obstacle is the silent store.
@@ -154,7 +159,7 @@ impl<'a> Waiting<'a> {
 
         drop(ticket);
         match (self.try_places(untried_places, obstacle).await, blockers) {
-            (Err(Abandoned::Defeat(defeat)), Some(blockers)) if is_by_sharers(&defeat) => {
+            (Err(Abandoned::Defeat(defeat)), Some(blockers)) if is_blocked_by_sharers(&defeat) => {
                 Err(Abandoned::Blocked(defeat, blockers.into()))
             }
             (result, _) => result,
@@ -172,7 +177,7 @@ impl<'a> Waiting<'a> {
         let give_up_at = self.inbox.ctx.now().after(EXAMINE_WITHIN);
         loop {
             match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
-                Msg::Sharers(sharers) => return Ok(sharers.as_deref().map(long_wait::describe)),
+                Msg::Sharers(sharers) => return Ok(sharers.as_deref().map(long_wait::describe_sharers)),
                 Msg::Wake => return Ok(None),
                 _ => {}
             }
@@ -183,7 +188,7 @@ impl<'a> Waiting<'a> {
     /// the caller, which is giving up, needed that shared term to end.
     fn examine_sharers(&self, held: &Held, done: Reply<Option<Sharers>>) {
         let ctx = &self.inbox.ctx;
-        let name = &self.wanted.name;
+        let name = &self.choice.name;
         let needs_end = match self.access {
             Access::Exclusive => true,
             Access::Shared => ctx.floors.get(name) > Some(held.fence),
@@ -203,18 +208,19 @@ impl<'a> Waiting<'a> {
                 span.on_obstacle(ticket.obstacle().as_ref());
             }
             if let Msg::Queue(event) = msg?
-                && let Some(end) = self.on_queue_event(event, ticket).await?
+                && let Some(queue_end) = self.on_queue_event(event, ticket).await?
             {
-                return Ok(end);
+                return Ok(queue_end);
             }
             let now = self.inbox.ctx.now();
             if self.queue_deadline(ticket).is_some_and(|end| now >= end) && !self.become_impatient(ticket) {
                 return Ok(QueueEnd::TimedOut);
             }
-            self.long_wait.log_if_due(&self.inbox.ctx, &self.wanted.name, ticket);
+            self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
         }
     }
 
+    /// Returns when the caller leaves the queue, or `None` if it waits without a limit.
     fn queue_deadline(&self, ticket: &Ticket) -> Option<Moment> {
         if self.is_impatient {
             self.deadline.at(self.inbox.ctx.now(), || ticket.progress())
@@ -237,6 +243,8 @@ impl<'a> Waiting<'a> {
         self.is_impatient
     }
 
+    /// Handles an event of the queue, and runs the request that it allows. Returns `None` if the caller keeps
+    /// waiting.
     async fn on_queue_event(
         &mut self,
         event: QueueEvent,
@@ -258,26 +266,35 @@ impl<'a> Waiting<'a> {
                 ticket.on_attached();
                 let trace = self.options.trace.clone();
                 let win = Win::new(&self.inbox.ctx, self.options, join.sent, join.granted.clone(), trace);
-                return Ok(Some(QueueEnd::Won(WonPlace { place: 0, win: Box::new(win) })));
+                return Ok(Some(QueueEnd::Won(WonPlace { place: ONLY_PLACE, win: Box::new(win) })));
             }
             QueueEvent::Dismissed(obstacle) => {
                 return Ok(Some(QueueEnd::Refused(obstacle.map(|obstacle| *obstacle))));
             }
         };
 
-        let mut deadline = self.deadline;
-        // A caller that was already refused this place has had its one try, and gets no extra time.
-        deadline.awaits_answers &= self.is_impatient || !self.refusals.contains_key(&place);
-        // A longer wait must not fail during a join that a shorter one would await.
-        deadline.awaits_answers |=
-            self.access.is_shared() && deadline.end_of_wait().is_some() && has_shared_term(ticket);
-
+        let deadline = self.request_deadline(place, ticket);
         let answer = request.run(self.inbox, CallerPosition::InQueue(ticket), Some(deadline)).await;
         let is_inconclusive = matches!(&answer, Ok(Answer::Held(held)) if request.is_inconclusive(held));
         if answer.is_err() {
             request.hand_over(ticket);
         }
         self.on_answer(place, answer, is_inconclusive, ticket)
+    }
+
+    /// Returns the deadline for a request that the queue has offered.
+    fn request_deadline(&self, place: usize, ticket: &Ticket) -> Deadline {
+        let mut deadline = self.deadline;
+        // A caller that was already refused this place has had its one try, and gets no extra time.
+        if !self.is_impatient && self.refusals.contains_key(&place) {
+            deadline.awaits_answers = false;
+        }
+        // A sharer with a short wait gets extra time to join a shared term, so one with a longer wait must
+        // too.
+        if self.access.is_shared() && deadline.end_of_wait().is_some() && has_shared_term(ticket) {
+            deadline.awaits_answers = true;
+        }
+        deadline
     }
 
     /// Reports the outcome of a request to the queue. Returns `None` if the caller keeps waiting.
@@ -323,9 +340,9 @@ impl<'a> Waiting<'a> {
         mut last: Option<Obstacle>,
     ) -> Result<WonPlace, Abandoned> {
         let is_try = self.options.patience == Patience::Try;
-        let deadline = (!is_try).then_some(self.deadline);
+        let deadline = if is_try { None } else { Some(self.deadline) };
         let mut places = VecDeque::from(places);
-        let mut has_read = false;
+        let mut has_read_places = false;
         while let Some(place) = places.pop_front() {
             let mut request = Request::new(
                 &self.inbox.ctx,
@@ -333,7 +350,9 @@ impl<'a> Waiting<'a> {
                 AcquireMode::Plain,
                 AttemptId::random(),
             );
-            let answer = request.run(self.inbox, CallerPosition::Outside(self.answered_at), deadline).await?;
+            let answer = request
+                .run(self.inbox, CallerPosition::Outside { answered_at: self.answered_at }, deadline)
+                .await?;
             self.answered_at = Some(self.inbox.ctx.now());
             match answer {
                 Answer::Granted(win) => return Ok(WonPlace { place, win }),
@@ -343,8 +362,8 @@ impl<'a> Waiting<'a> {
                 }
                 Answer::AskAgain => {}
             }
-            if !has_read && should_read_places(self.refusals.len(), places.len()) {
-                has_read = true;
+            if !has_read_places && should_read_places(self.refusals.len(), places.len()) {
+                has_read_places = true;
                 Box::pin(self.skip_held_places(&mut places)).await?;
             }
         }
@@ -368,7 +387,7 @@ impl<'a> Waiting<'a> {
     /// Reads all places, and counts those that are held as refusals.
     async fn skip_held_places(&mut self, untried_places: &mut VecDeque<usize>) -> Result<(), Abandoned> {
         let done = self.inbox.callback(Msg::Places).reply(|records| records);
-        let places = self.wanted.places.clone();
+        let places = self.choice.places.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
         let give_up_at = self.inbox.ctx.now().after(self.deadline.time_for_answer);
         let records = loop {
@@ -385,19 +404,20 @@ impl<'a> Waiting<'a> {
                 _ => untried_places.push_back(place),
             }
         }
-        // Callers that have shared the read would otherwise all ask for the same place.
+        // Start at a random place, because callers that shared the read would otherwise all ask for the same
+        // one.
         untried_places.rotate_left(seed::fresh() as usize % untried_places.len().max(1));
         Ok(())
     }
 
-    /// Watches an overdue lease until it expires or is renewed. Otherwise a dead holder would keep out all
-    /// who ask only once.
+    /// Polls a lease whose renewal is overdue, until it is granted or its holder renews it (`None`).
+    /// Otherwise a dead holder would keep out all callers that ask only once.
     async fn wait_if_overdue(
         &mut self,
         place: usize,
         mut remaining: Duration,
     ) -> Result<Option<Box<Win>>, Abandoned> {
-        while self.inbox.ctx.store.is_overdue(&self.wanted.places[place]).await {
+        while self.inbox.ctx.store.is_overdue(&self.choice.places[place]).await {
             let retry_at = self.inbox.ctx.now().after(remaining.min(OVERDUE_POLL_INTERVAL));
             while self.inbox.ctx.now() < retry_at {
                 next_unless_stopped(self.inbox, Some(retry_at)).await?;
@@ -405,9 +425,10 @@ impl<'a> Waiting<'a> {
             let mode = self.mode_outside_queue().await?;
             let options = AcquireOptions { patience: Patience::Try, ..self.options_for(place) };
             let mut request = Request::new(&self.inbox.ctx, options, mode, AttemptId::random());
-            match request.run(self.inbox, CallerPosition::Outside(None), None).await? {
+            match request.run(self.inbox, CallerPosition::Outside { answered_at: None }, None).await? {
                 Answer::Granted(win) => return Ok(Some(win)),
-                // With a wrong clock, a renewal looks overdue too, but it adds time.
+                // Keep polling only while the remaining time falls. With a skewed clock, a renewed lease
+                // looks overdue too, but its remaining time rises.
                 Answer::Held(held) if held.remaining < remaining => remaining = held.remaining,
                 Answer::Held(_) | Answer::AskAgain => break,
             }
@@ -428,7 +449,7 @@ impl<'a> Waiting<'a> {
             .inbox
             .ctx
             .messenger
-            .cast(MessengerMsg::Candidates { name: self.wanted.roster.clone(), done });
+            .cast(MessengerMsg::Candidates { name: self.choice.roster.clone(), done });
         let give_up_at = self.inbox.ctx.now().after(self.deadline.time_for_answer);
         let is_ahead = |entry: &Candidacy| entry.priority >= self.priority && is_exclusive_waiter(entry);
         loop {
@@ -443,14 +464,18 @@ impl<'a> Waiting<'a> {
     }
 
     fn options_for(&self, place: usize) -> AcquireOptions {
-        AcquireOptions { name: self.wanted.places[place].clone(), ..self.options.clone() }
+        AcquireOptions { name: self.choice.places[place].clone(), ..self.options.clone() }
     }
 }
 
+/// Returns whether the queue last saw the lease held by sharers.
 fn has_shared_term(ticket: &Ticket) -> bool {
     matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared())
 }
 
-fn is_by_sharers(defeat: &Defeat) -> bool {
-    matches!(defeat, Defeat::Busy(held) | Defeat::TimedOut { last: Some(Obstacle::Held(held)) } if held.by.is_shared())
+fn is_blocked_by_sharers(defeat: &Defeat) -> bool {
+    match defeat {
+        Defeat::Busy(held) | Defeat::TimedOut { last: Some(Obstacle::Held(held)) } => held.by.is_shared(),
+        _ => false,
+    }
 }

@@ -1,5 +1,10 @@
 //! The state machine that decides which waiter may ask for which place. It uses no clock, I/O or randomness.
 //!
+//! A *place* is a plain lease, or one lease of a semaphore, and an *offer* is the permission to request it.
+//! The *roster* is the store's list of the waiters of all nodes. A node's *window* is the time that it has to
+//! take a free place. A *sharer* wants shared access, and overlapping sharers of a node use one entry in the
+//! store, a *seat*. A *lull* is a roster entry by which a node asks the others to pause.
+//!
 //! The runner reports each event, and then calls [`Arbiter::advance`], which follows three rules:
 //!
 //! 1. The k-th waiter of all nodes gets the k-th free place.
@@ -19,7 +24,7 @@ mod tests;
 pub(crate) use sharers::Blocker;
 
 use super::{
-    choice::{Access, Demand, should_read_places},
+    choice::{Access, Demand, ONLY_PLACE, should_read_places},
     congestion::Congestion,
     entries::SharedEntries,
     hints::Hints,
@@ -67,8 +72,11 @@ impl Config {
 /// Whether the lease was ever held, as far as the node can tell before it asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Novelty {
+    /// The lease is treated as having been held, so it may have waiters.
     Known,
+    /// This node has never seen the lease. The roster is read alongside the first request.
     PossiblyNew,
+    /// The node's previous unseen lease turned out to be new, so the roster is not read in advance.
     ProbablyNew,
 }
 
@@ -129,7 +137,7 @@ struct Waiter {
     timing: Timing,
     crash_witness: bool,
     /// The longest time for which the waiter leaves a free place to others.
-    patience: Duration,
+    max_yield_time: Duration,
     since: Moment,
     /// Whether the first write of its roster entry is over.
     is_enlisted: bool,
@@ -140,7 +148,7 @@ struct Waiter {
     may_join: bool,
     /// Whether the place of its last offer was held.
     was_refused: bool,
-    /// The number of arrivals when this sharer became impatient.
+    /// The value of `Arbiter::arrivals` when this sharer became *impatient*, that is, when its wait ran out.
     impatient_from: Option<u64>,
 }
 
@@ -155,6 +163,7 @@ pub(super) struct Arbiter {
     pub(super) config: Config,
     places: Vec<Place>,
     waiters: BTreeMap<Key, Waiter>,
+    /// Counts arrivals. It serves as a logical clock that orders waiters and reads.
     arrivals: u64,
     roster: Roster,
     reads: Reads,
@@ -249,7 +258,7 @@ impl Arbiter {
                 crash_witness,
                 turn: None,
                 may_join: false,
-                patience: demand.patience(),
+                max_yield_time: demand.max_yield_time(),
                 since: now,
                 is_enlisted: !access.is_shared() && !self.turns.has_entry(key),
                 has_offer: false,
@@ -266,7 +275,7 @@ impl Arbiter {
     /// Discards what is known about other nodes. That is stale, because an empty queue watches nothing.
     fn forget_other_nodes(&mut self, now: Moment) {
         self.own_window = OwnWindow::new(self.config.window());
-        self.hints.forget_heeded();
+        self.hints.reset_lull_wait();
         self.is_watching = false;
         self.has_wasted_request = false;
         for place in self.places.iter_mut().filter(|place| !place.has_own_term()) {
@@ -312,7 +321,7 @@ impl Arbiter {
             self.impatient.remove(&from);
         }
         if self.waiters.is_empty() {
-            // An emptied map keeps a kilobyte, for as long as the lease is held.
+            // Free the maps. An emptied one would keep a kilobyte for as long as the lease is held.
             self.waiters = BTreeMap::new();
             self.turns = Turns::default();
         }
@@ -326,12 +335,13 @@ impl Arbiter {
         if let Some(held) = &held
             && self.waiters.get(&key).is_some_and(|waiter| waiter.may_join)
         {
-            self.places[0].on_join_refused(now, held.fence);
+            self.places[ONLY_PLACE].on_join_refused(now, held.fence);
         }
         self.refusals += usize::from(held.is_some());
         self.end_offer(now, key, held);
     }
 
+    /// Closes the waiter's offer, if it has one. `held` is the term that now holds the place, if known.
     fn end_offer(&mut self, now: Moment, key: Key, held: Option<Held>) {
         let Some(waiter) = self.waiters.get_mut(&key).filter(|waiter| waiter.has_offer) else { return };
         waiter.has_offer = false;
@@ -369,7 +379,8 @@ impl Arbiter {
         self.own_window.on_granted();
         self.refusals = 0;
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
-        self.record_grant(now, id, idle, access.is_shared(), true);
+        let grant = self.new_grant(id, idle, access.is_shared());
+        self.roster.on_grant(now, &grant);
         self.has_wasted_request = false;
         self.remove_waiter(key, turn.map_or(key, |turn| turn.key))
     }
@@ -379,6 +390,7 @@ impl Arbiter {
         self.places[place].on_term_ended(now, fence);
     }
 
+    /// Handles the record of a place, from a watch or a read. An outdated record is ignored.
     pub(super) fn on_record(&mut self, now: Moment, place: usize, record: &LeaseRecord, source: Source) {
         let known_term = self.places[place].term();
         let idle = self.places[place].idle_for(now);
@@ -397,28 +409,37 @@ impl Arbiter {
         if record.claim().is_none()
             && record.predecessor.ended().is_some_and(|ended| ended.replica.is_shared())
         {
-            // No record has shown which waiters have joined that term.
-            self.reads.is_wanted = true;
+            // No record has shown which waiters have joined that shared term, so read the roster again.
+            self.reads.is_requested = true;
         }
 
         if let Some(claim) = record.claim() {
-            let is_shared = claim.replica.is_shared();
-            let can_join =
-                is_shared && self.waiters.values().next().is_some_and(|first| first.access.is_shared());
-            if known_term != record.counter && !can_join && self.roster.is_overtaken_by(claim.attempt) {
-                let new_window = self.own_window.on_overtaken(now, self.reads.latency);
-                self.actions.extend(new_window.map(Action::Extend));
-            }
-            let was_first = self.first_in_line().is_some();
-            self.record_grant(now, claim.attempt, idle, is_shared, known_term != record.counter);
-            if !was_first && self.first_in_line().is_some() {
-                // If this term is short, the read still counts at its release.
-                self.read_roster(now);
-            }
+            let is_new = known_term != record.counter;
+            let grant =
+                SeenGrant { is_new, ..self.new_grant(claim.attempt, idle, claim.replica.is_shared()) };
+            self.on_grant_seen(now, &grant);
         }
 
         if let Some(held) = held_in(record) {
             self.obstacle = Some(Obstacle::Held(held));
+        }
+    }
+
+    /// Updates the roster for a grant that a record shows, and asks for a longer window if this node keeps
+    /// being overtaken.
+    fn on_grant_seen(&mut self, now: Moment, grant: &SeenGrant) {
+        let can_join =
+            grant.is_shared && self.waiters.values().next().is_some_and(|first| first.access.is_shared());
+        let is_overtaken = grant.is_new && !can_join && self.roster.is_overtaken_by(grant.attempt);
+        if is_overtaken && let Some(window) = self.own_window.on_overtaken(now, self.reads.latency) {
+            self.actions.push(Action::Extend(window));
+        }
+
+        let was_first = self.first_in_line().is_some();
+        self.roster.on_grant(now, grant);
+        if !was_first && self.first_in_line().is_some() {
+            // This node is next, so read ahead. If the term is short, the read is still fresh at its release.
+            self.read_roster(now);
         }
     }
 
@@ -440,19 +461,11 @@ impl Arbiter {
         }
     }
 
-    fn record_grant(
-        &mut self,
-        now: Moment,
-        attempt: AttemptId,
-        idle: Duration,
-        is_shared: bool,
-        is_new: bool,
-    ) {
-        let patience = self.waiters.values().next().map_or(Duration::MAX, |waiter| waiter.patience);
-        self.roster.on_grant(
-            now,
-            &SeenGrant { attempt, is_shared, is_new, places: self.places.len(), idle, patience },
-        );
+    /// Describes the grant of a new term for the roster. `idle` is how long the place had been free.
+    fn new_grant(&self, attempt: AttemptId, idle: Duration, is_shared: bool) -> SeenGrant {
+        let max_yield_time =
+            self.waiters.values().next().map_or(Duration::MAX, |waiter| waiter.max_yield_time);
+        SeenGrant { attempt, is_shared, is_new: true, places: self.places.len(), idle, max_yield_time }
     }
 
     pub(super) fn on_unreadable_record(&mut self, now: Moment, place: usize, error: StoreError) {
@@ -470,7 +483,7 @@ impl Arbiter {
                 && self.reads.last_at().is_some_and(|at| now.since(at) < waiter.timing.ttl())
         });
         if !is_rank_known && self.next_waiter().is_none_or(|next| key <= next) {
-            self.reads.is_wanted = true;
+            self.reads.is_requested = true;
         }
     }
 
@@ -520,7 +533,7 @@ impl Arbiter {
         let freshness = self.freshness(now, key);
         if freshness != Freshness::Fresh && self.reads.in_flight_since().is_none() {
             // The roster is then read beside the release.
-            self.reads.is_wanted = true;
+            self.reads.is_requested = true;
         }
         if !freshness.is_usable() || !self.places[place].can_pass_on(fence) {
             return None;
@@ -572,6 +585,7 @@ impl Arbiter {
         self.roster.length.max(self.waiters.len()) >= LONG_QUEUE
     }
 
+    /// Returns whether the roster is long, unreadable or slow to read.
     fn is_roster_costly(&self, now: Moment) -> bool {
         let unanswered_for =
             self.reads.in_flight_since().map_or(Duration::ZERO, |started_at| now.since(started_at));
@@ -624,7 +638,7 @@ impl Arbiter {
     /// Offers the lease on the condition that it is new. Nobody waits for a lease that was never held, so the
     /// roster is needed only if the lease exists.
     fn offer_if_new(&mut self, now: Moment, key: Key) {
-        self.record_offer(now, key, 0);
+        self.record_offer(now, key, ONLY_PLACE);
         self.actions.push(Action::OfferIfNew(key));
         if self.novelty == Novelty::PossiblyNew {
             self.read_roster(now);
@@ -637,13 +651,15 @@ impl Arbiter {
     fn place_to_offer(&mut self, now: Moment, key: Key) -> Option<usize> {
         let waiter = self.waiters[&key];
         let available = self.available_places();
-        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), available.len(), false);
+        let ahead =
+            self.roster.ahead(key.priority(), self.listed_before(key), available.len(), Access::Exclusive);
         // If a place that is left to those ahead only seemed free, this waiter would take the one that they
         // wait for.
-        let is_room_certain = available.iter().take(ahead.waiters).all(|at| self.places[*at].is_known());
+        let are_skipped_places_known =
+            available.iter().take(ahead.waiters).all(|at| self.places[*at].is_known());
         let place = match available.get(ahead.waiters) {
-            Some(place) if is_room_certain => Some(*place),
-            _ => self.missed_place(now, ahead, waiter.patience),
+            Some(place) if are_skipped_places_known => Some(*place),
+            _ => self.missed_place(now, ahead, waiter.max_yield_time),
         };
         let Some(place) = place else {
             self.wait(now, key, ahead);
@@ -682,13 +698,13 @@ impl Arbiter {
     }
 
     /// Returns a place that the nodes ahead have not taken within their windows.
-    fn missed_place(&mut self, now: Moment, ahead: Ahead, patience: Duration) -> Option<usize> {
+    fn missed_place(&mut self, now: Moment, ahead: Ahead, max_yield_time: Duration) -> Option<usize> {
         let since = self.places.iter().filter_map(Place::available_since).min()?;
         let windows = self.config.window() * ahead.nodes + ahead.extension;
-        if self.is_due_or_wake(now, since.after(windows.min(patience))) {
+        if self.is_due_or_wake(now, since.after(windows.min(max_yield_time))) {
             return self.places.iter().position(|place| place.available_since() == Some(since));
         }
-        // No watch reports that a waiter has left.
+        // Poll the roster, because no watch reports that a waiter has left.
         if self.reads.in_flight_since().is_none() && self.is_due_or_wake(now, self.next_recheck(since, ahead))
         {
             self.read_roster(now);
@@ -718,10 +734,11 @@ impl Arbiter {
         if !self.confirm_order(now, key) {
             return false;
         }
-        let Waiter { access, patience, .. } = self.waiters[&key];
-        let Some(since) = self.hints.heed_lulls(now) else { return true };
-        // A store without a clock removes an abandoned lull only when a process has seen it expire.
-        let max_delay = (LULL_TTL + SHORTEST_WINDOW).min(patience);
+        let Waiter { access, max_yield_time, .. } = self.waiters[&key];
+        let Some(since) = self.hints.lull_wait_since(now) else { return true };
+        // Limit the delay, because a store without a clock keeps listing an abandoned lull until a process
+        // has seen it expire.
+        let max_delay = (LULL_TTL + SHORTEST_WINDOW).min(max_yield_time);
         if access == Access::SharedAtOnce || self.is_due_or_wake(now, since.after(max_delay)) {
             return true;
         }
@@ -751,7 +768,7 @@ impl Arbiter {
                 true
             }
             Freshness::Stale | Freshness::BeforeArrival => {
-                let within = ROSTER_WITHIN.max(self.config.stride).min(self.waiters[&key].patience);
+                let within = ROSTER_WITHIN.max(self.config.stride).min(self.waiters[&key].max_yield_time);
                 let started_at = self.read_roster(now);
                 self.is_due_or_wake(now, started_at.after(within))
             }
@@ -761,11 +778,11 @@ impl Arbiter {
     /// Keeps a blocked waiter informed: enlists it, watches the places, and starts the reads that are due.
     fn wait(&mut self, now: Moment, key: Key, ahead: Ahead) {
         self.enlist_and_watch();
-        let needs_read = self.reads.is_wanted || self.freshness(now, key) == Freshness::BeforeArrival;
+        let needs_read = self.reads.is_requested || self.freshness(now, key) == Freshness::BeforeArrival;
         if needs_read && !self.can_read_after_enlisting(now, key, ahead) {
             self.read_roster(now);
         }
-        // The watch reports an expiry too, unless it is broken.
+        // Read each place that should have expired, in case the watch is broken and does not report it.
         for at in 0..self.places.len() {
             if let Some(expiry) = self.places[at].expiry()
                 && self.is_due_or_wake(now, expiry.after(self.config.stride * ahead.nodes))
@@ -802,7 +819,7 @@ impl Arbiter {
         }
         self.places[place].offer_to(now, waiter.id);
         self.roster.on_offer();
-        self.hints.forget_heeded();
+        self.hints.reset_lull_wait();
     }
 
     /// Returns the first waiter without an offer.
@@ -817,10 +834,10 @@ impl Arbiter {
 
     /// Returns how many of this queue's waiters before this one have another entry in the roster.
     fn listed_before(&self, key: Key) -> usize {
-        let own = self.waiters[&key].id;
+        let entry_id = self.waiters[&key].id;
         self.waiters
             .range(..key)
-            .filter(|(_, waiter)| waiter.id != own && self.roster.lists(waiter.attempt_id()))
+            .filter(|(_, waiter)| waiter.id != entry_id && self.roster.lists(waiter.attempt_id()))
             .count()
     }
 

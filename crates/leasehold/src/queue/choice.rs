@@ -3,7 +3,16 @@
 use leasehold_core::{LeaseName, Timing};
 use std::{sync::Arc, time::Duration};
 
-/// Leases of which a caller wants any one. A plain lease is a choice with one place.
+/// The index of a plain lease in [`LeaseChoice::places`].
+pub(crate) const ONLY_PLACE: usize = 0;
+
+/// The round trips for reading all places and then requesting a free one.
+const ROUND_TRIPS_WITH_READ: usize = 2;
+/// How many places must have been refused before all are read, because that read can be large.
+const MIN_REFUSALS_BEFORE_READ: usize = 2;
+
+/// A set of leases, called *places*, of which a caller wants any one. A plain lease is a choice with one
+/// place.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaseChoice {
     /// The name that the caller has given.
@@ -27,10 +36,9 @@ impl From<LeaseName> for LeaseChoice {
     }
 }
 
-/// Returns whether reading all places is cheaper than asking for the `left` remaining ones in turn. A read
-/// and the request after it cost two round trips, and a read of many places is large.
-pub(crate) const fn should_read_places(refusals: usize, left: usize) -> bool {
-    refusals >= 2 && left > 2
+/// Returns whether reading all places is cheaper than asking for the `untried` ones in turn.
+pub(crate) const fn should_read_places(refusals: usize, untried: usize) -> bool {
+    refusals >= MIN_REFUSALS_BEFORE_READ && untried > ROUND_TRIPS_WITH_READ
 }
 
 /// How a caller wants its lease. Only a plain lease can be shared.
@@ -55,6 +63,7 @@ pub(crate) struct Demand {
     pub(crate) access: Access,
     pub(crate) priority: i32,
     pub(crate) timing: Timing,
+    /// Whether the store should end the lease as soon as this process dies.
     pub(crate) crash_witness: bool,
     /// The caller's time limit. Only a sharer queues with a limit of zero.
     pub(crate) wait: Duration,
@@ -68,9 +77,10 @@ impl Demand {
         self.wait.is_zero()
     }
 
-    /// Returns the longest time for which the caller leaves a free place to others. Sharers have a minimum,
-    /// because a stream of sharers with short waits would otherwise starve a writer.
-    pub(super) fn patience(&self) -> Duration {
+    /// Returns the longest time for which the caller leaves a free place to the waiters ahead: a third of its
+    /// wait. Shared callers have a minimum, because a stream of them with short waits would otherwise starve
+    /// an exclusive caller.
+    pub(super) fn max_yield_time(&self) -> Duration {
         let minimum = if self.access.is_shared() { self.time_for_answer } else { Duration::ZERO };
         minimum.max(self.wait / 3)
     }

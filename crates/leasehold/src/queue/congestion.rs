@@ -1,13 +1,15 @@
-//! Detects when maintaining the roster of an overloaded lease slows the store down.
+//! Detects when maintaining the *roster*, the store's list of waiters for a lease, slows the store down.
 //!
-//! Each waiter then costs two writes and makes every read longer, although it will probably give up. A
-//! congested queue keeps only a few entries, and pays for that with a looser order between the nodes.
+//! If a lease is overloaded, each waiter costs two writes and makes every read longer, although it will
+//! probably give up. A queue counts as *congested* during a run of callers that give up, if the roster is
+//! also costly to read. It then keeps only a few entries, at the price of a looser order between the nodes.
 
 use leasehold_core::Moment;
 use std::time::Duration;
 
 /// How many callers must give up in a row, each within [`MAX_GAP`] of the last, to count as overload.
 const MIN_RUN_LENGTH: u32 = 8;
+/// A run ends when no caller has given up for this long.
 const MAX_GAP: Duration = Duration::from_secs(1);
 /// A read is slow if it exceeds the quickest read by this factor. A store that is only distant is thus not
 /// slow.
@@ -20,7 +22,7 @@ pub(super) struct Congestion {
     /// When an exclusive caller has last given up.
     pub(super) gave_up_at: Option<Moment>,
     /// How many callers have given up in a row.
-    run: u32,
+    run_length: u32,
     quickest_read: Option<Duration>,
     /// Whether the roster was long, slow or unreadable during this run. This stays set until the run ends,
     /// because fewer entries make the reads quick again.
@@ -32,25 +34,27 @@ impl Congestion {
         self.quickest_read = Some(self.quickest_read.map_or(latency, |quickest| quickest.min(latency)));
     }
 
-    pub(super) fn is_slow(&self, read: Duration) -> bool {
-        self.quickest_read.is_some_and(|quickest| read > SLOW_READ.max(quickest * SLOWDOWN))
+    /// Returns whether a read with this latency is slow for this store. `false` before the first read.
+    pub(super) fn is_slow(&self, latency: Duration) -> bool {
+        self.quickest_read.is_some_and(|quickest| latency > SLOW_READ.max(quickest * SLOWDOWN))
     }
 
     pub(super) fn on_given_up(&mut self, now: Moment, is_roster_costly: bool) {
         self.end_stale_run(now);
         self.gave_up_at = Some(now);
-        self.run = self.run.saturating_add(1);
+        self.run_length = self.run_length.saturating_add(1);
         self.was_roster_costly |= is_roster_costly;
     }
 
+    /// Ends the current run if no caller has given up within [`MAX_GAP`].
     pub(super) fn end_stale_run(&mut self, now: Moment) {
         if self.gave_up_at.is_some_and(|at| now.since(at) > MAX_GAP) {
-            self.run = 0;
+            self.run_length = 0;
             self.was_roster_costly = false;
         }
     }
 
     pub(super) const fn is_congested(&self) -> bool {
-        self.run >= MIN_RUN_LENGTH && self.was_roster_costly
+        self.run_length >= MIN_RUN_LENGTH && self.was_roster_costly
     }
 }

@@ -1,7 +1,8 @@
-//! Assigns roster entries to the sharers of a queue.
+//! Assigns entries in the *roster*, the store's list of waiters, to a queue's *sharers*, the callers that
+//! want shared access.
 //!
-//! Sharers that come together use one entry. Otherwise each writer would cost two writes for every reader
-//! that it holds up.
+//! Sharers that arrive close together use one entry. Otherwise an exclusive holder would cause two writes for
+//! every sharer that it holds up.
 
 use super::{
     choice::{Access, Demand},
@@ -19,7 +20,7 @@ const MAX_REUSE_TIME: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct SharedEntries {
     /// How many sharers wait under each id.
-    users: HashMap<AttemptId, usize>,
+    sharer_counts: HashMap<AttemptId, usize>,
     /// The entry that the next sharer may use.
     latest: Option<LatestEntry>,
 }
@@ -42,9 +43,11 @@ impl SharedEntries {
         latency: Duration,
     ) -> AttemptId {
         if demand.access != Access::Shared {
+            // Later sharers must be listed behind this caller, so they cannot reuse an earlier entry.
             self.latest = None;
             return new_id;
         }
+        // A caller that asks only once is never listed.
         if demand.is_try() {
             return new_id;
         }
@@ -57,21 +60,22 @@ impl SharedEntries {
             _ => LatestEntry { id: new_id, priority: demand.priority, since: now },
         };
         self.latest = Some(entry);
-        *self.users.entry(entry.id).or_default() += 1;
+        *self.sharer_counts.entry(entry.id).or_default() += 1;
         entry.id
     }
 
+    /// Records that a sharer has stopped waiting, and forgets its entry if no other sharer uses that.
     pub(super) fn on_left(&mut self, id: AttemptId) {
-        let Some(users) = self.users.get_mut(&id) else { return };
-        *users -= 1;
-        if *users == 0 {
-            self.users.remove(&id);
+        let Some(count) = self.sharer_counts.get_mut(&id) else { return };
+        *count -= 1;
+        if *count == 0 {
+            self.sharer_counts.remove(&id);
             self.latest.take_if(|latest| latest.id == id);
         }
     }
 
     /// Returns whether a sharer still waits under this id.
     pub(super) fn is_used(&self, id: AttemptId) -> bool {
-        self.users.contains_key(&id)
+        self.sharer_counts.contains_key(&id)
     }
 }

@@ -1,21 +1,23 @@
-//! Tracks *hints*, the roster entries that delay requests and stand for no waiter.
+//! Tracks *hints*: entries in the roster (the store's list of waiters) that delay requests and stand for no
+//! waiter.
 //!
-//! A *barrier* keeps new sharers out of a term whose sharers seem to have crashed, so that it can expire. A
-//! *lull* asks other nodes to pause, because its author keeps losing compare-and-swap races.
+//! A *barrier* keeps new holders out of a shared lease whose holders seem to have crashed, so that it can
+//! expire. A *lull* asks other nodes to pause, because its author keeps losing compare-and-swap races.
 
 use leasehold_core::{AttemptId, Candidacy, Moment, roster::Barrier, store::ShareMode};
 
 #[derive(Debug, Default)]
 pub(super) struct Hints {
     barrier: Option<Barrier>,
+    /// The ids of the lulls in the last read of the roster.
     lulls: Vec<AttemptId>,
-    heeded: Option<HeededLulls>,
+    lull_wait: Option<LullWait>,
 }
 
 /// The lulls that were listed when the next request became due. The request ignores later lulls, or it might
 /// never be sent.
 #[derive(Debug)]
-struct HeededLulls {
+struct LullWait {
     ids: Vec<AttemptId>,
     since: Moment,
 }
@@ -33,14 +35,17 @@ impl Hints {
         ShareMode::behind(self.barrier)
     }
 
-    /// Returns since when the due request has been waiting for lulls to end, or `None` if it may be sent.
-    pub(super) fn heed_lulls(&mut self, now: Moment) -> Option<Moment> {
-        let heeded = self.heeded.get_or_insert_with(|| HeededLulls { ids: self.lulls.clone(), since: now });
-        heeded.ids.iter().any(|id| self.lulls.contains(id)).then_some(heeded.since)
+    /// Returns since when the due request has been waiting for lulls to end, or `None` if it may be sent. The
+    /// first call after a reset begins the wait.
+    pub(super) fn lull_wait_since(&mut self, now: Moment) -> Option<Moment> {
+        let lull_wait =
+            self.lull_wait.get_or_insert_with(|| LullWait { ids: self.lulls.clone(), since: now });
+        let is_still_listed = lull_wait.ids.iter().any(|id| self.lulls.contains(id));
+        if is_still_listed { Some(lull_wait.since) } else { None }
     }
 
     /// Resets the wait, so that the next request heeds the lulls that are listed when it becomes due.
-    pub(super) fn forget_heeded(&mut self) {
-        self.heeded = None;
+    pub(super) fn reset_lull_wait(&mut self) {
+        self.lull_wait = None;
     }
 }

@@ -1,5 +1,9 @@
 //! The layout of the ids of roster entries and attempts. This is a stored format.
 //!
+//! The *roster* is the store's list of waiters, and an *attempt* is one try to acquire the lease. A *window*
+//! is the time that a node has to take a free lease, and an *extension* is an entry that asks for a longer
+//! one. An entry that stands for several callers has one *turn* for each.
+//!
 //! | id | bytes 0 to 3 | bytes 4 to 15; the rest is random |
 //! |---|---|---|
 //! | waiter | its queue | 4 of its own |
@@ -15,7 +19,9 @@ use super::window::SHORTEST_WINDOW;
 use leasehold_core::{AttemptId, Candidacy};
 use std::time::Duration;
 
+/// The length of the prefix that identifies a queue.
 const QUEUE_BYTES: usize = 4;
+/// The length of the prefix that identifies a waiter. It includes the prefix of the queue.
 const WAITER_BYTES: usize = 8;
 const EXTENSION_MARK: &[u8] = b"extend";
 const LONG_WINDOW_MARK: &[u8] = b"trn";
@@ -33,7 +39,7 @@ pub(super) struct WaiterId([u8; WAITER_BYTES]);
 
 impl QueueId {
     pub(super) fn of(id: AttemptId) -> Self {
-        Self(std::array::from_fn(|at| id.as_bytes()[at]))
+        Self(std::array::from_fn(|offset| id.as_bytes()[offset]))
     }
 
     /// Returns the id for a waiter's entry. A window above the shortest is encoded in the id, so that a node
@@ -51,7 +57,7 @@ impl QueueId {
 
 impl WaiterId {
     pub(super) fn of(id: AttemptId) -> Self {
-        Self(std::array::from_fn(|at| id.as_bytes()[at]))
+        Self(std::array::from_fn(|offset| id.as_bytes()[offset]))
     }
 }
 
@@ -60,7 +66,8 @@ pub(crate) fn new_attempt(entry: AttemptId) -> AttemptId {
     overwrite(AttemptId::random(), 0, &WaiterId::of(entry).0)
 }
 
-/// Returns the id for a turn that is not the last of its entry. Versions up to 0.1.9 match it with no entry.
+/// Returns the id for a turn that is not the last of its entry. Applying this twice yields the entry's id
+/// again. Versions up to 0.1.9 match the result with no entry, and so keep the entry in their order.
 pub(super) fn of_earlier_turn(entry: AttemptId) -> AttemptId {
     let mut id = *entry.as_bytes();
     for byte in &mut id[QUEUE_BYTES..WAITER_BYTES] {
@@ -92,19 +99,21 @@ pub(super) fn window_of_waiter(entry: &Candidacy) -> Option<Duration> {
     read_window(entry.id, WAITER_BYTES, LONG_WINDOW_MARK)
 }
 
-fn read_window(id: AttemptId, at: usize, mark: &[u8]) -> Option<Duration> {
-    let millis = id.as_bytes()[at..].strip_prefix(mark)?.first_chunk()?;
+/// Decodes the window that follows `mark`. Returns `None` if `mark` is not at `offset`.
+fn read_window(id: AttemptId, offset: usize, mark: &[u8]) -> Option<Duration> {
+    let millis = id.as_bytes()[offset..].strip_prefix(mark)?.first_chunk()?;
     Some(Duration::from_millis(u16::from_be_bytes(*millis).into()))
 }
 
-fn write_window(id: AttemptId, at: usize, mark: &[u8], window: Duration) -> AttemptId {
+/// Writes `mark` at `offset`, followed by the window in milliseconds as a saturated, big-endian `u16`.
+fn write_window(id: AttemptId, offset: usize, mark: &[u8], window: Duration) -> AttemptId {
     let millis = u16::try_from(window.as_millis()).unwrap_or(u16::MAX);
-    overwrite(overwrite(id, at, mark), at + mark.len(), &millis.to_be_bytes())
+    overwrite(overwrite(id, offset, mark), offset + mark.len(), &millis.to_be_bytes())
 }
 
-fn overwrite(id: AttemptId, at: usize, bytes: &[u8]) -> AttemptId {
+fn overwrite(id: AttemptId, offset: usize, bytes: &[u8]) -> AttemptId {
     let mut id = *id.as_bytes();
-    id[at..at + bytes.len()].copy_from_slice(bytes);
+    id[offset..offset + bytes.len()].copy_from_slice(bytes);
     AttemptId::from_bytes(id)
 }
 

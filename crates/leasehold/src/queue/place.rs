@@ -1,5 +1,9 @@
 //! A queue's view of one *place*: a plain lease, or one of the leases of a semaphore. The view only decides
 //! when to ask. The store decides who holds the lease.
+//!
+//! A *term* is one unbroken period of holding the lease, and is identified by its fencing token ([`Fence`]).
+//! An *offer* is the queue's permission for one waiter to request the place. A *sharer* is a caller that
+//! joins a shared term.
 
 use leasehold_core::{AttemptId, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId};
 use std::time::Duration;
@@ -49,6 +53,13 @@ pub(super) enum Source {
     Read,
 }
 
+/// A shared term's refusal of a sharer that the queue had allowed to join.
+#[derive(Debug, Clone, Copy)]
+struct JoinRefusal {
+    term: Fence,
+    at: Moment,
+}
+
 /// An offer to a waiter of this node, until its request is over.
 #[derive(Debug, Clone, Copy)]
 struct OpenOffer {
@@ -69,13 +80,13 @@ pub(super) struct Place {
     pub(super) is_reserved_here: bool,
     /// The latest term that is known to be shared.
     shared_term: Option<Fence>,
-    /// A term that has refused a sharer of this queue, although it was free to join, and when that was.
-    closed_term: Option<(Fence, Moment)>,
+    /// The latest refusal of a sharer of this queue.
+    join_refusal: Option<JoinRefusal>,
     /// The exclusive term of this queue that has not ended yet.
     own_term: Option<Fence>,
     /// The minimum time until the next read. It grows while the store keeps reporting that the same term is
     /// about to expire, which would otherwise cause a busy loop.
-    pause: Duration,
+    read_pause: Duration,
 }
 
 impl Place {
@@ -88,9 +99,9 @@ impl Place {
             offer: None,
             is_reserved_here: false,
             shared_term: None,
-            closed_term: None,
+            join_refusal: None,
             own_term: None,
-            pause: Duration::ZERO,
+            read_pause: Duration::ZERO,
         }
     }
 
@@ -119,8 +130,9 @@ impl Place {
 
     /// Returns when the current shared term last refused a sharer of this queue.
     pub(super) fn join_refused_at(&self) -> Option<Moment> {
-        let (term, at) = self.closed_term?;
-        (self.is_shared() && self.shared_term == Some(term)).then_some(at)
+        let JoinRefusal { term, at } = self.join_refusal?;
+        let is_current_term = self.is_shared() && self.shared_term == Some(term);
+        if is_current_term { Some(at) } else { None }
     }
 
     pub(super) const fn is_offered(&self) -> bool {
@@ -189,10 +201,10 @@ impl Place {
     }
 
     pub(super) const fn on_join_refused(&mut self, now: Moment, fence: Fence) {
-        self.closed_term = Some((fence, now));
+        self.join_refusal = Some(JoinRefusal { term: fence, at: now });
     }
 
-    /// Makes a read due after this queue has given up a seat. Only the store knows whether other sharers
+    /// Makes a read due after this queue has left a shared term. Only the store knows whether other sharers
     /// remain.
     pub(super) fn on_sharer_left(&mut self, now: Moment, fence: Fence) {
         if self.term() == Some(fence) && !matches!(self.state, State::Free { .. }) {
@@ -230,16 +242,17 @@ impl Place {
         &mut self,
         now: Moment,
         record: &LeaseRecord,
-        me: &ReplicaId,
+        local_replica: &ReplicaId,
         source: Source,
     ) -> bool {
         let stage = match &record.state {
             LeaseState::Held { .. } => Stage::Held,
-            LeaseState::Reserved { successor, .. } if successor != me => Stage::Reserved,
+            LeaseState::Reserved { successor, .. } if successor != local_replica => Stage::Reserved,
             LeaseState::Reserved { .. } | LeaseState::Vacant => Stage::Over,
         };
         let version = Version { term: record.counter, stage };
-        // In these two cases, an older version is not late: the store has lost data.
+        // An older version is normally a late message. But if the record is empty, or answers the read that
+        // this place waits for, the store has lost data, and the record must be applied.
         let is_emptied = record.counter.is_none();
         let is_awaited = source == Source::Read && self.state == State::Reading;
         if version < self.version && !is_emptied && !is_awaited {
@@ -266,12 +279,12 @@ impl Place {
     }
 
     fn set_taken(&mut self, now: Moment, version: Version, remaining: Duration) {
-        self.pause = if self.term() == version.term && remaining <= self.pause {
-            (self.pause * 2).clamp(MIN_READ_PAUSE, MAX_READ_PAUSE)
+        self.read_pause = if self.term() == version.term && remaining <= self.read_pause {
+            (self.read_pause * 2).clamp(MIN_READ_PAUSE, MAX_READ_PAUSE)
         } else {
             MIN_READ_PAUSE
         };
-        self.state = State::Taken { until: now.after(remaining.max(self.pause)) };
+        self.state = State::Taken { until: now.after(remaining.max(self.read_pause)) };
         self.version = version;
     }
 }

@@ -1,4 +1,5 @@
-//! Tracks how recently a queue has read its roster or checked its lease.
+//! Tracks how recently a queue has read its lease or its *roster*, the store's list of waiters. Callers reuse
+//! a recent read, which saves them a round trip.
 
 use leasehold_core::Moment;
 use std::time::Duration;
@@ -6,6 +7,7 @@ use std::time::Duration;
 /// How long the result of a read is reused. A caller in a loop pays for one read in this time, and can
 /// overtake only the waiters that have arrived since.
 pub(crate) const STALE_AFTER: Duration = Duration::from_millis(50);
+/// The age from which a read is repeated in the background, while its result is still used.
 const AGING_AFTER: Duration = Duration::from_millis(25);
 
 /// How far a waiter can rely on the last read.
@@ -52,14 +54,14 @@ pub(super) struct Reads {
     pub(super) has_last_failed: bool,
     /// How long the last successful read took.
     pub(super) latency: Duration,
-    /// Whether the roster is known to have changed, or will be needed soon.
-    pub(super) is_wanted: bool,
+    /// Whether another read should be made, because the roster has changed or will be needed soon.
+    pub(super) is_requested: bool,
 }
 
 impl Reads {
     pub(super) const fn begin(&mut self, now: Moment, arrivals: u64) {
         self.in_flight = Some(Read { at: now, arrivals });
-        self.is_wanted = false;
+        self.is_requested = false;
     }
 
     /// Completes the read in flight. A failed read counts too, because progress matters more than fairness.
@@ -80,6 +82,7 @@ impl Reads {
         self.in_flight.map(|read| read.at)
     }
 
+    /// Returns when the last read was answered.
     pub(super) fn last_at(&self) -> Option<Moment> {
         self.last.map(|read| read.at)
     }

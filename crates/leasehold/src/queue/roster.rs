@@ -2,8 +2,14 @@
 //!
 //! Between reads, the copy is updated from the grants that the queue observes. A waiter that misses its
 //! window (its time to take a free lease) may have crashed, and is *ignored* for a while.
+//!
+//! A *place* is a plain lease or one lease of a semaphore, and a *sharer* is a waiter for shared access. In a
+//! long queue, one entry stands for several callers of a node, each of which has one *turn*.
 
-use super::id::{self, QueueId, WaiterId};
+use super::{
+    choice::Access,
+    id::{self, QueueId, WaiterId},
+};
 use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId};
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -39,7 +45,7 @@ pub(super) struct SeenGrant {
     /// For how long the place had been free.
     pub(super) idle: Duration,
     /// The longest time for which this queue's first waiter leaves a free place to others.
-    pub(super) patience: Duration,
+    pub(super) max_yield_time: Duration,
 }
 
 /// A node's request for a longer window.
@@ -68,12 +74,17 @@ impl Entry {
 
     /// Returns whether the grant that has just overtaken this waiter shows that it has missed its window.
     fn has_missed_window(&self, grant: &SeenGrant) -> bool {
+        // A sharer can still join the term that overtook it.
+        if grant.is_shared && self.candidacy.id.is_shared() {
+            return false;
+        }
+        // With a single place, nobody is overtaken by chance.
+        if grant.places == 1 {
+            return true;
+        }
         match self.extension {
-            // A sharer can still join the term that overtook it.
-            _ if grant.is_shared && self.candidacy.id.is_shared() => false,
-            _ if grant.places == 1 => true,
             // Half of the window is enough, because nodes see the same events at different times.
-            Some(extension) => grant.idle >= grant.patience.min(extension.window / 2),
+            Some(extension) => grant.idle >= grant.max_yield_time.min(extension.window / 2),
             None => self.times_overtaken >= grant.places.min(OVERTAKEN_BY_CHANCE),
         }
     }
@@ -81,7 +92,7 @@ impl Entry {
 
 #[derive(Debug)]
 pub(super) struct Roster {
-    me: QueueId,
+    local_queue: QueueId,
     /// The default window that this queue gives to other nodes.
     window: Duration,
     entries: VecDeque<Entry>,
@@ -94,15 +105,16 @@ pub(super) struct Roster {
     pub(super) length: usize,
     /// The longest window that any node has asked for, or zero.
     longest_extension: Duration,
+    /// How many reads have been applied, which is also the number of the latest one.
     reads: u64,
     /// The number of the read on which this queue has made its last offer.
     read_of_last_offer: u64,
 }
 
 impl Roster {
-    pub(super) fn new(me: QueueId, window: Duration) -> Self {
+    pub(super) fn new(local_queue: QueueId, window: Duration) -> Self {
         Self {
-            me,
+            local_queue,
             window,
             entries: VecDeque::new(),
             listed: HashSet::new(),
@@ -124,39 +136,34 @@ impl Roster {
         !self.longest_extension.is_zero()
     }
 
+    /// Returns whether the last read has shown this local waiter.
     pub(super) fn lists(&self, waiter: AttemptId) -> bool {
         self.listed.contains(&waiter)
     }
 
-    /// Replaces the copy with a new read. Entries of this queue that are not in `own_waiters` are being
+    /// Replaces the copy with a new read. Entries of this queue that are not in `local_waiters` are being
     /// withdrawn, and are skipped.
     pub(super) fn on_read(
         &mut self,
         now: Moment,
         candidacies: Vec<Candidacy>,
-        own_waiters: &HashSet<AttemptId>,
+        local_waiters: &HashSet<AttemptId>,
     ) {
         self.reads += 1;
         self.served.retain(|_, until| now < *until);
-        self.is_contended = candidacies.iter().any(|entry| QueueId::of(entry.id) != self.me);
+        self.is_contended = candidacies.iter().any(|entry| QueueId::of(entry.id) != self.local_queue);
         let extensions = latest_extensions(&candidacies);
-        let extended_windows = extensions.values().map(|extension| extension.window);
-        self.longest_extension = candidacies
-            .iter()
-            .filter_map(id::window_of_waiter)
-            .chain(extended_windows)
-            .max()
-            .unwrap_or_default();
+        self.longest_extension = longest_window(&candidacies, &extensions);
 
         let mut old_entries: HashMap<_, _> =
             self.entries.drain(..).map(|entry| (entry.candidacy.id, entry)).collect();
         self.listed.clear();
         for candidacy in candidacies {
             let id = candidacy.id;
-            if !self.is_waiting(&candidacy, own_waiters) {
+            if !self.is_waiting(&candidacy, local_waiters) {
                 continue;
             }
-            if QueueId::of(id) == self.me {
+            if QueueId::of(id) == self.local_queue {
                 self.listed.insert(id);
             }
             let long_window = id::window_of_waiter(&candidacy).map(|window| Extension { window, id });
@@ -180,9 +187,10 @@ impl Roster {
         self.length = self.entries.len();
     }
 
-    fn is_waiting(&self, entry: &Candidacy, own_waiters: &HashSet<AttemptId>) -> bool {
-        if QueueId::of(entry.id) == self.me {
-            return own_waiters.contains(&entry.id);
+    /// Returns whether the entry stands for a waiter that has neither left nor been served.
+    fn is_waiting(&self, entry: &Candidacy, local_waiters: &HashSet<AttemptId>) -> bool {
+        if QueueId::of(entry.id) == self.local_queue {
+            return local_waiters.contains(&entry.id);
         }
         !self.served.contains_key(&WaiterId::of(entry.id)) && id::window_of_extension(entry).is_none()
     }
@@ -191,20 +199,20 @@ impl Roster {
         self.read_of_last_offer = self.reads;
     }
 
-    /// Returns the entries of other nodes before this queue's next waiter, which follows `own_before` local
+    /// Returns the entries of other nodes before this queue's next waiter, which follows `local_before` local
     /// entries.
     ///
     /// The entries of one queue are interchangeable, because a store may list those of one request in any
     /// order.
-    fn others_before(&self, priority: i32, own_before: usize) -> impl Iterator<Item = &Entry> {
-        let mut own = 0;
+    fn others_before(&self, priority: i32, local_before: usize) -> impl Iterator<Item = &Entry> {
+        let mut local_seen = 0;
         self.entries
             .iter()
             .take_while(move |entry| {
-                own += usize::from(entry.queue() == self.me);
-                own <= own_before && entry.candidacy.priority >= priority
+                local_seen += usize::from(entry.queue() == self.local_queue);
+                local_seen <= local_before && entry.candidacy.priority >= priority
             })
-            .filter(|entry| entry.queue() != self.me)
+            .filter(|entry| entry.queue() != self.local_queue)
     }
 
     /// Counts the waiters ahead of this queue's next waiter, and may stop at `enough`. A sharer does not
@@ -212,11 +220,11 @@ impl Roster {
     ///
     /// An ignored node still counts if another waiter is behind it, because that waiter may be respecting its
     /// window, and must not be overtaken meanwhile.
-    pub(super) fn ahead(&self, priority: i32, own_before: usize, enough: usize, is_shared: bool) -> Ahead {
+    pub(super) fn ahead(&self, priority: i32, local_before: usize, enough: usize, access: Access) -> Ahead {
         let mut ahead = Ahead::default();
         let mut nodes = Vec::new();
         let mut extension = Duration::ZERO;
-        for entry in self.others_before(priority, own_before) {
+        for entry in self.others_before(priority, local_before) {
             if nodes.len() < MAX_NODES && !nodes.contains(&entry.queue()) {
                 nodes.push(entry.queue());
             }
@@ -225,7 +233,7 @@ impl Roster {
             {
                 extension = extension.max(window);
             }
-            let is_compatible = is_shared && entry.candidacy.id.is_shared();
+            let is_compatible = access.is_shared() && entry.candidacy.id.is_shared();
             if entry.ignored_until.is_none() && !is_compatible {
                 ahead = Ahead { waiters: ahead.waiters + 1, nodes: nodes.len() as u32, extension };
                 if nodes.len() == MAX_NODES && ahead.waiters >= enough {
@@ -236,15 +244,20 @@ impl Roster {
         ahead
     }
 
+    /// Like [`Self::ahead`], for a sharer, which is blocked by even one exclusive waiter.
+    pub(super) fn writers_ahead(&self, priority: i32, local_before: usize) -> Ahead {
+        self.ahead(priority, local_before, 1, Access::Shared)
+    }
+
     /// Returns whether no other node is before this queue's next waiter. Ignored ones count, because they can
     /// only take a lease that is free.
-    pub(super) fn is_first(&self, priority: i32, own_before: usize) -> bool {
-        self.others_before(priority, own_before).next().is_none()
+    pub(super) fn is_first(&self, priority: i32, local_before: usize) -> bool {
+        self.others_before(priority, local_before).next().is_none()
     }
 
     /// Returns whether an exclusive waiter is before this queue's next one, even one that is ignored.
-    pub(super) fn has_exclusive_ahead(&self, priority: i32, own_before: usize) -> bool {
-        self.others_before(priority, own_before).any(|entry| !entry.candidacy.id.is_shared())
+    pub(super) fn has_exclusive_ahead(&self, priority: i32, local_before: usize) -> bool {
+        self.others_before(priority, local_before).any(|entry| !entry.candidacy.id.is_shared())
     }
 
     /// Returns the replica of the first exclusive waiter, if that waiter has at least this priority.
@@ -257,7 +270,8 @@ impl Roster {
     /// queue.
     pub(super) fn is_overtaken_by(&self, attempt: AttemptId) -> bool {
         let winner = QueueId::of(attempt);
-        winner != self.me && self.first_of_us_or(winner).is_some_and(|at| self.entries[at].queue() == self.me)
+        winner != self.local_queue
+            && self.first_of_local_or(winner).is_some_and(|at| self.entries[at].queue() == self.local_queue)
     }
 
     /// Removes the waiter that was served, and ignores those that have missed their windows.
@@ -265,12 +279,12 @@ impl Roster {
         let winner = QueueId::of(grant.attempt);
         let waiter = WaiterId::of(grant.attempt);
         let until = now.after(self.window.max(self.longest_extension) * IGNORED_WINDOWS);
-        if winner != self.me {
+        if winner != self.local_queue {
             self.is_contended = true;
             self.served.insert(waiter, until);
         }
 
-        let overtaken_count = match self.first_of_us_or(winner) {
+        let overtaken_count = match self.first_of_local_or(winner) {
             Some(at) if self.entries[at].queue() == winner => at,
             // A winner from behind this queue's own waiter did not keep the order, so it says nothing about
             // the others.
@@ -289,13 +303,14 @@ impl Roster {
             // The entry stays, and its node is alive.
             self.entries[at].times_overtaken = 0;
             self.entries[at].ignored_until = None;
-        } else if winner != self.me || !grant.is_shared {
-            // Further sharers of this queue may wait under the same entry.
+        } else if winner != self.local_queue || !grant.is_shared {
+            // The entry is used up. Only that of a local sharer is kept, because further sharers may wait
+            // under it.
             self.entries.remove(at);
         }
 
-        // A waiter that this queue has learned of during its own request was given no window.
-        let last_read = if winner == self.me { self.read_of_last_offer } else { self.reads };
+        // Skip the waiters that this queue learned of during its own request, because it gave them no window.
+        let last_read = if winner == self.local_queue { self.read_of_last_offer } else { self.reads };
         for entry in self.entries.range_mut(..overtaken_count).filter(|entry| entry.first_read <= last_read) {
             entry.times_overtaken += 1;
             if entry.has_missed_window(grant) {
@@ -307,8 +322,8 @@ impl Roster {
     /// Removes the first waiter of `replica`, which was probably served by a term that this queue missed.
     /// Returns whether there was such a waiter.
     pub(super) fn on_unseen_term(&mut self, replica: &ReplicaId) -> bool {
-        let me = self.me;
-        self.remove_first(|entry| entry.candidacy.replica == *replica && entry.queue() != me)
+        let local_queue = self.local_queue;
+        self.remove_first(|entry| entry.candidacy.replica == *replica && entry.queue() != local_queue)
     }
 
     /// Removes the entry of a local waiter that has left.
@@ -320,8 +335,8 @@ impl Roster {
     }
 
     /// Returns the index of the first entry that belongs to this queue or to `other`.
-    fn first_of_us_or(&self, other: QueueId) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.queue() == self.me || entry.queue() == other)
+    fn first_of_local_or(&self, other: QueueId) -> Option<usize> {
+        self.entries.iter().position(|entry| entry.queue() == self.local_queue || entry.queue() == other)
     }
 
     /// Removes the first matching entry, and returns whether there was one.
@@ -331,6 +346,14 @@ impl Roster {
     }
 }
 
+/// Returns the longest window that a waiter's id or an extension asks for, or zero if none does.
+fn longest_window(candidacies: &[Candidacy], extensions: &HashMap<QueueId, Extension>) -> Duration {
+    let waiter_windows = candidacies.iter().filter_map(id::window_of_waiter);
+    let extended_windows = extensions.values().map(|extension| extension.window);
+    waiter_windows.chain(extended_windows).max().unwrap_or_default()
+}
+
+/// Returns the last extension that the roster lists for each queue.
 fn latest_extensions(candidacies: &[Candidacy]) -> HashMap<QueueId, Extension> {
     let mut extensions = HashMap::new();
     for entry in candidacies {

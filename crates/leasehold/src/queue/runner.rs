@@ -2,10 +2,14 @@
 //!
 //! A queue is behind a mutex and not in an actor, which saves each offer a trip through a mailbox. The task
 //! that reports an event takes the lock, and does no I/O under it: it only sends messages.
+//!
+//! The [`Arbiter`] is the state machine that decides which caller may request which *place*: a plain lease,
+//! or one lease of a semaphore. The *roster* is the store's list of waiters, and a *sharer* is a caller that
+//! wants shared access.
 
 use super::{
     arbiter::{Action, Arbiter, Config, Novelty},
-    choice::{Demand, LeaseChoice},
+    choice::{Demand, LeaseChoice, ONLY_PLACE},
     id::{EXTENSION_PRIORITY, QueueId, is_exclusive_waiter},
     key::Key,
     place::Source,
@@ -82,33 +86,47 @@ pub(crate) struct Queues {
 
 #[derive(Debug, Default)]
 struct QueueMap {
-    /// Keyed by roster and last place, because callers of one semaphore may have different limits.
-    queues: HashMap<(LeaseName, Option<LeaseName>), Arc<Mutex<Queue>>>,
+    queues: HashMap<QueueKey, Arc<Mutex<Queue>>>,
     /// The size at which unused queues are dropped.
     sweep_at: usize,
 }
 
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct QueueKey {
+    roster: LeaseName,
+    /// Separates the callers of one semaphore that have different limits.
+    last_place: Option<LeaseName>,
+}
+
+impl QueueKey {
+    fn of(choice: &LeaseChoice) -> Self {
+        Self { roster: choice.roster.clone(), last_place: choice.places.last().cloned() }
+    }
+}
+
 impl Queues {
-    pub(super) fn runner(&self, ctx: &Context, wanted: &LeaseChoice) -> Runner {
+    /// Returns a runner for the queue of `choice`, and creates the queue if necessary.
+    pub(super) fn runner(&self, ctx: &Context, choice: &LeaseChoice) -> Runner {
         let mut map = lock(&self.map);
         if map.queues.len() >= map.sweep_at.max(MIN_SWEEP_SIZE) {
+            // A queue is unused if only this map refers to it.
             map.queues.retain(|_, queue| Arc::strong_count(queue) > 1);
             map.sweep_at = map.queues.len() * 2;
         }
-        let entry = map.queues.entry((wanted.roster.clone(), wanted.places.last().cloned()));
-        let queue = entry.or_insert_with(|| Arc::new(Mutex::new(self.new_queue(ctx, wanted))));
+        let entry = map.queues.entry(QueueKey::of(choice));
+        let queue = entry.or_insert_with(|| Arc::new(Mutex::new(self.new_queue(ctx, choice))));
         Runner { ctx: ctx.clone(), queue: queue.clone() }
     }
 
     /// Returns whether another caller of this node seems to hold this lease, or to wait for it.
-    pub(crate) fn is_in_use(&self, wanted: &LeaseChoice) -> bool {
-        let key = (wanted.roster.clone(), wanted.places.last().cloned());
+    pub(crate) fn is_in_use(&self, choice: &LeaseChoice) -> bool {
+        let key = QueueKey::of(choice);
         lock(&self.map).queues.get(&key).is_some_and(|queue| Arc::strong_count(queue) > 1)
     }
 
-    fn new_queue(&self, ctx: &Context, wanted: &LeaseChoice) -> Queue {
+    fn new_queue(&self, ctx: &Context, choice: &LeaseChoice) -> Queue {
         // The places of a semaphore share their waiters, so a new place may have some.
-        let may_be_new = matches!(&*wanted.places, [only] if ctx.floors.get(only).is_none());
+        let may_be_new = matches!(&*choice.places, [only] if ctx.floors.get(only).is_none());
         let novelty = if !may_be_new {
             Novelty::Known
         } else if self.was_last_new.load(Ordering::Relaxed) {
@@ -119,11 +137,11 @@ impl Queues {
         let config = Config {
             id: QueueId::of(AttemptId::random()),
             replica: ctx.replica.clone(),
-            places: wanted.places.len(),
+            places: choice.places.len(),
             stride: ctx.stride(),
         };
         Queue {
-            wanted: wanted.clone(),
+            choice: choice.clone(),
             arbiter: Arbiter::new(ctx.now(), config, novelty),
             was_last_new: may_be_new.then(|| self.was_last_new.clone()),
             has_had_sharers: false,
@@ -134,7 +152,7 @@ impl Queues {
 
 #[derive(Debug)]
 pub(super) struct Queue {
-    wanted: LeaseChoice,
+    choice: LeaseChoice,
     pub(super) arbiter: Arbiter,
     /// The flag of [`Queues`] to update with the first answer, if this lease may be new.
     was_last_new: Option<Arc<AtomicBool>>,
@@ -149,11 +167,14 @@ struct WaitState {
     callers: HashMap<Key, (Caller, AttemptId)>,
     /// The roster entries that may not be written yet, each with the ttl of its caller's lease.
     unlisted: BTreeMap<Key, (AttemptId, Duration)>,
+    /// The entries that have been sent to the roster, and must be withdrawn.
     listed: HashSet<AttemptId>,
     /// The ttl of the caller that was listed last, which an extension gets too.
     last_ttl: Duration,
+    /// The roster entry by which this node asks for more time to take a free lease.
     extension: Option<AttemptId>,
-    /// The exclusive entry of an outranked sharer.
+    /// An exclusive roster entry for a sharer that needs the current shared term to end. It keeps new sharers
+    /// from prolonging that term.
     stand_in: Option<AttemptId>,
     /// One watch for each place, or empty if the queue is not watching.
     watches: Vec<LeaseWatch>,
@@ -219,6 +240,8 @@ impl Queue {
         caller.on_event.call(event);
     }
 
+    /// Records whether the lease turned out to be new, as a prediction for the node's next unseen lease. Only
+    /// the first call has an effect.
     pub(super) fn record_first_answer(&mut self, is_new: bool) {
         if let Some(was_last_new) = self.was_last_new.take() {
             was_last_new.store(is_new, Ordering::Relaxed);
@@ -246,14 +269,14 @@ impl Runner {
         let now = self.ctx.now();
         let result = event(queue, now);
         if queue.has_had_sharers {
-            queue.arbiter.floor = self.ctx.floors.get(&queue.wanted.name);
+            queue.arbiter.floor = self.ctx.floors.get(&queue.choice.name);
         }
 
         for action in queue.arbiter.advance(now) {
             match action {
                 Action::Offer(key, place) => queue.offer(key, place, AcquireMode::Plain),
-                Action::OfferIfNew(key) => queue.offer(key, 0, AcquireMode::IfNew),
-                Action::OfferShared(key, mode) => queue.offer(key, 0, AcquireMode::Shared(mode)),
+                Action::OfferIfNew(key) => queue.offer(key, ONLY_PLACE, AcquireMode::IfNew),
+                Action::OfferShared(key, mode) => queue.offer(key, ONLY_PLACE, AcquireMode::Shared(mode)),
                 Action::Attached(key) => {
                     let join = queue.arbiter.seats.join_of(key).expect("the sharer was just attached");
                     queue.notify(key, QueueEvent::Attached(join));
@@ -277,6 +300,7 @@ impl Runner {
         result
     }
 
+    /// Writes the roster entries that have not been written yet.
     fn enlist(&self, queue: &mut Queue) {
         for (key, (id, ttl)) in std::mem::take(&mut queue.waiting.unlisted) {
             if queue.waiting.listed.insert(id) {
@@ -287,6 +311,7 @@ impl Runner {
         }
     }
 
+    /// Adds or withdraws [`WaitState::stand_in`], depending on whether a sharer needs it.
     fn update_stand_in(&self, queue: &mut Queue) {
         let Some(key) = queue.arbiter.outranked_sharer() else {
             return withdraw(&self.ctx, queue.waiting.stand_in.take());
@@ -299,6 +324,7 @@ impl Runner {
         }
     }
 
+    /// Asks the other nodes to leave a free lease to this node for `window`. Replaces an earlier request.
     fn extend(&self, queue: &mut Queue, window: Duration) {
         withdraw(&self.ctx, queue.waiting.extension);
         let id = queue.arbiter.config.id.extension(AttemptId::random(), window);
@@ -308,8 +334,8 @@ impl Runner {
 
     fn add_entry(&self, queue: &Queue, id: AttemptId, priority: i32, done: Callback<()>) {
         let candidacy =
-            Candidacy { name: queue.wanted.roster.clone(), replica: self.ctx.replica.clone(), id, priority };
-        let keeps_sharers_out = is_exclusive_waiter(&candidacy) && !queue.wanted.is_semaphore();
+            Candidacy { name: queue.choice.roster.clone(), replica: self.ctx.replica.clone(), id, priority };
+        let keeps_sharers_out = is_exclusive_waiter(&candidacy) && !queue.choice.is_semaphore();
         let _ = self.ctx.messenger.cast(MessengerMsg::Enlist {
             candidacy,
             ttl: queue.waiting.last_ttl,
@@ -322,7 +348,7 @@ impl Runner {
         if !queue.waiting.watches.is_empty() {
             return;
         }
-        for (place, name) in queue.wanted.places.iter().enumerate() {
+        for (place, name) in queue.choice.places.iter().enumerate() {
             let floors = self.ctx.floors.clone();
             let on_record = self.handler(move |arbiter, now, record: LeaseRecord| {
                 floors.raise(&record.name, record.counter);
@@ -333,13 +359,13 @@ impl Runner {
     }
 
     fn read_roster(&self, queue: &Queue) {
-        let name = queue.wanted.roster.clone();
+        let name = queue.choice.roster.clone();
         let done = Reply::new(self.handler(Arbiter::on_roster));
         let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
     }
 
     fn read_record(&self, queue: &Queue, place: usize) {
-        let name = queue.wanted.places[place].clone();
+        let name = queue.choice.places[place].clone();
         let done = Reply::new(self.handler(move |arbiter, now, read| match read {
             Ok(record) => arbiter.on_record(now, place, &record, Source::Read),
             Err(error) => arbiter.on_unreadable_record(now, place, error),
@@ -348,7 +374,7 @@ impl Runner {
     }
 
     fn read_places(&self, queue: &Queue) {
-        let places = queue.wanted.places.clone();
+        let places = queue.choice.places.clone();
         let done =
             Reply::new(self.handler(|arbiter, now, records: PlaceRecords| arbiter.on_places(now, &records)));
         let _ = self.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
@@ -357,15 +383,16 @@ impl Runner {
     fn check_lease(&self, queue: &Queue) {
         let done = Reply::new(self.handler(Arbiter::on_checked));
         let _ =
-            self.ctx.store_client.cast(StoreClientMsg::InspectAnew { name: queue.wanted.name.clone(), done });
+            self.ctx.store_client.cast(StoreClientMsg::InspectAnew { name: queue.choice.name.clone(), done });
     }
 
+    /// Makes sure that the queue is stepped again no later than `at`.
     fn wake_by(&self, queue: &mut Queue, at: Moment) {
         let alarm = queue.waiting.alarm.get_or_insert_with(|| {
             let runner = self.clone();
             Alarm::calling(move || runner.step(|queue, _| queue.waiting.alarm = None))
         });
-        if alarm.at().is_none_or(|set| at < set) {
+        if alarm.at().is_none_or(|scheduled_at| at < scheduled_at) {
             self.ctx.set_alarm(alarm, at);
         }
     }

@@ -1,8 +1,9 @@
 //! Tracks this node's *seats*, its entries in the record of a shared lease, and the holds that use each.
 //!
-//! A hold that *attaches* to a seat gets a copy of the grant that created the seat. It behaves as if its own
-//! answer had come late: it counts its trust from when that join was sent, and renews for itself. The holds
-//! share only the release, which is sent after the work of all of them has ended (invariant I29).
+//! A *hold* is one caller's use of the lease. The first hold creates a seat by a request, the *join*. Later
+//! holds *attach* to the seat, and get a copy of that grant. Each behaves as if its own answer had come late:
+//! it counts the lease's validity from when the join was sent, and renews for itself. The holds share only
+//! the release, which is sent after the work of all of them has ended (I29 in `docs/invariants.md`).
 //!
 //! A hold that ends earlier releases nothing. It learns whether the seat outlasted its work from a *check*, a
 //! read of the lease.
@@ -39,6 +40,7 @@ pub(super) struct SeatId(Key);
 #[derive(Debug)]
 struct Seat {
     join: Arc<Join>,
+    /// How long a detached hold waits for a check.
     time_for_check: Duration,
     /// Until when holds may attach. `None` once the seat is closed.
     open_until: Option<Moment>,
@@ -48,12 +50,12 @@ struct Seat {
     is_being_checked: bool,
     /// The holds whose work may still run. One that ends without a release stays here, so that the seat
     /// expires.
-    working: HashSet<Key>,
+    working_holds: HashSet<Key>,
     /// How many holds refer to the seat, including detached ones.
-    holds: usize,
+    hold_count: usize,
     /// The holds that have detached, and wait to hear whether the term has outlived their work.
     /// A check or the release of the seat answers them, whichever comes first.
-    unanswered: Arc<Mutex<Vec<Reply<Release>>>>,
+    pending_replies: Arc<Mutex<Vec<Reply<Release>>>>,
 }
 
 impl Seat {
@@ -68,7 +70,7 @@ impl Seat {
     /// Returns whether a check may answer the detached holds. Once the release is sent, a missing seat proves
     /// nothing.
     fn can_be_checked(&self) -> bool {
-        !self.working.is_empty() || self.confirmed_at.is_some()
+        !self.working_holds.is_empty() || self.confirmed_at.is_some()
     }
 
     /// Returns what the store would have answered to a release. The fencing token alone proves nothing,
@@ -101,9 +103,9 @@ impl Seats {
             join: Arc::new(join),
             confirmed_at: Some(now),
             is_being_checked: false,
-            working: HashSet::new(),
-            holds: 0,
-            unanswered: Arc::default(),
+            working_holds: HashSet::new(),
+            hold_count: 0,
+            pending_replies: Arc::default(),
         };
         self.seats.insert(SeatId(winner), seat);
         self.attach(SeatId(winner), winner);
@@ -118,15 +120,16 @@ impl Seats {
         floor: Option<Fence>,
     ) -> Option<(SeatId, Freshness)> {
         let fits = |seat: &Seat| {
-            Some(now) <= seat.open_until && seat.join.timing == timing && floor <= Some(seat.fence())
+            let is_open = seat.open_until.is_some_and(|until| now <= until);
+            is_open && seat.join.timing == timing && floor <= Some(seat.fence())
         };
         self.seats.iter().rfind(|(_, seat)| fits(seat)).map(|(id, seat)| (*id, seat.freshness(now)))
     }
 
     pub(super) fn attach(&mut self, id: SeatId, hold: Key) {
         let seat = self.seats.get_mut(&id).expect("the seat was just found");
-        seat.working.insert(hold);
-        seat.holds += 1;
+        seat.working_holds.insert(hold);
+        seat.hold_count += 1;
         self.seat_by_hold.insert(hold, id);
     }
 
@@ -143,13 +146,13 @@ impl Seats {
         request: ReleaseRequest,
     ) -> Option<ReleaseRequest> {
         let seat = self.seats.get_mut(&self.seat_by_hold[&hold]).expect("a seat outlives its holds");
-        seat.working.remove(&hold);
-        if seat.working.is_empty() {
+        seat.working_holds.remove(&hold);
+        if seat.working_holds.is_empty() {
             seat.open_until = None;
-            let unanswered = seat.unanswered.clone();
+            let pending_replies = seat.pending_replies.clone();
             let last_reply = request.done;
             let done = Reply::new(move |answer| {
-                answer_all(&unanswered, &answer);
+                answer_all(&pending_replies, &answer);
                 last_reply.send(answer);
             });
             return Some(ReleaseRequest { done, ..request });
@@ -157,7 +160,7 @@ impl Seats {
         if seat.freshness(now).is_usable() {
             request.done.send(Release::Released);
         } else {
-            lock(&seat.unanswered).push(request.done);
+            lock(&seat.pending_replies).push(request.done);
         }
         None
     }
@@ -166,25 +169,28 @@ impl Seats {
     /// last.
     pub(super) fn time_for_check(&self, hold: Key) -> Option<Duration> {
         let seat = &self.seats[self.seat_by_hold.get(&hold)?];
-        (!seat.working.is_empty() && !lock(&seat.unanswered).is_empty()).then_some(seat.time_for_check)
+        let awaits_check = !seat.working_holds.is_empty() && !lock(&seat.pending_replies).is_empty();
+        if awaits_check { Some(seat.time_for_check) } else { None }
     }
 
     /// Removes a hold that has ended. Returns the fencing token of its seat if no other hold uses the seat.
     pub(super) fn forget(&mut self, hold: Key) -> Option<Fence> {
         let id = self.seat_by_hold.remove(&hold)?;
         let seat = self.seats.get_mut(&id)?;
-        if seat.working.contains(&hold) {
+        // A hold that never detached prevents the release, so the seat must expire and takes no new holds.
+        if seat.working_holds.contains(&hold) {
             seat.open_until = None;
         }
-        seat.holds -= 1;
-        if seat.holds > 0 {
+        seat.hold_count -= 1;
+        if seat.hold_count > 0 {
             return None;
         }
         self.seats.remove(&id).map(|seat| seat.fence())
     }
 
+    /// Returns whether a detached hold is waiting for a check.
     pub(super) fn awaits_check(&self) -> bool {
-        self.seats.values().any(|seat| seat.can_be_checked() && !lock(&seat.unanswered).is_empty())
+        self.seats.values().any(|seat| seat.can_be_checked() && !lock(&seat.pending_replies).is_empty())
     }
 
     pub(super) fn begin_check(&mut self) {
@@ -193,6 +199,7 @@ impl Seats {
         }
     }
 
+    /// Applies the result of a check: confirms or closes each seat, and answers its detached holds.
     pub(super) fn on_checked(&mut self, now: Moment, read: Result<&SharedRecord, &StoreError>) {
         for seat in self.seats.values_mut().filter(|seat| seat.is_being_checked) {
             seat.is_being_checked = false;
@@ -200,7 +207,8 @@ impl Seats {
                 Ok(record) => seat.answer_from(record),
                 Err(error) => Release::Unknown(error.clone().with_unknown(true)),
             };
-            // A read that fails is repeated once.
+            // A failed read is repeated once. The first failure clears `confirmed_at`, which makes the second
+            // final.
             let is_final = read.is_ok() || seat.confirmed_at.is_none();
             if answer == Release::Released {
                 seat.confirmed_at = Some(now);
@@ -209,14 +217,14 @@ impl Seats {
                 seat.open_until = None;
             }
             if is_final && seat.can_be_checked() {
-                answer_all(&seat.unanswered, &answer);
+                answer_all(&seat.pending_replies, &answer);
             }
         }
     }
 }
 
-fn answer_all(unanswered: &Mutex<Vec<Reply<Release>>>, answer: &Release) {
-    let replies = std::mem::take(&mut *lock(unanswered));
+fn answer_all(pending_replies: &Mutex<Vec<Reply<Release>>>, answer: &Release) {
+    let replies = std::mem::take(&mut *lock(pending_replies));
     for reply in replies {
         reply.send(answer.clone());
     }

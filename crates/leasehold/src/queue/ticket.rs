@@ -1,4 +1,8 @@
 //! [`Ticket`], the handle through which a hold reports to its queue.
+//!
+//! A *hold* is one caller's use of a *place*: a plain lease, or one lease of a semaphore. *Sharers* hold a
+//! lease together. The first on a node *joins* by a request, which creates an entry in the store called a
+//! *seat*, and later ones *attach* to that seat.
 
 use super::{
     arbiter::{Blocker, Progress},
@@ -24,7 +28,7 @@ pub(crate) struct Ticket {
     state: State,
     /// For a sharer that leaves its seat to other holds: the period in which it waits for a check of that
     /// seat.
-    pub(crate) check_time: Option<Range<Moment>>,
+    pub(crate) seat_check_period: Option<Range<Moment>>,
     /// Dropping this sender lets the next caller proceed, if its request carried this caller's release.
     successor: Option<oneshot::Sender<()>>,
 }
@@ -38,17 +42,18 @@ enum State {
 
 impl Ticket {
     /// Joins the queue. The first offer may be made before this returns.
-    pub(crate) fn take(ctx: &Context, queues: &Queues, wanted: &LeaseChoice, caller: Caller) -> Self {
-        let runner = queues.runner(ctx, wanted);
+    pub(crate) fn take(ctx: &Context, queues: &Queues, choice: &LeaseChoice, caller: Caller) -> Self {
+        let runner = queues.runner(ctx, choice);
         let (key, id) = runner.step(|queue, now| queue.join(now, caller));
-        Self { runner, key, id, state: State::Waiting, check_time: None, successor: None }
+        Self { runner, key, id, state: State::Waiting, seat_check_period: None, successor: None }
     }
 
     /// Reports that the request was not granted, with the holder if that is known. The caller keeps its
     /// position, and gets another offer.
     pub(crate) fn on_refused(&self, held: Option<Held>) {
         self.runner.step(|queue, now| {
-            queue.record_first_answer(false);
+            let is_new_lease = false;
+            queue.record_first_answer(is_new_lease);
             queue.arbiter.on_answer(now, self.key, held);
         });
     }
@@ -56,7 +61,9 @@ impl Ticket {
     pub(crate) fn on_granted(&mut self, place: usize, fence: Fence, remaining: Duration) {
         self.state = State::Holding { place, fence };
         self.runner.step(|queue, now| {
-            queue.record_first_answer(true);
+            // The first request for an unseen lease is granted only if that lease is new.
+            let is_new_lease = true;
+            queue.record_first_answer(is_new_lease);
             let emptied_entry = queue.arbiter.on_granted(now, self.key, place, fence, remaining);
             queue.remove_caller(&self.runner.ctx, self.key, emptied_entry);
         });
@@ -80,7 +87,9 @@ impl Ticket {
     /// Passes the request of a leaving caller to a waiter that could have sent it. Drops the request if there
     /// is none.
     pub(crate) fn hand_over(&self, request: Handover) {
-        let _unwanted = self.runner.step(|queue, now| {
+        // A request that nobody inherits is returned from the closure, so that it is dropped outside of the
+        // queue's lock.
+        let _orphaned_request = self.runner.step(|queue, now| {
             let Some((heir, place)) = queue.arbiter.hand_over(self.key) else { return Some(request) };
             queue.notify(heir, QueueEvent::Inherited { place, request });
             queue.leave(&self.runner.ctx, now, self.key);
@@ -98,9 +107,10 @@ impl Ticket {
     pub(crate) fn release(&mut self, request: ReleaseRequest, is_lost: bool) {
         if matches!(self.state, State::Sharing) {
             let within = request.within;
-            self.check_time = self.runner.step(|queue, now| {
+            self.seat_check_period = self.runner.step(|queue, now| {
                 self.detach(queue, now, request);
-                Some(now..now.after(queue.arbiter.seats.time_for_check(self.key)?.min(within)))
+                let check_timeout = queue.arbiter.seats.time_for_check(self.key)?.min(within);
+                Some(now..now.after(check_timeout))
             });
             return;
         }
@@ -120,9 +130,10 @@ impl Ticket {
         });
     }
 
+    /// Detaches this hold from its seat, and sends the release if no other hold works under the seat.
     fn detach(&self, queue: &mut Queue, now: Moment, request: ReleaseRequest) {
-        if let Some(last) = queue.arbiter.seats.detach(now, self.key, request) {
-            last.send(&self.runner.ctx.store_client, &self.runner.ctx.store);
+        if let Some(final_release) = queue.arbiter.seats.detach(now, self.key, request) {
+            final_release.send(&self.runner.ctx.store_client, &self.runner.ctx.store);
         }
     }
 
@@ -155,6 +166,7 @@ impl Ticket {
         self.runner.step(|queue, now| queue.arbiter.contended_at = Some(now));
     }
 
+    /// Returns the holder or the store failure that last kept this queue from the lease.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         self.runner.step(|queue, _| queue.arbiter.obstacle.clone())
     }

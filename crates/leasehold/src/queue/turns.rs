@@ -1,4 +1,4 @@
-//! Assigns roster entries to the exclusive callers of a queue.
+//! Assigns entries in the *roster*, the store's list of waiters, to the exclusive callers of a queue.
 //!
 //! A *turn* is the right to one hold at an entry's position. Each caller adds a turn to an entry, and removes
 //! one when it leaves. The callers use the turns in order. An entry has several turns only in a long queue,
@@ -45,6 +45,7 @@ struct Line {
 pub(super) struct Turns {
     entries: BTreeMap<Key, Entry>,
     lines: BTreeMap<i32, Line>,
+    /// The number of turns in all entries, which equals the number of exclusive callers.
     count: usize,
 }
 
@@ -89,12 +90,12 @@ impl Turns {
         let key = self.first_free(priority);
         let entry = self.entries.get_mut(&key).expect("the entry was just found");
         entry.in_use += 1;
-        EntryName {
-            key,
-            id: if entry.in_use == entry.turns { entry.id } else { id::of_earlier_turn(entry.id) },
-        }
+        let is_last_turn = entry.in_use == entry.turns;
+        let id = if is_last_turn { entry.id } else { id::of_earlier_turn(entry.id) };
+        EntryName { key, id }
     }
 
+    /// Frees the turn that [`Self::begin_use`] has reserved.
     pub(super) fn end_use(&mut self, entry: Key) {
         self.entries.entry(entry).and_modify(|entry| entry.in_use -= 1);
     }
@@ -108,7 +109,9 @@ impl Turns {
             return last;
         }
         let newest_first = || self.free_up_to(last).rev();
-        let choice = if newest_first().nth(CONGESTED_ENTRIES).is_some() {
+        let has_surplus_entries = newest_first().nth(CONGESTED_ENTRIES).is_some();
+        let choice = if has_surplus_entries {
+            // Shrink the smallest entry, but spare the newest, which may still grow.
             newest_first().skip(1).min_by_key(|key| self.entries[key].turns)
         } else {
             newest_first().find(|key| self.entries[key].turns > 1)
@@ -146,6 +149,8 @@ impl Turns {
         self.free_up_to(Key::last(priority)).next().expect("each waiter without a request has a free turn")
     }
 
+    /// Returns the entries with a free turn that have the priority of `position` and are not behind it,
+    /// oldest first.
     fn free_up_to(&self, position: Key) -> impl DoubleEndedIterator<Item = Key> {
         let entries = self.entries.range(Key::new(position.priority(), 0)..=position);
         entries.filter(|(_, entry)| entry.in_use < entry.turns).map(|(key, _)| *key)

@@ -1,7 +1,7 @@
 //! Adapts this node's *window*, the time that it has to take a free lease before the nodes behind it may.
 //!
-//! A node that keeps missing its window asks for a longer one, by a roster entry called an *extension*. Slow
-//! nodes thus get more time, and crashed nodes do not.
+//! A node that keeps missing its window asks for a longer one, by adding an *extension* to the roster, the
+//! store's list of waiters. Slow nodes thus get more time, and crashed nodes do not.
 
 use leasehold_core::Moment;
 use std::time::Duration;
@@ -31,7 +31,7 @@ impl OwnWindow {
     }
 
     /// Records that a waiter from behind has overtaken this node. Returns the longer window to ask for, if
-    /// one is due.
+    /// one is due. `latency` is the duration of one request to the store.
     pub(super) fn on_overtaken(&mut self, now: Moment, latency: Duration) -> Option<Duration> {
         let extend_at = *self.extend_at.get_or_insert_with(|| now.after(self.length));
         if now < extend_at {

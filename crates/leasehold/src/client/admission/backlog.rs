@@ -1,4 +1,4 @@
-//! The callers that wait for admission, and who is next.
+//! Orders the callers that wait for admission while the store is saturated.
 //!
 //! The order is FIFO, and switches to LIFO while callers are giving up. The oldest caller is then about to
 //! leave too, and would waste its requests. This needs no deadlines, which the node does not know for a call
@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 /// For how long the newest callers go first after one has given up.
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
-/// One of so many turns always goes to the oldest caller, so that a patient one is served in any overload
-/// (I19).
+/// One in this many admissions goes to the oldest caller, so that no overload starves a caller that keeps
+/// waiting (I19 in `docs/invariants.md`).
 const OLDEST_EVERY: u64 = 32;
 
 /// Starts a caller's hold. Returns `false` if the hold is no longer wanted.
@@ -27,14 +27,18 @@ pub(super) struct Backlog {
     callers: BTreeMap<u64, Caller>,
     /// The arrival numbers of the callers that will join each queue.
     by_queue: HashMap<LeaseName, BTreeSet<u64>>,
+    /// The arrival number of the latest caller.
     arrivals: u64,
+    /// Counts the calls of `take_next`, for [`OLDEST_EVERY`].
     turns: u64,
+    /// Until when the order is LIFO.
     newest_first_until: Option<Instant>,
     /// Since when the newest callers have gone first without a break.
     newest_first_since: Option<Instant>,
 }
 
 struct Caller {
+    /// The lease queue that the caller will join, or `None` if it sends a request of its own.
     queue: Option<LeaseName>,
     start: StartHold,
 }
@@ -57,7 +61,7 @@ impl Backlog {
     }
 
     fn are_callers_leaving(&self, now: Instant) -> bool {
-        self.newest_first_until > Some(now)
+        self.newest_first_until.is_some_and(|until| now < until)
     }
 
     /// Adds a caller, and returns its arrival number.
@@ -88,25 +92,25 @@ impl Backlog {
 
     /// Separates a caller from the others of its queue, so that it is started alone.
     pub(super) fn leave_queue(&mut self, arrival: u64) {
-        if let Some(queue) = &self.callers.get_mut(&arrival).and_then(|caller| caller.queue.take())
-            && let Some(arrivals) = self.by_queue.get_mut(queue)
-        {
-            arrivals.remove(&arrival);
-            if arrivals.is_empty() {
-                self.by_queue.remove(queue);
-            }
+        let Some(caller) = self.callers.get_mut(&arrival) else { return };
+        let Some(queue) = caller.queue.take() else { return };
+        let Some(arrivals) = self.by_queue.get_mut(&queue) else { return };
+        arrivals.remove(&arrival);
+        if arrivals.is_empty() {
+            self.by_queue.remove(&queue);
         }
     }
 
-    /// Removes the next caller with all others of its queue, because those are promised their order.
+    /// Removes the next caller together with all others of its queue, oldest first, because the callers of
+    /// one lease must be served in the order of their arrival.
     pub(super) fn take_next(&mut self, now: Instant) -> Vec<StartHold> {
         self.turns += 1;
         let is_newest_next = self.are_callers_leaving(now) && !self.turns.is_multiple_of(OLDEST_EVERY);
         let next =
             if is_newest_next { self.callers.last_key_value() } else { self.callers.first_key_value() };
         let Some((&arrival, caller)) = next else { return Vec::new() };
-        let of_queue = caller.queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
-        let arrivals = of_queue.unwrap_or_else(|| BTreeSet::from([arrival]));
+        let same_queue = caller.queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
+        let arrivals = same_queue.unwrap_or_else(|| BTreeSet::from([arrival]));
         arrivals
             .iter()
             .filter_map(|arrival| self.callers.remove(arrival))

@@ -1,4 +1,4 @@
-//! How many requests may be in flight before new holds wait.
+//! An adaptive limit on the requests in flight, above which new callers must wait.
 //!
 //! At a saturated store, the latency is proportional to the requests in flight. So the limit is scaled to
 //! keep the latency of acquire requests at a target, which is long enough for full batches. If even the
@@ -9,13 +9,18 @@ use tokio::time::Instant;
 
 pub(crate) const MAX_LIMIT: usize = 256;
 const MIN_LIMIT: f64 = 4.0;
-/// A limit that is not used falls to this, or a peak would flood the store before its first slow answer.
+/// An underused limit decays to this value. Otherwise a burst would flood the store before the first slow
+/// answer could lower the limit.
 const IDLE_LIMIT: f64 = 24.0;
-/// At a slow store, an unused limit keeps room for so many requests a second, because it grows only with each
-/// round trip.
+/// The requests per second that an underused limit must still allow. This matters for a slow store, because
+/// the limit grows only with each round trip.
 const IDLE_RATE: f64 = 128.0;
-/// Targets are this times a power of two. So the nodes of a saturated store arrive at the same one, and do
-/// not outbid each other.
+/// The factor by which each answer shrinks an underused limit.
+const IDLE_DECAY: f64 = 0.9;
+/// A new sample makes up one part in this many of the average latency.
+const SMOOTHING: u32 = 4;
+/// The lowest latency target. Every target is this value times a power of two, so that the nodes of a
+/// saturated store arrive at the same target and do not outbid each other.
 const MIN_TARGET: Duration = Duration::from_millis(100);
 /// For how long the lowest limit must miss the target before that rises. Meanwhile, the requests of other
 /// nodes drain.
@@ -73,11 +78,12 @@ impl ConcurrencyLimit {
         self.latency.unwrap_or_default()
     }
 
-    /// Whether there is room beside so many requests.
+    /// Returns whether another request may be sent while `in_flight` are outstanding.
     pub(super) fn allows(&self, in_flight: usize) -> bool {
         (in_flight as f64) < self.limit
     }
 
+    /// Adapts the limit to a finished request. A failure counts only if it took longer than the target.
     pub(super) fn update(&mut self, now: Instant, sample: Sample) {
         if sample.has_succeeded {
             self.on_answer(now, sample);
@@ -87,21 +93,35 @@ impl ConcurrencyLimit {
         self.limit = self.limit.clamp(MIN_LIMIT, MAX_LIMIT as f64);
     }
 
-    fn on_answer(&mut self, now: Instant, sample: Sample) {
-        if self.latency.is_none() {
-            self.raise_target(sample.latency * 2);
-        }
-        let average = self.latency.map_or(sample.latency, |before| (before * 3 + sample.latency) / 4);
+    /// Adds a successful request to the latency estimates, and adapts the target to them. Returns the new
+    /// average.
+    fn record_latency(&mut self, now: Instant, sample: Sample) -> Duration {
+        let average = match self.latency {
+            Some(previous) => (previous * (SMOOTHING - 1) + sample.latency) / SMOOTHING,
+            None => {
+                // The first answer sets the initial target, with headroom.
+                self.raise_target(sample.latency * 2);
+                sample.latency
+            }
+        };
         self.latency = Some(average);
         if sample.in_flight <= MIN_LIMIT {
             self.unloaded = Some((sample.latency, now));
         }
+        // Halve the target only if it then still exceeds twice the average.
         if average < self.target / 4 {
             self.lower_target();
         }
-        let is_used = sample.in_flight.max(sample.in_flight_at_end) * 2.0 >= self.limit;
+        average
+    }
+
+    /// Adapts the limit to a successful request.
+    fn on_answer(&mut self, now: Instant, sample: Sample) {
+        let average = self.record_latency(now, sample);
+        let is_half_used = sample.in_flight.max(sample.in_flight_at_end) * 2.0 >= self.limit;
         let idle_limit = IDLE_LIMIT.max(IDLE_RATE * average.as_secs_f64());
-        // One slow answer counts little, and not at all once a quick one has followed.
+        // Take the lower value, so that the target counts as missed only if both the average and this sample
+        // miss it.
         let latency = average.min(sample.latency);
         if latency <= self.target {
             self.slow_since = None;
@@ -112,11 +132,13 @@ impl ConcurrencyLimit {
         } else {
             self.decrease(sample, latency);
         }
-        if !is_used && self.limit > idle_limit {
-            self.limit = idle_limit.max(self.limit * 0.9);
+        if !is_half_used && self.limit > idle_limit {
+            self.limit = idle_limit.max(self.limit * IDLE_DECAY);
         }
     }
 
+    /// Records a sample that missed the target. Returns whether the target has been missed at minimal
+    /// concurrency for so long that it must rise.
     fn is_target_out_of_reach(&mut self, now: Instant, missed: Sample) -> bool {
         if missed.in_flight <= MIN_LIMIT {
             now - *self.slow_since.get_or_insert(now) >= SLOW_AFTER
@@ -125,7 +147,8 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Lowers the target for callers that leave too early, unless the store is too slow for them anyway.
+    /// Handles callers that keep giving up before their answers arrive. Halves the target, unless a recent
+    /// sample shows that even the unloaded store would miss the result.
     pub(super) fn on_waste(&mut self, now: Instant) {
         if self.unloaded.is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_FOR) {
             self.lower_target();
@@ -144,7 +167,8 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Raises the limit. The additive step evens out the shares of the nodes.
+    /// Raises the limit: by one if the latency is far below the target, and otherwise in proportion to the
+    /// headroom, plus one. The additive step evens out the shares of the nodes.
     fn increase(&mut self, sample: Sample, latency: Duration) {
         self.limit = if latency < self.target / 2 {
             self.limit.max(sample.in_flight) + 1.0
@@ -153,6 +177,7 @@ impl ConcurrencyLimit {
         };
     }
 
+    /// Lowers the limit, unless so few requests were in flight that they cannot have caused the latency.
     fn decrease(&mut self, sample: Sample, latency: Duration) {
         if sample.in_flight > MIN_LIMIT {
             self.limit = self.limit.min(self.scale(sample, latency));

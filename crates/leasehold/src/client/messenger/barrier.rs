@@ -1,9 +1,10 @@
 //! Sets *barriers*: roster entries that keep new sharers out of a term whose sharers all seem to have
 //! crashed.
 //!
-//! Each new sharer restarts the term's ttl, so without a barrier the term might never expire, and writers
-//! with short waits would starve. If a sharer is alive after all, the barrier only delays new sharers until
-//! the next renewal.
+//! *Sharers* hold a lease together, for one *term*, and the *roster* is the store's list of waiters. Each new
+//! sharer restarts the term's ttl, so without a barrier the term might never expire, and writers with short
+//! waits would starve. If a sharer is alive after all, the barrier only delays new sharers until the next
+//! renewal.
 
 use crate::client::handle::StoreHandle;
 use leasehold_core::{LeaseName, ReplicaId, StoreError, roster::Barrier, store::Sharers, sync::lock};
@@ -25,6 +26,7 @@ const WARN_EVERY: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Default)]
 pub(super) struct Barriers {
+    /// When each lease was last warned about, to limit the rate of warnings.
     warned_at: Arc<Mutex<HashMap<LeaseName, Instant>>>,
 }
 
@@ -74,6 +76,7 @@ impl Barriers {
     }
 }
 
+/// Lists the replicas that have a *seat*, an entry in the record of the shared lease.
 fn list_seats(sharers: &Sharers) -> String {
     let mut replicas: Vec<_> = sharers.seats.iter().map(ReplicaId::as_str).collect();
     replicas.dedup();

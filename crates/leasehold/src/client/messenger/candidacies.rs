@@ -1,7 +1,8 @@
 //! Schedules the *announcements* that write and refresh this replica's roster entries.
 //!
-//! An entry is refreshed after a quarter to a half of its life. All entries of a process are refreshed
-//! together, so waiting for a thousand leases costs as many requests as waiting for one.
+//! A *roster* is the store's list of those who wait for a lease. Its entries, the *candidacies*, expire. An
+//! entry is refreshed after a quarter to a half of its life. All entries of a process are refreshed together,
+//! so waiting for a thousand leases costs as many requests as waiting for one.
 
 use super::{MessengerMsg, Rank, withdrawal::Withdrawal};
 use crate::{
@@ -27,21 +28,24 @@ const LATENCY_FACTOR: u32 = 10;
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The longest pause after a failed announcement.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// How much earlier a refresh may come, for each second of its interval.
+const MAX_JITTER_PER_SECOND: Duration = Duration::from_millis(500);
 
 pub(super) struct Candidacies {
     me: ActorRef<MessengerMsg>,
     entries: HashMap<AttemptId, Entry>,
     /// The candidacies to announce now.
-    fresh: Vec<AttemptId>,
+    queued: Vec<AttemptId>,
     /// When each candidacy must be refreshed.
     due: BTreeSet<(Instant, AttemptId)>,
     batches: HashMap<u64, Batch>,
     last_batch: u64,
-    alarm: Alarm<Instant>,
+    refresh_alarm: Alarm<Instant>,
     /// The candidacies to announce again after a pause, because their entries may be missing.
     failed: BTreeSet<AttemptId>,
-    retry: Alarm,
+    retry_alarm: Alarm,
     pauses: Pauses,
+    /// The shortest ttl that the store supports.
     min_ttl: Duration,
     /// How long the last announcement took.
     latency: Duration,
@@ -50,6 +54,7 @@ pub(super) struct Candidacies {
 /// How long an entry outlives its process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryLife {
+    /// Four times the ttl of the lease, within the bounds of the refresh interval.
     FourTtls,
     /// 10 s, or up to four ttls if the store needs that.
     Short,
@@ -74,24 +79,36 @@ struct Entry {
     longest_interval: Duration,
     /// The refresh interval since the last announcement.
     interval: Duration,
-    announced: AfterAnnounce,
+    after_announce: AfterAnnounce,
     state: State,
+    /// Whether the last read of the roster showed no candidate ahead.
     is_first: bool,
 }
 
 impl Entry {
+    /// Returns the entry's ttl in the store: twice its refresh interval, so that one refresh may fail.
+    fn ttl(&self) -> Duration {
+        self.interval * 2
+    }
+
+    /// Converts the entry into the request that removes it from the store.
     fn into_withdrawal(self) -> Withdrawal {
-        Withdrawal { candidacy: self.candidacy, ttl: self.interval * 2 }
+        let ttl = self.ttl();
+        Withdrawal { candidacy: self.candidacy, ttl }
     }
 }
 
 #[derive(Clone, Copy)]
 enum State {
-    Fresh,
+    /// Waits for the next batch.
+    Queued,
+    /// Is being written by the batch with this number.
     Announcing(u64),
+    /// Must be refreshed at this time.
     Due(Instant),
 }
 
+/// An announcement in flight.
 struct Batch {
     ids: Vec<AttemptId>,
     /// The candidacies that were removed during this announcement, and must be withdrawn after it.
@@ -106,13 +123,13 @@ impl Candidacies {
         Self {
             me: me.clone(),
             entries: HashMap::new(),
-            fresh: Vec::new(),
+            queued: Vec::new(),
             due: BTreeSet::new(),
             batches: HashMap::new(),
             last_batch: 0,
-            alarm: Alarm::calling(move || drop(me.cast(MessengerMsg::Refresh))),
+            refresh_alarm: Alarm::calling(move || drop(me.cast(MessengerMsg::Refresh))),
             failed: BTreeSet::new(),
-            retry: Alarm::calling(move || drop(messenger.cast(MessengerMsg::Retry))),
+            retry_alarm: Alarm::calling(move || drop(messenger.cast(MessengerMsg::Retry))),
             pauses: store.pauses(FIRST_RETRY_DELAY, MAX_RETRY_DELAY),
             min_ttl: store.capabilities().min_ttl,
             latency: Duration::ZERO,
@@ -125,7 +142,7 @@ impl Candidacies {
         candidacy: Candidacy,
         ttl: Duration,
         life: EntryLife,
-        announced: AfterAnnounce,
+        after_announce: AfterAnnounce,
     ) {
         let id = candidacy.id;
         let interval = (ttl * 2).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
@@ -136,8 +153,8 @@ impl Candidacies {
                 life,
                 longest_interval: interval,
                 interval,
-                announced,
-                state: State::Fresh,
+                after_announce,
+                state: State::Queued,
                 is_first: false,
             },
         );
@@ -146,17 +163,17 @@ impl Candidacies {
 
     /// Schedules an announcement. All that are added before `Announce` is handled share one request.
     fn announce(&mut self, id: AttemptId) {
-        if self.fresh.is_empty() {
+        if self.queued.is_empty() {
             let _ = self.me.cast(MessengerMsg::Announce);
         }
-        self.fresh.push(id);
+        self.queued.push(id);
     }
 
     /// Removes a candidacy and returns it, if the caller must withdraw it from the store now.
     pub(super) fn leave(&mut self, id: AttemptId) -> Option<Withdrawal> {
         let entry = self.entries.remove(&id)?;
         match entry.state {
-            State::Fresh => self.fresh.retain(|fresh| *fresh != id),
+            State::Queued => self.queued.retain(|queued_id| *queued_id != id),
             State::Due(at) => _ = self.due.remove(&(at, id)),
             State::Announcing(batch) => {
                 // The announcement must not arrive after the withdrawal.
@@ -177,41 +194,42 @@ impl Candidacies {
             task.abort();
             all.extend(withdrawals);
         }
-        self.fresh.clear();
+        self.queued.clear();
         self.due.clear();
         all
     }
 
     pub(super) fn wants_rank(&self, id: AttemptId) -> bool {
-        self.entries.get(&id).is_some_and(|entry| match entry.announced {
+        self.entries.get(&id).is_some_and(|entry| match entry.after_announce {
             AfterAnnounce::Rank(_) => true,
             AfterAnnounce::RankUntilFirst(_) => !entry.is_first,
             AfterAnnounce::Tell(_) => false,
         })
     }
 
-    /// Returns the number of a new batch, and the candidacies to announce in it. The ttl of each is twice its
-    /// refresh interval, so that one refresh may fail.
-    pub(super) fn take_fresh(&mut self) -> (u64, Vec<(Candidacy, Duration)>) {
+    /// Returns the number of a new batch, and the queued candidacies with their ttls. The caller sends them,
+    /// and passes the task to [`Self::start_batch`].
+    pub(super) fn prepare_batch(&mut self) -> (u64, Vec<(Candidacy, Duration)>) {
         self.last_batch += 1;
         let batch = self.last_batch;
         let short_interval = MIN_REFRESH_INTERVAL.max(self.min_ttl / 2).max(self.latency * LATENCY_FACTOR);
-        let fresh = self.fresh.iter().filter_map(|id| {
+        let announcements = self.queued.iter().filter_map(|id| {
             let entry = self.entries.get_mut(id)?;
             entry.state = State::Announcing(batch);
             if entry.life == EntryLife::Short {
                 entry.interval = short_interval.min(entry.longest_interval);
             }
-            Some((entry.candidacy.clone(), entry.interval * 2))
+            Some((entry.candidacy.clone(), entry.ttl()))
         });
-        (batch, fresh.collect())
+        (batch, announcements.collect())
     }
 
+    /// Moves the queued candidacies into the batch that `task` is announcing.
     pub(super) fn start_batch(&mut self, batch: u64, task: AbortHandle) {
         self.batches.insert(
             batch,
             Batch {
-                ids: std::mem::take(&mut self.fresh),
+                ids: std::mem::take(&mut self.queued),
                 withdrawals: Vec::new(),
                 task,
                 started_at: Instant::now(),
@@ -224,7 +242,7 @@ impl Candidacies {
         for (id, rank) in ranks {
             if let Some(entry) = self.entries.get_mut(&id)
                 && let AfterAnnounce::Rank(on_rank) | AfterAnnounce::RankUntilFirst(on_rank) =
-                    &entry.announced
+                    &entry.after_announce
             {
                 entry.is_first = rank.get() == 0;
                 on_rank.call(rank);
@@ -241,7 +259,7 @@ impl Candidacies {
         self.latency = started_at.elapsed();
         if should_retry {
             if self.failed.is_empty() {
-                self.retry.ring_after(&Handle::current(), self.pauses.pause());
+                self.retry_alarm.ring_after(&Handle::current(), self.pauses.pause());
             }
             self.failed.extend(&ids);
         } else {
@@ -250,15 +268,14 @@ impl Candidacies {
         // Jitter spreads out processes that started together. It is drawn once per batch, because entries are
         // refreshed together, and the earliest of many draws would hardly vary.
         let now = Instant::now();
-        // Read as seconds, up to 500 ms gives a fraction of the interval between 0 and 0.5.
-        let jitter_fraction = self.pauses.jitter(Duration::from_millis(500)).as_secs_f64();
+        let jitter_fraction = self.pauses.jitter(MAX_JITTER_PER_SECOND).as_secs_f64();
         for id in ids {
             if let Some(entry) = self.entries.get_mut(&id) {
                 let at = now + entry.interval.mul_f64(1.0 - jitter_fraction);
                 entry.state = State::Due(at);
                 self.due.insert((at, id));
-                if let AfterAnnounce::Tell(tell) = &entry.announced {
-                    tell.call(());
+                if let AfterAnnounce::Tell(callback) = &entry.after_announce {
+                    callback.call(());
                 }
             }
         }
@@ -268,7 +285,7 @@ impl Candidacies {
 
     /// Refreshes the candidacies that are due, and those that are due soon.
     pub(super) fn refresh(&mut self) {
-        self.alarm.clear();
+        self.refresh_alarm.clear();
         let now = Instant::now();
         if self.due.first().is_some_and(|(at, _)| *at <= now) {
             while let Some((at, id)) = self.due.first().copied()
@@ -276,7 +293,7 @@ impl Candidacies {
                 && at <= now + entry.interval / 2
             {
                 self.due.pop_first();
-                entry.state = State::Fresh;
+                entry.state = State::Queued;
                 self.announce(id);
             }
         }
@@ -290,7 +307,7 @@ impl Candidacies {
                 && let State::Due(at) = entry.state
             {
                 self.due.remove(&(at, id));
-                entry.state = State::Fresh;
+                entry.state = State::Queued;
                 self.announce(id);
             }
         }
@@ -298,7 +315,7 @@ impl Candidacies {
 
     fn set_timer(&mut self) {
         if let Some((first, _)) = self.due.first().copied() {
-            self.alarm.set_by(first, first - Instant::now());
+            self.refresh_alarm.set_by(first, first - Instant::now());
         }
     }
 }

@@ -9,21 +9,26 @@ use leasehold_core::{
 use ractor::ActorRef;
 use std::time::Duration;
 
+/// The first pause before the inbox is reopened.
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// The longest pause before the inbox is reopened.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+
 /// Spawns a task that forwards messages to the messenger, and reopens the inbox whenever it fails or ends.
 pub(super) fn read(
     store: StoreHandle,
     replica: ReplicaId,
     leases: NameSet,
-    me: ActorRef<MessengerMsg>,
+    messenger: ActorRef<MessengerMsg>,
 ) -> AbortOnDrop {
     let task = spawn(async move {
-        let mut pauses = store.pauses(Duration::from_millis(200), Duration::from_secs(10));
+        let mut pauses = store.pauses(FIRST_PAUSE, MAX_PAUSE);
         loop {
             match store.inbox_about(&replica, leases.clone()).await {
                 Ok(mut inbox) => {
                     pauses.reset();
                     while let Some(message) = inbox.next().await {
-                        if me.cast(MessengerMsg::Received(message)).is_err() {
+                        if messenger.cast(MessengerMsg::Received(message)).is_err() {
                             return;
                         }
                     }

@@ -1,4 +1,5 @@
-//! Tracks the position of an election's candidate between two reads of the roster.
+//! Tracks the position of an election's candidate between two reads of the *roster*, the store's ordered list
+//! of candidates. The candidate moves up whenever one that was ahead of it wins the lease.
 
 use leasehold_core::{Fence, LeaseRecord, ReplicaId};
 use std::sync::Arc;
@@ -26,20 +27,23 @@ impl Rank {
     /// changed.
     pub(crate) fn on_record(&mut self, record: &LeaseRecord, known_fence: Option<Fence>) -> bool {
         let old_rank = self.get();
-        let ended = record.predecessor.ended().map(|ended| (ended.fence, &ended.replica));
+        let previous_term = record.predecessor.ended().map(|ended| (ended.fence, &ended.replica));
         let current_term = record.claim().map(|claim| (claim.fence, &claim.replica));
-        for (_, replica) in
-            ended.into_iter().chain(current_term).filter(|(fence, _)| Some(*fence) > known_fence)
-        {
-            self.pass(replica);
+        for (fence, replica) in [previous_term, current_term].into_iter().flatten() {
+            if known_fence.is_none_or(|known| fence > known) {
+                self.pass(replica);
+            }
         }
         self.get() < old_rank
     }
 
     /// Moves up by one if `replica`, which has won the lease, was ahead.
     pub(crate) fn pass(&mut self, replica: &ReplicaId) {
-        let at =
-            (0..self.position).find(|at| self.roster.get(*at) == Some(replica) && !self.served.contains(at));
-        self.served.extend(at);
+        for position in 0..self.position {
+            if self.roster.get(position) == Some(replica) && !self.served.contains(&position) {
+                self.served.push(position);
+                return;
+            }
+        }
     }
 }

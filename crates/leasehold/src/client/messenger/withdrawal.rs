@@ -1,5 +1,5 @@
-//! Removes an entry from a roster. Failures are retried, because a writer's stale entry would keep sharers
-//! out.
+//! Removes an entry from a *roster*, the store's list of waiters for a lease. Failures are retried, because
+//! the stale entry of an exclusive waiter would block callers that want shared access.
 
 use crate::{client::handle::StoreHandle, observe::telemetry};
 use leasehold_core::{Candidacy, Retry};

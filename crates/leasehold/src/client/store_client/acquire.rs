@@ -3,7 +3,7 @@
 use super::{PendingRelease, Shared, release::ReleaseTask};
 use crate::{
     client::admission::UnsentRequest,
-    observe::{failure::Failure, measurement::Measurement},
+    observe::{failure::Failure, measurement::Measurement, spans::Traces},
 };
 use futures_util::future::join;
 use leasehold_core::{
@@ -20,6 +20,7 @@ const SLOW_GRANT: Duration = Duration::from_secs(3);
 pub(crate) struct AcquireCall {
     pub(crate) request: AcquireRequest,
     pub(crate) mode: AcquireMode,
+    /// Counts the request against the node's concurrency limit until its task starts.
     pub(crate) unsent: UnsentRequest,
     /// The timeout of the request: the longest time for which a grant could be trusted.
     pub(crate) within: Duration,
@@ -59,7 +60,8 @@ impl AcquireMode {
     }
 }
 
-/// The answer to an acquire request, and when the request was sent, because trust is counted from then.
+/// The answer to an acquire request, and when the request was sent, because a grant's validity is counted
+/// from then.
 #[derive(Debug)]
 pub(crate) struct Acquired {
     pub(crate) sent: Moment,
@@ -68,6 +70,8 @@ pub(crate) struct Acquired {
     pub(crate) trace: TraceContext,
 }
 
+/// Sends the request, and passes the answer to `done`. The answer is `None` if [`AcquireMode::IfNew`] found a
+/// free lease that was held before.
 pub(super) async fn run(
     shared: Arc<Shared>,
     AcquireCall { mut request, mode, unsent, within }: AcquireCall,
@@ -87,13 +91,20 @@ pub(super) async fn run(
     }
     let task = AcquireTask { shared: &shared, request, within, span };
     match mode {
-        AcquireMode::Plain | AcquireMode::Candidate { .. } => done(task.send(false).await),
-        AcquireMode::IfNew => done(task.send(true).await),
+        AcquireMode::Plain | AcquireMode::Candidate { .. } => done(task.send(Precondition::None).await),
+        AcquireMode::IfNew => done(task.send(Precondition::NeverHeld).await),
         AcquireMode::Shared(mode) => done(Some(task.share(mode).await)),
         AcquireMode::After(release, reported_rx) => {
             Box::pin(task.send_after(*release, reported_rx, done)).await;
         }
     }
+}
+
+/// What must be true of a free lease for an exclusive request to take it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Precondition {
+    None,
+    NeverHeld,
 }
 
 struct AcquireTask<'a> {
@@ -104,18 +115,19 @@ struct AcquireTask<'a> {
 }
 
 impl AcquireTask<'_> {
-    async fn send(self, if_new: bool) -> Option<Acquired> {
+    /// Sends an exclusive request. Returns `None` if the precondition is not met.
+    async fn send(self, precondition: Precondition) -> Option<Acquired> {
         let store = &self.shared.store;
         let sent = self.shared.clock.now();
         let answer = {
-            let answer = pin!(async {
-                if if_new {
+            let call = pin!(async {
+                if precondition == Precondition::NeverHeld {
                     store.acquire_new(&self.request, self.within).await
                 } else {
                     Some(store.acquire(&self.request, self.within).await)
                 }
             });
-            answer.instrument(self.span.clone()).await
+            call.instrument(self.span.clone()).await
         };
         let Some(answer) = answer else {
             self.span.record("outcome", "deferred");
@@ -132,6 +144,8 @@ impl AcquireTask<'_> {
         self.finish(sent, answer).await
     }
 
+    /// Sends the request together with the previous caller's release, or after it if the two cannot be
+    /// combined.
     async fn send_after(
         self,
         release: PendingRelease,
@@ -145,19 +159,20 @@ impl AcquireTask<'_> {
             let _ = reported_rx.await;
             done(match answer {
                 Some(answer) => Some(self.finish(sent, answer).await),
-                None => self.send(false).await,
+                None => self.send(Precondition::None).await,
             });
         };
         join(release.finish(release_answer), acquire).await;
     }
 
+    /// Renews a grant that was slow to arrive, and records the answer in the span and the metrics.
     async fn finish(self, mut sent: Moment, mut answer: Acquire) -> Acquired {
         let Self { shared: Shared { store, clock, meters, traces, .. }, request, span, .. } = self;
         let outcome = answer.as_str();
         let took = clock.now().since(sent);
 
-        // A slow server needs several round trips for a grant, and too little trust may be left for the first
-        // renewal.
+        // A grant is valid from when its request was sent, so a slow one may run out before its first regular
+        // renewal. Renew it now.
         if let Acquire::Granted(granted) = &mut answer
             && took > SLOW_GRANT.max(request.ttl / 3)
             && !store.time_limit().is_zero()
@@ -174,19 +189,26 @@ impl AcquireTask<'_> {
 
         span.in_scope(|| meters.record(&Measurement::Acquire { lease: &request.name, outcome, took }));
         span.record("outcome", outcome);
-        if let Acquire::Refused(error) | Acquire::Unknown(error) = &answer {
-            Failure::of_store(error).record(&span);
+        record_details(&span, traces, &answer);
+        Acquired { sent, answer, trace: request.trace }
+    }
+}
+
+/// Adds the error, the holder or the grant to the span of the request.
+fn record_details(span: &Span, traces: &Traces, answer: &Acquire) {
+    match answer {
+        Acquire::Refused(error) | Acquire::Unknown(error) => {
+            Failure::of_store(error).record(span);
         }
-        if let Acquire::Held(held) = &answer {
+        Acquire::Held(held) => {
             span.record("holder", held.by.as_str()).record("holder_fence", held.fence.get().cast_signed());
         }
-        if let Acquire::Granted(granted) = &answer {
+        Acquire::Granted(granted) => {
             span.record("fence", granted.claim.fence.get().cast_signed());
             span.record("predecessor", granted.predecessor.end_reason().as_str());
             if let Some(ended) = granted.predecessor.ended() {
-                traces.link(&span, &ended.trace);
+                traces.link(span, &ended.trace);
             }
         }
-        Acquired { sent, answer, trace: request.trace }
     }
 }

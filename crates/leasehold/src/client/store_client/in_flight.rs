@@ -7,7 +7,7 @@ use super::{
     renewals::{DueRenewal, Renewals, end_of_trust},
     settle::{self, MIN_TIMEOUT},
     undo::{self, AttemptState},
-    urgent::{self, Urgent, UrgentSender},
+    urgent::{self, RenewalAnswer, Urgent, UrgentSender},
 };
 use crate::{
     client::{admission::MAX_LIMIT, calls::Calls, watcher::WatcherMsg},
@@ -39,19 +39,21 @@ pub(crate) struct InFlight {
     /// queued. A request that is no longer in `acquiring` has been cancelled.
     unsent: VecDeque<(AcquireCall, Moment)>,
     /// How many requests of `acquiring` have been sent.
-    sent: usize,
+    sent_count: usize,
     renewals: Renewals,
     urgent: UnboundedReceiver<Urgent>,
     urgent_tx: UrgentSender,
     /// The callers that wait for each record.
     inspecting: HashMap<LeaseName, Vec<Reply<Result<LeaseRecord, StoreError>>>>,
-    closing: Vec<Reply<bool>>,
+    /// The callers of `Close`. Each is told whether every acquire request has ended.
+    close_replies: Vec<Reply<bool>>,
 }
 
 /// A request without an answer yet.
 struct PendingAcquire {
     name: LeaseName,
     ttl: Duration,
+    /// Whether an earlier request of the same attempt may have been granted.
     is_repeat: bool,
     is_sent: bool,
     receiver: AnswerReceiver,
@@ -94,15 +96,17 @@ impl InFlight {
             calls: Calls::default(),
             acquiring: HashMap::new(),
             unsent: VecDeque::new(),
-            sent: 0,
+            sent_count: 0,
             renewals,
             urgent,
             urgent_tx,
             inspecting: HashMap::new(),
-            closing: Vec::new(),
+            close_replies: Vec::new(),
         }
     }
 
+    /// Sends an acquire request, or queues it if too many are in flight. Repetitions, the requests of
+    /// elections, and requests that carry a release are never queued.
     pub(super) fn acquire(&mut self, call: AcquireCall, is_repeat: bool, done: Reply<Option<Acquired>>) {
         let request = &call.request;
         let receiver = AnswerReceiver::Caller(done);
@@ -117,7 +121,7 @@ impl InFlight {
 
         let skips_queue =
             is_repeat || matches!(call.mode, AcquireMode::Candidate { .. } | AcquireMode::After(..));
-        if skips_queue || self.sent < MAX_LIMIT {
+        if skips_queue || self.sent_count < MAX_LIMIT {
             self.send_acquire(call);
         } else {
             self.unsent.push_back((call, self.shared.clock.now()));
@@ -128,7 +132,7 @@ impl InFlight {
         let attempt = call.request.attempt;
         let Some(pending) = self.acquiring.get_mut(&attempt) else { return };
         pending.is_sent = true;
-        self.sent += 1;
+        self.sent_count += 1;
         let shared = self.shared.clone();
         let me = self.me.clone();
         let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
@@ -161,7 +165,7 @@ impl InFlight {
     }
 
     pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
-        self.sent -= 1;
+        self.sent_count -= 1;
         // Each answer admits one queued request, so that requests which skip the queue cannot starve it.
         self.send_next_unsent();
         let Some(PendingAcquire { name, ttl, is_repeat, receiver, .. }) = self.acquiring.remove(&attempt)
@@ -183,6 +187,7 @@ impl InFlight {
         self.start_undo(name, attempt, ttl, state);
     }
 
+    /// Cancels an attempt, and releases the lease in the background if the store has granted it.
     pub(super) fn undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration) {
         let state = match self.acquiring.get_mut(&attempt) {
             Some(pending) if pending.is_sent => {
@@ -190,7 +195,11 @@ impl InFlight {
                 pending.receiver = AnswerReceiver::Undo { _answer: answer_tx };
                 AttemptState::Unanswered(answer_rx)
             }
-            Some(_) => return drop(self.acquiring.remove(&attempt)),
+            Some(_) => {
+                // The request was never sent, so it has left nothing in the store.
+                self.acquiring.remove(&attempt);
+                return;
+            }
             None => AttemptState::Unknown,
         };
         self.start_undo(name, attempt, ttl, state);
@@ -201,6 +210,7 @@ impl InFlight {
         self.spawn(async move { undo::run(&shared, &name, attempt, ttl, state).await });
     }
 
+    /// Handles all messages about renewals, which take priority over the mailbox.
     pub(super) fn handle_urgent(&mut self) {
         while let Ok(msg) = self.urgent.try_recv() {
             match msg {
@@ -236,14 +246,16 @@ impl InFlight {
         let give_up = end_of_trust(&batch, self.shared.is_closing.subscribe());
         self.spawn(
             async move {
-                // Each tenure times out its own attempt. The request is limited to the ttl, because a later
-                // answer would extend no trust.
+                // Limit the request to the longest ttl, because a later answer could extend no lease. Each
+                // lease also times out its own renewal separately.
                 let within = batch.iter().map(|due| due.renewal.ttl).max().unwrap_or_default();
-                let (sent, renewals): (Vec<_>, Vec<_>) =
+                let (ids_and_times, renewals): (Vec<_>, Vec<_>) =
                     batch.into_iter().map(|due| ((due.id, due.sent), due.renewal)).unzip();
                 let answers = as_renewal(store.renew_until(&renewals, within, give_up)).await;
-                let answers = sent.into_iter().zip(answers);
-                let results = answers.map(|((id, sent), answer)| (id, sent, answer));
+                let results = ids_and_times
+                    .into_iter()
+                    .zip(answers)
+                    .map(|((id, sent), answer)| RenewalAnswer { id, sent, answer });
                 urgent.send(Urgent::Renewed(results.collect()));
             }
             .instrument(span),
@@ -254,6 +266,8 @@ impl InFlight {
         self.spawn(release::run(self.shared.clone(), request));
     }
 
+    /// Raises the store's fencing counter to the highest known token, after a resource has refused the token
+    /// of `claim`.
     pub(super) fn on_outranked(&mut self, claim: Claim) {
         let Some(floor) = self.shared.floors.get(&claim.name) else { return };
         let store = self.shared.retried_store.clone();
@@ -288,7 +302,9 @@ impl InFlight {
 
     pub(super) fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {
         let callers = self.inspecting.remove(name).unwrap_or_default();
-        callers.into_iter().for_each(|done| done.send(answer.clone()));
+        for done in callers {
+            done.send(answer.clone());
+        }
         if let Ok(record) = answer {
             // Other candidates in this process then need not ask.
             let _ = self.watcher.cast(WatcherMsg::Inspected(record.clone()));
@@ -306,18 +322,21 @@ impl InFlight {
         self.reply_if_closed();
     }
 
+    /// Answers `Close` if all tasks have ended. Otherwise `Drained` arrives later, and repeats this check.
     fn reply_if_closed(&mut self) {
         self.send_renewals();
         let me = self.me.clone();
         if self.calls.drain(move || drop(me.cast(StoreClientMsg::Drained))) {
             // An acquire is left only if its task has panicked.
             let is_settled = self.acquiring.is_empty();
-            self.closing.drain(..).for_each(|done| done.send(is_settled));
+            for done in self.close_replies.drain(..) {
+                done.send(is_settled);
+            }
         }
     }
 
     pub(super) fn close(&mut self, done: Reply<bool>) {
-        self.closing.push(done);
+        self.close_replies.push(done);
         self.shared.is_closing.send_replace(true);
         self.reply_if_closed();
     }

@@ -1,4 +1,5 @@
-//! Releases claims whose ttl has passed during an outage of the store.
+//! Releases *claims*, the store's records of this node's leases, whose ttl has passed during an outage of the
+//! store.
 //!
 //! Such a claim may still be live: only the store's clock decides expiry, and etcd restarts the ttl of each
 //! lease when it comes back.
@@ -17,23 +18,24 @@ const MAX_PAUSE: Duration = Duration::from_mins(5);
 
 /// Limits the number of leftover claims, and of their concurrent requests.
 pub(super) struct Leftovers {
-    room: Semaphore,
+    claim_slots: Semaphore,
     in_flight: Semaphore,
 }
 
 impl Leftovers {
     pub(super) fn new() -> Self {
-        Self { room: Semaphore::new(MAX_CLAIMS), in_flight: Semaphore::new(MAX_IN_FLIGHT) }
+        Self { claim_slots: Semaphore::new(MAX_CLAIMS), in_flight: Semaphore::new(MAX_IN_FLIGHT) }
     }
 
-    /// Repeats `release` until it breaks. A shutdown does not wait for this.
+    /// Calls `release` with backoff until it returns `Break`, or the node shuts down. Does nothing if
+    /// [`MAX_CLAIMS`] are being retried already.
     pub(super) async fn repeat<F: Future<Output = ControlFlow<()>>>(
         &self,
         store: &StoreHandle,
         mut is_closing: watch::Receiver<bool>,
         release: impl Fn() -> F,
     ) {
-        let Ok(_room) = self.room.try_acquire() else { return };
+        let Ok(_slot) = self.claim_slots.try_acquire() else { return };
         let repeat = async {
             let mut pauses = store.pauses(FIRST_PAUSE, MAX_PAUSE);
             loop {

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::settle::ended_by_us;
+use super::settle::resolve_lost_release;
 use crate::{
     client::handle::StoreHandle,
     observe::{
@@ -32,7 +32,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 pub(super) struct OverdueRelease {
     pub(super) claim: Claim,
     pub(super) options: ReleaseOptions,
+    /// A fencing token to which the release raises the store's counter, if any.
     pub(super) floor: Option<Fence>,
+    /// The error of the latest try, which decides whether and when to retry.
     pub(super) error: StoreError,
     /// When the claim should have expired, because it is no longer renewed.
     pub(super) until: Instant,
@@ -50,12 +52,12 @@ pub(super) enum OverdueOutcome {
 
 impl OverdueRelease {
     /// Repeats the release until the store confirms that the claim is over, or the claim has expired. When
-    /// `closing` is set, it is repeated at once.
+    /// `is_closing` is set, it is repeated at once.
     pub(super) async fn settle(
         &mut self,
         store: &StoreHandle,
         events: &Events,
-        mut closing: watch::Receiver<bool>,
+        mut is_closing: watch::Receiver<bool>,
     ) -> OverdueOutcome {
         let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE, seed::of(self.claim.attempt));
         let mut repeats = 0;
@@ -63,18 +65,19 @@ impl OverdueRelease {
             let pause = match self.error.retry() {
                 Retry::Soon => backoff.next_delay(),
                 // An operator must repair the store first, and a shutdown does not wait for that.
-                Retry::AfterRepair | Retry::Never if *closing.borrow() => return OverdueOutcome::GivenUp,
+                Retry::AfterRepair | Retry::Never if *is_closing.borrow() => return OverdueOutcome::GivenUp,
                 Retry::AfterRepair => backoff.next_delay(),
+                // A retry cannot succeed, so only wait for the claim to expire.
                 Retry::Never => self.time_left(),
             };
 
             let retry_at = self.until.min(Instant::now() + pause);
-            if *closing.borrow() {
+            if *is_closing.borrow() {
                 sleep_until(retry_at).await;
             } else {
                 tokio::select! {
                     () = sleep_until(retry_at) => {}
-                    _ = closing.wait_for(|closing| *closing) => backoff.reset(),
+                    _ = is_closing.wait_for(|is_closing| *is_closing) => backoff.reset(),
                 }
             }
 
@@ -85,7 +88,7 @@ impl OverdueRelease {
             if self.error.retry() != Retry::Never {
                 repeats += 1;
                 if let Some(answer) = self.repeat(store).await {
-                    self.emit(events, &answer, repeats);
+                    self.report_late_answer(events, &answer, repeats);
                     return OverdueOutcome::Over;
                 }
             }
@@ -99,7 +102,8 @@ impl OverdueRelease {
             // An earlier attempt may have released the claim.
             Release::NotHolder(answer) => {
                 return Some(
-                    ended_by_us(store, &self.claim, answer, self.error.clone(), self.time_left()).await,
+                    resolve_lost_release(store, &self.claim, answer, self.error.clone(), self.time_left())
+                        .await,
                 );
             }
             Release::Refused(error) | Release::Unknown(error) => error,
@@ -125,11 +129,12 @@ impl OverdueRelease {
         ControlFlow::Break(())
     }
 
-    fn emit(&self, events: &Events, answer: &Release, repeats: u32) {
+    fn report_late_answer(&self, events: &Events, answer: &Release, repeats: u32) {
         telemetry::released_late(&self.claim, answer, repeats);
         if *answer == Release::Released {
             let successor = self.options.successor.as_ref().map(|(successor, _)| successor.clone());
-            events.emit_of(&self.claim, Happening::Released { successor }, false);
+            let is_quiet = false;
+            events.emit_of(&self.claim, Happening::Released { successor }, is_quiet);
         }
     }
 

@@ -29,6 +29,7 @@ pub(crate) struct ReleaseRequest {
 }
 
 impl ReleaseRequest {
+    /// Passes the request to the store client. If that has stopped, answers the request with a refusal.
     pub(crate) fn send(self, client: &ActorRef<StoreClientMsg>, store: &StoreHandle) {
         if let Err(ractor::MessagingErr::SendErr(StoreClientMsg::Release(request))) =
             client.cast(StoreClientMsg::Release(self))
@@ -73,6 +74,7 @@ impl Drop for PendingRelease {
     }
 }
 
+/// Sends a release on its own, answers the holder, and retries if the store has not confirmed it.
 pub(super) async fn run(shared: Arc<Shared>, request: ReleaseRequest) {
     let mut task = ReleaseTask::new(&shared, request);
     let answer = task.send(None).await;
@@ -122,11 +124,12 @@ impl<'a> ReleaseTask<'a> {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let answers = match self.floor {
             None => self.shared.retried_store.release_and_acquire(claim, options, next, *within).await,
+            // The combined request cannot raise the store's counter, so the release is sent alone.
             Some(_) => None,
         };
         match answers {
-            // Settle the release before the next term begins, because the end of that term would erase the
-            // evidence.
+            // Find out the outcome before the next term begins. The record names only the previous term, so
+            // the end of the next one would erase the evidence.
             Some((Release::Unknown(error), acquire)) => (self.send(Some(error)).await, Some(acquire)),
             Some((release, acquire)) => (release, Some(acquire)),
             None => (self.send(None).await, None),
@@ -157,6 +160,7 @@ impl<'a> ReleaseTask<'a> {
             let outcome =
                 Box::pin(overdue.settle(store, &shared.events, shared.is_closing.subscribe())).await;
             if outcome != OverdueOutcome::Over {
+                // Make the node's shutdown report the unconfirmed release.
                 shared.worst_end.add(Stopped::Unconfirmed);
                 if overdue.error.retry() == Retry::Soon {
                     let release = || overdue.repeat_after_ttl(store);
@@ -166,6 +170,7 @@ impl<'a> ReleaseTask<'a> {
                 return;
             }
         }
+        // If the claim was already over, its release has not raised the counter.
         if let Some(floor) = floor {
             Box::pin(settle::raise_counter(store, &claim, floor)).await;
         }

@@ -15,6 +15,7 @@ pub(super) struct RenewalSample {
     pub(super) lease: LeaseName,
     pub(super) outcome: &'static str,
     pub(super) took: Duration,
+    /// The time since the previous successful renewal was sent. `None` if this one did not extend the lease.
     pub(super) gap: Option<Duration>,
     pub(super) ttl: Duration,
 }
@@ -45,7 +46,7 @@ impl RenewalMeters {
     }
 
     fn drain(&self) {
-        while let Some(batch) = self.take() {
+        while let Some(batch) = self.take_batch() {
             for RenewalSample { lease, outcome, took, gap, ttl } in batch {
                 self.meters.record(&Measurement::Renewal { lease: &lease, outcome, took, gap, ttl });
             }
@@ -53,9 +54,13 @@ impl RenewalMeters {
     }
 
     /// Takes the waiting samples. If there are none, marks the drain as finished and returns `None`.
-    fn take(&self) -> Option<Vec<RenewalSample>> {
+    fn take_batch(&self) -> Option<Vec<RenewalSample>> {
         let mut backlog = lock(&self.backlog);
-        backlog.take_if(|backlog| backlog.is_empty());
-        backlog.as_mut().map(std::mem::take)
+        let samples = std::mem::take(backlog.as_mut()?);
+        if samples.is_empty() {
+            *backlog = None;
+            return None;
+        }
+        Some(samples)
     }
 }

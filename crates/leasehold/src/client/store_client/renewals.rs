@@ -3,12 +3,15 @@
 //! Each claim has a [`Tenure`], which decides when to renew it. Renewals that are due at about the same time
 //! share one request. A successful renewal only moves the deadline of its grant. All other events are sent to
 //! the renewer that supervises the worker.
+//!
+//! A *claim* is the store's record that this replica holds a lease. It is *trusted* for its ttl less a safety
+//! margin, counted from when the last successful renewal was sent.
 
 use super::{
     StoreClientArgs,
     renewal_meters::{RenewalMeters, RenewalSample},
     tenure_id::TenureId,
-    urgent::{Urgent, UrgentSender},
+    urgent::{RenewalAnswer, Urgent, UrgentSender},
 };
 use crate::{
     observe::{probe::Probe, spans::Traces, telemetry},
@@ -34,6 +37,9 @@ use tokio::{
 /// The longest sleep without checking the clock. Timers stop while the machine is suspended, but leases still
 /// expire. Without this limit, workers would keep running after a resume until the timer fires.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
+
+/// After how many ttls without a check-in a renewer counts as hung. It normally checks in once per ttl.
+const HUNG_AFTER_TTLS: u32 = 2;
 
 /// A claim to renew.
 pub(crate) struct RenewalJob {
@@ -118,7 +124,7 @@ pub(super) struct Renewals {
     claims: HashMap<TenureId, TrackedClaim>,
     agenda: Agenda,
     /// How many claims have been added so far.
-    grants: u64,
+    last_sequence: u64,
     pub(super) alarm: Alarm,
 }
 
@@ -137,7 +143,7 @@ struct Wake {
     at: Moment,
     /// The sequence number of the claim. Claims that are due together are renewed in the order of their
     /// grants, which is also their order in memory and in the store's rows.
-    grant: u64,
+    sequence: u64,
 }
 
 struct TrackedClaim {
@@ -155,7 +161,7 @@ impl Renewals {
             traces: args.traces.clone(),
             claims: HashMap::new(),
             agenda: Agenda::default(),
-            grants: 0,
+            last_sequence: 0,
             alarm: Alarm::calling(move || urgent.send(Urgent::RenewalsDue)),
         }
     }
@@ -164,8 +170,8 @@ impl Renewals {
     pub(super) fn add(&mut self, job: Box<RenewalJob>, actions: Vec<Action>) {
         let id = job.id;
         let now = self.clock.now();
-        self.grants += 1;
-        let wake = Wake { at: now, grant: self.grants };
+        self.last_sequence += 1;
+        let wake = Wake { at: now, sequence: self.last_sequence };
         let mut entry = TrackedClaim { job, wake, is_in_jeopardy: false };
         if entry.perform(now, actions, &mut self.agenda).is_continue() {
             self.claims.insert(id, entry);
@@ -209,6 +215,7 @@ impl Renewals {
         self.set_timer(now);
     }
 
+    /// Returns whether a claim is so nearly due that it may be renewed early, together with others.
     fn may_join_batch(&self, id: TenureId, now: Moment) -> bool {
         let from = self.claims.get(&id).and_then(|entry| entry.job.tenure.batched_from());
         from.is_some_and(|from| from <= now)
@@ -217,10 +224,9 @@ impl Renewals {
     fn renew_or_end(&mut self, id: TenureId, now: Moment, event: Event) {
         let Some(entry) = self.claims.get_mut(&id) else { return };
         let job = &mut entry.job;
-        // A renewer checks in once per ttl. If it hangs, it cannot end its worker, so the claim is no longer
-        // renewed, and expires.
+        // A renewer that hangs cannot end its worker, so stop renewing the claim and let it expire.
         let is_trusted = now < job.tenure.trusted_until();
-        if is_trusted && now.since(job.term.claim.last_check_in()) > job.timing.ttl() * 2 {
+        if is_trusted && now.since(job.term.claim.last_check_in()) > job.timing.ttl() * HUNG_AFTER_TTLS {
             telemetry::renewer_hangs(job.term.claim.grant.claim());
             return self.forget(id);
         }
@@ -230,9 +236,9 @@ impl Renewals {
         }
     }
 
-    pub(super) fn on_answers(&mut self, answers: Vec<(TenureId, Moment, Renew)>) {
+    pub(super) fn on_answers(&mut self, answers: Vec<RenewalAnswer>) {
         let now = self.clock.now();
-        for (id, sent, answer) in answers {
+        for RenewalAnswer { id, sent, answer } in answers {
             let Some(entry) = self.claims.get_mut(&id) else { continue };
             entry.job.record_answer(now, sent, &answer, self.meters.as_ref(), &self.traces);
             let answer = match answer {
@@ -272,6 +278,8 @@ impl TrackedClaim {
         self.perform(now, actions, agenda)
     }
 
+    /// Carries out the routine actions of the tenure, and forwards the others to the renewer. Breaks if the
+    /// tenure is over.
     fn perform(&mut self, now: Moment, actions: Vec<Action>, agenda: &mut Agenda) -> ControlFlow<()> {
         let Self { job, wake, is_in_jeopardy } = self;
         let grant = &job.term.claim.grant;
@@ -327,18 +335,21 @@ impl RenewalJob {
         traces: &Traces,
     ) {
         let is_renewed = matches!(answer, Renew::Renewed { .. });
-        // A late answer to an earlier request does not extend trust further than a later one did.
-        let gap = (is_renewed && sent > self.renewed).then(|| {
-            let previous_sent = std::mem::replace(&mut self.renewed, sent);
-            sent.since(previous_sent)
-        });
+        // Measure the gap between successful renewals. A late answer to an earlier request is skipped,
+        // because it extends nothing.
+        let mut gap = None;
+        if is_renewed && sent > self.renewed {
+            gap = Some(sent.since(self.renewed));
+            self.renewed = sent;
+        }
         let took = now.since(sent);
         let ttl = self.timing.ttl();
         let claim = self.term.claim.grant.claim();
         if gap.is_some() {
             self.term.claim.set_latency(took);
         }
-        // A third of the ttl is the usual renewal interval.
+        // Trace only the renewals that failed, or took longer than the usual renewal interval of a third of
+        // the ttl.
         if !is_renewed || took > ttl / 3 {
             traces.record_renewal(claim, answer, took, &self.term.claim.acquired_in);
         }

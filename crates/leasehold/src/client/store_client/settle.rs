@@ -1,4 +1,8 @@
 //! Determines the outcome of acquires and releases whose answers were lost, and cleans up after them.
+//!
+//! A *claim* is the store's record that a replica holds a lease. It carries the id of the *attempt* that
+//! acquired it, so reading the lease shows whether that attempt was granted. The holders of a shared lease
+//! (*sharers*) instead have entries called *seats*, which a plain read does not show.
 
 #[cfg(test)]
 mod tests;
@@ -18,6 +22,10 @@ use tokio::{
 pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// For how long a failing release is retried while its holder waits. Further retries run in the background.
 const MAX_RETRY_PERIOD: Duration = Duration::from_secs(5);
+/// The first pause between two requests.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause between two requests.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long to look for a missing claim. Its request may still be on the network, or in a store that waits
 /// for its disk.
@@ -45,23 +53,25 @@ pub(super) async fn undo(
     mut absence: Absence,
 ) -> bool {
     let started_at = Instant::now();
-    let end = started_at + ttl;
-    let mut backoff = backoff(attempt);
+    let deadline = started_at + ttl;
+    let mut backoff = new_backoff(attempt);
     loop {
         let asked_at = Instant::now();
-        let Ok(result) = timeout_at(end, find_and_release(store, name, attempt)).await else { return false };
+        let Ok(result) = timeout_at(deadline, find_and_release(store, name, attempt)).await else {
+            return false;
+        };
         let retry_at = Instant::now() + backoff.next_delay();
         match (result, &mut absence) {
             (SearchResult::Released, _) | (SearchResult::Absent, Absence::Conclusive) => return true,
             // An immediate error beats `timeout_at` even past the deadline, so the deadline is checked here
             // too.
-            (SearchResult::Unknown(_), _) if asked_at >= end => return false,
-            (SearchResult::Unknown(_), _) => sleep_until(retry_at.min(end)).await,
+            (SearchResult::Unknown(_), _) if asked_at >= deadline => return false,
+            (SearchResult::Unknown(_), _) => sleep_until(retry_at.min(deadline)).await,
             (SearchResult::Absent, Absence::Inconclusive(closing)) => {
-                // A claim that was missing earlier may still appear, so the last search begins after this
-                // time.
-                let search_until = started_at
-                    + ttl.min(if *closing.borrow() { CLOSING_SEARCH_PERIOD } else { SEARCH_PERIOD });
+                // A missing claim may still appear, so only a read that began after the search period is
+                // conclusive.
+                let search_period = if *closing.borrow() { CLOSING_SEARCH_PERIOD } else { SEARCH_PERIOD };
+                let search_until = started_at + ttl.min(search_period);
                 if asked_at >= search_until {
                     return true;
                 }
@@ -117,9 +127,9 @@ pub(super) async fn release_unused(store: &StoreHandle, claim: &Claim) -> Search
     }
 }
 
-/// Raises the fencing counter of a vacant lease to `floor`, by acquiring and releasing it. This is for an
-/// `outranked` claim whose own release could not raise the counter. A held lease is left alone: the resource
-/// will refuse its holder too, which then does the same.
+/// Raises the fencing counter of a vacant lease to `floor`, by acquiring and releasing it. `outranked` is a
+/// claim whose token a resource has refused as too low, and whose own release could not raise the counter. A
+/// held lease is left alone: the resource will refuse its holder too, which then does the same.
 pub(super) async fn raise_counter(store: &StoreHandle, outranked: &Claim, floor: Fence) {
     let Claim { name, replica, .. } = outranked.clone();
     let ttl = store.limit(Verb::Acquire).clamp(store.capabilities().min_ttl, store.capabilities().max_ttl);
@@ -128,8 +138,9 @@ pub(super) async fn raise_counter(store: &StoreHandle, outranked: &Claim, floor:
     let is_low = |record: LeaseRecord| record.state == LeaseState::Vacant && record.counter < Some(floor);
     if store.inspect(&name).await.is_ok_and(is_low) {
         // A grant's token is above the requested floor, so one less makes the counter reach `floor`.
-        let floor = Fence::new(floor.get() - 1).ok();
-        let request = AcquireRequest { name, replica, attempt, ttl, floor, crash_witness: false, trace };
+        let request_floor = Fence::new(floor.get() - 1).ok();
+        let request =
+            AcquireRequest { name, replica, attempt, ttl, floor: request_floor, crash_witness: false, trace };
         if let Acquire::Granted(_) | Acquire::Unknown(_) = store.acquire(&request, ttl).await {
             undo(store, &request.name, attempt, ttl, Absence::Conclusive).await;
         }
@@ -146,16 +157,16 @@ pub(super) async fn release(
     within: Duration,
     mut earlier_error: Option<StoreError>,
 ) -> Release {
-    let end = Instant::now() + within;
-    let last_repeat = Instant::now() + within.min(MAX_RETRY_PERIOD);
-    let mut backoff = backoff(claim.attempt);
+    let deadline = Instant::now() + within;
+    let retry_until = Instant::now() + within.min(MAX_RETRY_PERIOD);
+    let mut backoff = new_backoff(claim.attempt);
     loop {
-        let time_left = end.saturating_duration_since(Instant::now());
+        let time_left = deadline.saturating_duration_since(Instant::now());
         let error = match store.release(claim, options, floor, time_left).await {
             Release::NotHolder(answer) => match earlier_error {
                 None => return Release::NotHolder(answer),
                 // An earlier attempt, whose answer was lost, may have released the claim.
-                Some(error) => return ended_by_us(store, claim, answer, error, time_left).await,
+                Some(error) => return resolve_lost_release(store, claim, answer, error, time_left).await,
             },
             Release::Released => return Release::Released,
             Release::Refused(error) if earlier_error.is_none() && error.retry() != Retry::Soon => {
@@ -166,7 +177,7 @@ pub(super) async fn release(
         };
 
         let delay = backoff.next_delay();
-        if Instant::now() + delay >= last_repeat {
+        if Instant::now() + delay >= retry_until {
             telemetry::release_failed(store.incidents(), claim, &error);
             return Release::Unknown(error);
         }
@@ -178,7 +189,7 @@ pub(super) async fn release(
 /// Finds out whether a claim is over because of our own release, whose answer was lost. The predecessor in
 /// the record shows it, even if another replica holds the lease now. If the record no longer names our term,
 /// the claim is over for an unknown reason.
-pub(super) async fn ended_by_us(
+pub(super) async fn resolve_lost_release(
     store: &StoreHandle,
     claim: &Claim,
     answer: NotHolder,
@@ -201,6 +212,6 @@ pub(super) async fn ended_by_us(
     }
 }
 
-fn backoff(attempt: AttemptId) -> Backoff {
-    Backoff::new(Duration::from_millis(20), Duration::from_secs(1), seed::of(attempt))
+fn new_backoff(attempt: AttemptId) -> Backoff {
+    Backoff::new(FIRST_PAUSE, MAX_PAUSE, seed::of(attempt))
 }

@@ -36,18 +36,24 @@ pub(super) async fn run(
         AttemptState::Unanswered(answer_rx) => {
             let within = ANSWER_WITHIN + store.admission().latency() * 2;
             if timeout(within, answer_rx).await.is_err() {
+                // The answer is late, so search once now. The result can be ignored, because the attempt is
+                // undone again when its request ends.
                 settle::find_and_release(store, name, attempt).await;
             }
             return;
         }
         AttemptState::Granted(claim) => match settle::release_unused(store, &claim).await {
             SearchResult::Released | SearchResult::Absent => return,
+            // The grant is known, so if the claim is missing later, it is gone for good.
             SearchResult::Unknown(_) => Absence::Conclusive,
         },
         AttemptState::Unknown => Absence::Inconclusive(shared.is_closing.subscribe()),
     };
 
-    if !settle::undo(store, name, attempt, ttl, absence).await {
+    let is_settled = settle::undo(store, name, attempt, ttl, absence).await;
+    if !is_settled {
+        // The store has failed for a whole ttl. The claim may outlive the outage, so keep trying at long
+        // intervals.
         let search = || async move {
             match settle::find_and_release(store, name, attempt).await {
                 SearchResult::Unknown(Retry::Soon) => ControlFlow::Continue(()),

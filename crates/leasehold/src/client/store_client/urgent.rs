@@ -12,8 +12,16 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 pub(super) enum Urgent {
     /// Renewals may be due.
     RenewalsDue,
-    /// The store's answers to renewals, with the times at which they were sent.
-    Renewed(Vec<(TenureId, Moment, Renew)>),
+    /// The store has answered a batch of renewals.
+    Renewed(Vec<RenewalAnswer>),
+}
+
+/// The store's answer to the renewal of one lease.
+pub(super) struct RenewalAnswer {
+    pub(super) id: TenureId,
+    /// When the renewal was sent.
+    pub(super) sent: Moment,
+    pub(super) answer: Renew,
 }
 
 #[derive(Clone)]

@@ -12,9 +12,9 @@ use std::collections::HashMap;
 #[derive(Default)]
 pub(super) struct Holdings {
     held: HashMap<LeaseName, Holding>,
-    // The keys of `held`, shared with the store's watch.
+    /// The keys of `held`, shared with the store's watch.
     names: NameSet,
-    // Set once the first lease is held.
+    /// The task that reads the watch. It starts when the first lease is held.
     listener: Option<AbortOnDrop>,
 }
 
@@ -23,34 +23,36 @@ pub(super) struct Holdings {
 struct Holding {
     fence: Fence,
     attempt: AttemptId,
-    holder: Callback<Option<LeaseRecord>>,
+    /// Receives a record that contradicts the claim, or `None` if this process was granted the lease again.
+    on_conflict: Callback<Option<LeaseRecord>>,
 }
 
 impl Holdings {
     pub(super) fn add(
         &mut self,
         claim: Claim,
-        holder: Callback<Option<LeaseRecord>>,
+        on_conflict: Callback<Option<LeaseRecord>>,
         store: &StoreHandle,
-        me: &ActorRef<WatcherMsg>,
+        watcher: &ActorRef<WatcherMsg>,
     ) {
         let Claim { name, fence, attempt, .. } = claim;
         // Re-insert the name, so that the watch reads the lease again even if an earlier term had registered
         // it. A change to this claim may have been reported before this call.
         self.names.remove(&name);
         self.names.insert(name.clone());
-        let earlier = self.held.insert(name, Holding { fence, attempt, holder });
+        let earlier = self.held.insert(name, Holding { fence, attempt, on_conflict });
         if let Some(earlier) = earlier {
             // An earlier term of this process, whose lease was granted again.
-            earlier.holder.call(None);
+            earlier.on_conflict.call(None);
         }
-        self.listener.get_or_insert_with(|| {
-            listen(store, Scope::Live(self.names.clone()), me.clone(), WatcherMsg::ObservedHeld)
-        });
+        if self.listener.is_none() {
+            let scope = Scope::Live(self.names.clone());
+            self.listener = Some(listen(store, scope, watcher.clone(), WatcherMsg::ObservedHeld));
+        }
     }
 
     pub(super) fn remove(&mut self, name: &LeaseName, attempt: AttemptId) {
-        // A later term of this process may have replaced it.
+        // Compare the attempt, because a later claim of this process may have replaced the entry.
         if self.held.get(name).is_some_and(|holding| holding.attempt == attempt) {
             self.held.remove(name);
             self.names.remove(name);
@@ -58,10 +60,10 @@ impl Holdings {
     }
 
     pub(super) fn on_record(&self, record: &LeaseRecord) {
-        if let Some(holding) =
-            self.held.get(&record.name).filter(|holding| holding.is_contradicted_by(record))
+        if let Some(holding) = self.held.get(&record.name)
+            && holding.is_contradicted_by(record)
         {
-            holding.holder.call(Some(record.clone()));
+            holding.on_conflict.call(Some(record.clone()));
         }
     }
 
@@ -106,7 +108,7 @@ mod tests {
     #[test]
     fn what_is_not_our_claim_casts_doubt_unless_it_is_older() {
         let (fence, attempt) = (Fence::new(7).unwrap(), AttemptId::from_bytes([1; 16]));
-        let holding = Holding { fence, attempt, holder: Callback::new(drop) };
+        let holding = Holding { fence, attempt, on_conflict: Callback::new(drop) };
         let successor =
             || LeaseState::Reserved { successor: ReplicaId::new("b").unwrap(), remaining: Duration::ZERO };
         for (doubtful, seen) in [

@@ -1,4 +1,8 @@
-//! The arbiter's rules for sharers. Only a plain lease can be shared, so the place is always 0.
+//! The arbiter's rules for *sharers*, the callers that want shared access. Only a plain lease can be shared.
+//!
+//! Overlapping sharers of a node use one entry in the store, a *seat*. The first *joins* the shared term by a
+//! request, and later ones *attach* to its seat without one. The *roster* is the store's list of waiters, a
+//! *writer* is an exclusive waiter, and its *window* is the time that it has to take a free lease.
 //!
 //! A sharer counts only the exclusive waiters before it. If there is none, it attaches to a seat of this
 //! node, or else joins the term. If there is one, it gets only a vacant lease, after that waiter's window.
@@ -10,7 +14,7 @@
 
 use super::{Action, Arbiter, ServeOutcome, Waiter};
 use crate::queue::{
-    choice::{Access, Demand},
+    choice::{Access, Demand, ONLY_PLACE},
     key::Key,
     place::Source,
     reads::Freshness,
@@ -62,7 +66,7 @@ impl Arbiter {
 
     /// Removes a sharer whose join was granted, and records its seat.
     pub(in crate::queue) fn on_joined(&mut self, now: Moment, key: Key, join: Join) {
-        self.on_granted(now, key, 0, join.granted.claim.fence, join.granted.remaining);
+        self.on_granted(now, key, ONLY_PLACE, join.granted.claim.fence, join.granted.remaining);
         self.new_seat = Some(join.timing);
         self.seats.add(now, key, join);
     }
@@ -70,7 +74,7 @@ impl Arbiter {
     /// Handles the end of a sharer's hold.
     pub(in crate::queue) fn on_sharer_left(&mut self, now: Moment, key: Key) {
         if let Some(fence) = self.seats.forget(key) {
-            self.places[0].on_sharer_left(now, fence);
+            self.places[ONLY_PLACE].on_sharer_left(now, fence);
         }
     }
 
@@ -84,7 +88,7 @@ impl Arbiter {
         match read {
             // An empty queue watches nothing, so the record would go stale.
             _ if self.waiters.is_empty() => {}
-            Ok(shared_record) => self.on_record(now, 0, &shared_record.record, Source::Read),
+            Ok(shared_record) => self.on_record(now, ONLY_PLACE, &shared_record.record, Source::Read),
             Err(error) => self.obstacle = Some(Obstacle::Store(error)),
         }
     }
@@ -104,32 +108,38 @@ impl Arbiter {
     pub(in crate::queue) fn blocker(&self, key: Key) -> Option<Blocker> {
         if let Some(writer) = self.roster.first_exclusive(key.priority()) {
             Some(Blocker::Writer(writer.clone()))
-        } else if self.has_own_writer_before(key) {
+        } else if self.has_local_writer_before(key) {
             Some(Blocker::Writer(self.config.replica.clone()))
         } else if self.is_outranked() {
             Some(Blocker::Outranked)
-        } else if self.places[0].join_refused_at().is_some() {
+        } else if self.places[ONLY_PLACE].join_refused_at().is_some() {
             Some(Blocker::Barrier)
+        } else if self.reads.has_last_failed {
+            Some(Blocker::UnreadRoster)
         } else {
-            self.reads.has_last_failed.then_some(Blocker::UnreadRoster)
+            None
         }
     }
 
+    /// Returns whether the shared term has refused a join, and this node knows a higher fencing token than
+    /// the term's.
     fn is_outranked(&self) -> bool {
-        self.places[0].join_refused_at().is_some() && self.floor > self.places[0].term()
+        self.places[ONLY_PLACE].join_refused_at().is_some() && self.floor > self.places[ONLY_PLACE].term()
     }
 
-    fn has_own_writer_before(&self, key: Key) -> bool {
+    fn has_local_writer_before(&self, key: Key) -> bool {
         self.waiters.range(..key).any(|(_, waiter)| !waiter.access.is_shared())
     }
 }
 
 /// Decisions.
 impl Arbiter {
+    /// Attaches the sharer to a seat, lets it send a request, or arranges for it to wait.
     pub(super) fn serve_sharer(&mut self, now: Moment, key: Key) -> ServeOutcome {
         let waiter = self.waiters[&key];
         let is_joinable = self.is_joinable(now);
-        let is_reserved = self.places[0].is_reserved_here && self.places[0].available_since().is_some();
+        let is_reserved =
+            self.places[ONLY_PLACE].is_reserved_here && self.places[ONLY_PLACE].available_since().is_some();
         if (is_joinable || is_reserved) && waiter.access == Access::SharedAtOnce {
             return self.offer_shared(now, key, ShareMode::JoinOrBegin);
         }
@@ -137,25 +147,29 @@ impl Arbiter {
         // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for
         // ever.
         let is_first = !self.reads.has_last_failed
-            && !self.has_own_writer_before(key)
+            && !self.has_local_writer_before(key)
             && !self.roster.has_exclusive_ahead(key.priority(), self.listed_before(key));
         if is_first && waiter.access == Access::Shared {
             if let Some((seat, freshness)) = self.seats.find_open(now, waiter.timing, self.floor) {
                 return self.attach(now, key, seat, freshness);
             }
-            if self.places[0].is_offered() {
+            if self.places[ONLY_PLACE].is_offered() {
                 return self.await_join(now, key);
             }
         }
 
-        let ahead = self.roster.ahead(key.priority(), self.listed_before(key), 1, true);
+        let ahead = self.roster.writers_ahead(key.priority(), self.listed_before(key));
         let has_open_term = is_joinable && is_first;
-        if has_open_term || self.missed_place(now, ahead, waiter.patience).is_some() {
-            // A place may only seem free.
-            let mode = match waiter.access {
-                _ if !is_first || !self.freshness(now, key).is_usable() => ShareMode::BeginOnly,
-                Access::SharedAtOnce => ShareMode::JoinOrBegin,
-                _ => self.hints.join_mode(),
+        if has_open_term || self.missed_place(now, ahead, waiter.max_yield_time).is_some() {
+            // A lease that seems free may have a shared term by now. Allow the request to join that term only
+            // if a recent read shows no writer ahead.
+            let may_join = is_first && self.freshness(now, key).is_usable();
+            let mode = if !may_join {
+                ShareMode::BeginOnly
+            } else if waiter.access == Access::SharedAtOnce {
+                ShareMode::JoinOrBegin
+            } else {
+                self.hints.join_mode()
             };
             let is_futile = has_open_term && mode == ShareMode::BeginOnly;
             return if self.may_ask(now, key) && !is_futile {
@@ -175,7 +189,7 @@ impl Arbiter {
     /// Returns whether the lease has a shared term that is worth a request. A refused join is retried
     /// periodically, because no watch reports that a barrier was lifted.
     fn is_joinable(&mut self, now: Moment) -> bool {
-        let place = &self.places[0];
+        let place = &self.places[ONLY_PLACE];
         if !place.is_shared() || place.is_offered() || self.is_outranked() {
             return false;
         }
@@ -184,7 +198,7 @@ impl Arbiter {
     }
 
     fn offer_shared(&mut self, now: Moment, key: Key, mode: ShareMode) -> ServeOutcome {
-        self.record_offer(now, key, 0);
+        self.record_offer(now, key, ONLY_PLACE);
         self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode != ShareMode::BeginOnly);
         self.actions.push(Action::OfferShared(key, mode));
         ServeOutcome::Served
@@ -194,11 +208,11 @@ impl Arbiter {
     pub(super) fn heir_of_join(&self, leaving: &Waiter) -> Option<Key> {
         let mut sharers = self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared);
         let (&key, _) = sharers.find(|(_, waiter)| !waiter.has_offer && waiter.timing == leaving.timing)?;
-        let own_before = self.listed_before(key);
+        let local_before = self.listed_before(key);
         let is_entitled = if leaving.may_join {
-            self.is_clear_of_writers(key, own_before)
+            self.is_clear_of_writers(key, local_before)
         } else {
-            self.roster.ahead(key.priority(), own_before, 1, true).waiters == 0
+            self.roster.writers_ahead(key.priority(), local_before).waiters == 0
         };
         is_entitled.then_some(key)
     }
@@ -239,8 +253,8 @@ impl Arbiter {
         let mut entries = HashSet::new();
         let mut eligible_keys = Vec::new();
         for (key, waiter) in self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared) {
-            let own_before = entries.len() - usize::from(entries.contains(&waiter.id));
-            if !self.is_clear_of_writers(*key, own_before) {
+            let local_before = entries.len() - usize::from(entries.contains(&waiter.id));
+            if !self.is_clear_of_writers(*key, local_before) {
                 break;
             }
             if self.roster.lists(waiter.id) {
@@ -257,10 +271,10 @@ impl Arbiter {
 
     /// Returns whether the roster shows who was there when this sharer came, and no writer of another node
     /// before it.
-    fn is_clear_of_writers(&self, key: Key, own_before: usize) -> bool {
+    fn is_clear_of_writers(&self, key: Key, local_before: usize) -> bool {
         !self.reads.has_last_failed
             && Freshness::of(self.waiters[&key].since, self.reads.last_at()).is_usable()
-            && !self.roster.has_exclusive_ahead(key.priority(), own_before)
+            && !self.roster.has_exclusive_ahead(key.priority(), local_before)
     }
 
     /// Polls the roster, because no watch reports that an exclusive waiter has left. Behind a single writer,
@@ -295,7 +309,7 @@ impl Arbiter {
         // Dismiss only the sharers that became impatient before the deciding reads began.
         let covered_arrivals = if has_trouble && self.checks.has_last_failed {
             self.checks.last_arrivals()
-        } else if is_blocked && self.places[0].expiry().is_some() {
+        } else if is_blocked && self.places[ONLY_PLACE].expiry().is_some() {
             self.reads.last_arrivals().min(self.checks.last_arrivals())
         } else {
             return false;
@@ -309,7 +323,7 @@ impl Arbiter {
         !dismissed_keys.is_empty()
     }
 
-    /// Begins a check, unless one is in flight.
+    /// Begins a read of the lease and its seats, unless one is in flight.
     pub(super) fn check_lease(&mut self, now: Moment) {
         if self.checks.in_flight_since().is_none() {
             self.checks.begin(now, self.arrivals);
