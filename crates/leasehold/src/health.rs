@@ -29,21 +29,25 @@ use tokio::{
 
 /// The time for the handoff of an unfit leader.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
-/// On a slow store, the handoff gets the time of this many requests instead. Half of that is for finding a
-/// successor, during which two messages take twelve requests.
+/// On a slow store, the handoff may instead take this many times the store's latency. Half of that time is
+/// for finding a successor, which takes twelve requests to the store.
 const HANDOFF_REQUESTS: u32 = 32;
 /// How much later other replicas may notice the beginning or the end of a fault that all share.
 const SHARED_FAULT_DELAY: Duration = Duration::from_secs(3);
 /// The range of the back-off between handoffs that find no successor.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(7);
-/// For how many leases an unfit replica seeks a successor at once. An inbox holds 256 messages.
+/// A handoff that has a successor stops counting towards [`MAX_HANDOFFS`] after this long without progress.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// For how many leases an unfit replica seeks a successor at once. The limit keeps the proposals from
+/// overflowing the receiver's inbox, which holds 256 messages.
 const MAX_HANDOFFS: usize = 32;
-/// How long a joining replica waits for another to connect to it. Replicas of release 0.1.4 may never try.
+/// How long a joining replica waits for another to connect to it before it takes work anyway. The wait needs
+/// a limit, because replicas of release 0.1.4 may never try to connect.
 pub(crate) const NEW_FOR: Duration = Duration::from_secs(20);
 
 /// Tries to connect to another replica.
-type Reach = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync;
+type Dial = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync;
 
 /// The fitness of this replica for one election, or for the elections of one group.
 #[derive(Clone)]
@@ -53,7 +57,7 @@ struct Checks {
     /// The checks of the network; `None` unless the election or the group is a service.
     network: Option<Network>,
     /// The checks of what the workers depend on, such as a database.
-    needs: watch::Sender<Vec<Check>>,
+    dependencies: watch::Sender<Vec<Check>>,
     /// Whether another replica could take over. Only a group without another active member clears this.
     has_successor: watch::Sender<bool>,
     /// Limits the concurrent handoffs to [`MAX_HANDOFFS`].
@@ -63,8 +67,9 @@ struct Checks {
 #[derive(Clone)]
 struct Network {
     /// The check of whether others can call this replica.
-    own: Check,
-    reach: Arc<Reach>,
+    reachability: Check,
+    dial: Arc<Dial>,
+    /// Set if the replicas check each other's reachability.
     witnesses: Option<Witnesses>,
 }
 
@@ -81,14 +86,14 @@ impl Health {
         own: watch::Receiver<Option<Unfit>>,
         reach: impl Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync + 'static,
     ) -> Self {
-        let network = Network { own, reach: Arc::new(reach), witnesses: None };
+        let network = Network { reachability: own, dial: Arc::new(reach), witnesses: None };
         Self::from_parts(Some(network), Vec::new(), Arc::new(Semaphore::new(MAX_HANDOFFS)))
     }
 
-    fn from_parts(network: Option<Network>, needs: Vec<Check>, handoffs: Arc<Semaphore>) -> Self {
-        let needs = watch::Sender::new(needs);
+    fn from_parts(network: Option<Network>, dependencies: Vec<Check>, handoffs: Arc<Semaphore>) -> Self {
+        let dependencies = watch::Sender::new(dependencies);
         let has_successor = watch::Sender::new(true);
-        Self(Arc::new(Checks { network, needs, has_successor, handoffs }))
+        Self(Arc::new(Checks { network, dependencies, has_successor, handoffs }))
     }
 
     /// Returns a copy of the network checks, for replicas that check each other's reachability through
@@ -110,18 +115,22 @@ impl Health {
         (health, async {})
     }
 
-    /// Returns a copy for another election or group. Needs that are added later are not shared.
+    /// Returns a copy for another election or group. Dependencies that are added later are not shared.
     pub(crate) fn fork(&self) -> Self {
-        Self::from_parts(self.0.network.clone(), self.0.needs.borrow().clone(), self.0.handoffs.clone())
+        Self::from_parts(
+            self.0.network.clone(),
+            self.0.dependencies.borrow().clone(),
+            self.0.handoffs.clone(),
+        )
     }
 
     /// Adds a dependency: from now on, this replica is also unfit while `check` says so.
     pub(crate) fn need(&self, check: Check) {
-        self.0.needs.send_if_modified(|needs| {
-            needs.retain(|need| need.has_changed().is_ok());
-            let is_new = !needs.iter().any(|need| need.same_channel(&check));
+        self.0.dependencies.send_if_modified(|dependencies| {
+            dependencies.retain(is_open);
+            let is_new = !dependencies.iter().any(|known| known.same_channel(&check));
             if is_new {
-                needs.push(check);
+                dependencies.push(check);
             }
             is_new
         });
@@ -129,12 +138,16 @@ impl Health {
 
     /// Returns why this replica is unfit, if it is.
     pub(crate) fn refusal(&self) -> Option<Arc<str>> {
-        self.0.network.as_ref().and_then(|network| failure_of(&network.own)).or_else(|| self.unmet_need())
+        self.0
+            .network
+            .as_ref()
+            .and_then(|network| failure_of(&network.reachability))
+            .or_else(|| self.unmet_need())
     }
 
     /// Returns why a dependency of the workers is unusable, if one is.
     pub(crate) fn unmet_need(&self) -> Option<Arc<str>> {
-        self.0.needs.borrow().iter().find_map(failure_of)
+        self.0.dependencies.borrow().iter().find_map(failure_of)
     }
 
     pub(crate) fn is_fit(&self) -> bool {
@@ -163,17 +176,21 @@ impl Health {
 
     /// Resolves after the next change since this call.
     fn changed(&self) -> impl Future<Output = ()> + use<> {
-        let mut needs = self.0.needs.subscribe();
+        let mut dependencies = self.0.dependencies.subscribe();
         let mut has_successor = self.0.has_successor.subscribe();
-        let mut checks = needs.borrow().clone();
-        checks.extend(self.0.network.as_ref().map(|network| network.own.clone()));
-        checks.retain(|check| check.has_changed().is_ok());
-        checks.iter_mut().for_each(Check::mark_unchanged);
+        let mut checks = dependencies.borrow().clone();
+        if let Some(network) = &self.0.network {
+            checks.push(network.reachability.clone());
+        }
+        checks.retain(is_open);
+        for check in &mut checks {
+            check.mark_unchanged();
+        }
         async move {
-            let mut checks: FuturesUnordered<_> = checks.iter_mut().map(Check::changed).collect();
+            let mut changes: FuturesUnordered<_> = checks.iter_mut().map(Check::changed).collect();
             tokio::select! {
-                Some(_) = checks.next() => {}
-                _ = needs.changed() => {}
+                Some(_) = changes.next() => {}
+                _ = dependencies.changed() => {}
                 _ = has_successor.changed() => {}
             }
         }
@@ -197,6 +214,12 @@ impl Health {
         tokio::join!(first_connection, other_changes);
     }
 
+    /// Returns why this replica should hand over, or `None` if it is fit or no other replica could take over.
+    fn handoff_reason(&self) -> Option<Arc<str>> {
+        let reason = self.refusal()?;
+        if self.has_successor() { Some(reason) } else { None }
+    }
+
     /// Asks for a handoff repeatedly while this replica is unfit.
     pub(crate) async fn step_aside(
         self,
@@ -205,13 +228,10 @@ impl Health {
     ) {
         let mut retry_backoff = backoff(MIN_BACKOFF, MAX_BACKOFF);
         let mut previous_latency = Duration::ZERO;
-        let reason = || {
-            let refusal = self.refusal()?;
-            self.has_successor().then_some(refusal)
-        };
+
         loop {
             let next_change = self.changed();
-            if reason().is_none() {
+            if self.handoff_reason().is_none() {
                 next_change.await;
                 continue;
             }
@@ -219,34 +239,27 @@ impl Health {
             // If the fault affects all replicas, give the others time to notice it too.
             sleep(SHARED_FAULT_DELAY).await;
             let mut permit = self.0.handoffs.acquire().await.ok();
-            let Some(reason) = reason() else { continue };
+            let Some(reason) = self.handoff_reason() else { continue };
 
-            // Use the lower of two measurements. One late renewal must not give a silent candidate minutes,
-            // in which no other is asked.
-            let latency = store_latency().min(std::mem::replace(&mut previous_latency, store_latency()));
+            // The timeout grows with the latency, so use the lower of two measurements. Otherwise one slow
+            // renewal could make the handoff wait minutes for an unresponsive candidate.
+            let latency = store_latency().min(previous_latency);
+            previous_latency = store_latency();
             // Count the back-off from the start of the search for a successor, because the candidates may
             // change during a long one.
             let next_attempt_at = Instant::now() + retry_backoff.next_delay();
-            let ask = Box::new(Ask {
-                to: To::Anyone,
-                within: HANDOFF_TIMEOUT.max(latency * HANDOFF_REQUESTS),
-                otherwise: Otherwise::LeadOn,
-                stay: Duration::ZERO,
-                by: "its health check".into(),
-                reason,
-                trace: TraceContext::NONE,
-            });
+            let request = handoff_request(reason, latency);
             let (progress_tx, mut progress_rx) = mpsc::unbounded_channel();
             let requester = Requester {
                 id: HandoffId::random(),
                 progress: Callback::new(move |step| drop(progress_tx.send(step))),
             };
-            hand_off(ask, requester);
+            hand_off(Box::new(request), requester);
 
             // Wait until the handoff has ended or was refused.
             let mut is_successor_chosen = false;
             loop {
-                match timeout(MIN_BACKOFF, progress_rx.recv()).await {
+                match timeout(STALLED_AFTER, progress_rx.recv()).await {
                     Ok(Some(Progress::Step { step, .. })) => is_successor_chosen |= step == Step::Quiescing,
                     Ok(_) => break,
                     // A worker that is slow to end must not hold up the other leases.
@@ -261,9 +274,29 @@ impl Health {
     }
 }
 
+/// Creates the request to hand over to any replica, and to keep leading if none is ready.
+fn handoff_request(reason: Arc<str>, latency: Duration) -> Ask {
+    Ask {
+        to: To::Anyone,
+        within: HANDOFF_TIMEOUT.max(latency * HANDOFF_REQUESTS),
+        otherwise: Otherwise::LeadOn,
+        stay: Duration::ZERO,
+        by: "its health check".into(),
+        reason,
+        trace: TraceContext::NONE,
+    }
+}
+
+/// Returns whether the sender of a check still exists.
+fn is_open(check: &Check) -> bool {
+    check.has_changed().is_ok()
+}
+
 /// Returns the cause that a check reports. A check whose sender is dropped reports nothing.
 fn failure_of(check: &Check) -> Option<Arc<str>> {
-    check.has_changed().ok()?;
+    if !is_open(check) {
+        return None;
+    }
     check.borrow().as_ref().map(|unfit| unfit.why.clone())
 }
 

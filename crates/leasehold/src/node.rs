@@ -58,6 +58,7 @@ pub struct Node {
 struct Inner {
     ctx: Context,
     root: ActorRef<RootMsg>,
+    /// The elections, groups and schedules that a shutdown must stop.
     children: Children,
     queues: Queues,
 }
@@ -156,7 +157,8 @@ impl Node {
     where
         A: Actor,
     {
-        self.spawn_under_root(&self.inner.ctx.app, actor, args, |_, reservation| drop(reservation)).await
+        let worker_runtime = &self.inner.ctx.app;
+        self.spawn_under_root(worker_runtime, actor, args, |_, reservation| drop(reservation)).await
     }
 
     /// Starts an actor that a shutdown must stop and join. A shutdown that begins meanwhile waits for the
@@ -170,7 +172,8 @@ impl Node {
     where
         A: Actor,
     {
-        self.spawn_under_root(&self.inner.ctx.own, actor, args, |actor: &ActorRef<A::Msg>, reservation| {
+        let internal_runtime = &self.inner.ctx.own;
+        self.spawn_under_root(internal_runtime, actor, args, |actor: &ActorRef<A::Msg>, reservation| {
             let cell = actor.get_cell();
             let actor = actor.clone();
             reservation.fill(Child { cell, stop: Arc::new(move |plan| stop(&actor, plan)) });
@@ -192,6 +195,8 @@ impl Node {
         let Some(reservation) = self.inner.children.reserve() else { return Err(StartError::Stopped) };
         let root = self.inner.root.get_cell();
 
+        // Start the actor in a task, so that it runs on `runtime` and is registered even if the caller is
+        // cancelled.
         let (actor_tx, actor_rx) = oneshot::channel();
         runtime.spawn(async move {
             let spawn_result = Actor::spawn_linked(None, actor, args, root).await;
@@ -245,6 +250,7 @@ impl Node {
         tokio::select! {
             why = first_failure => why,
             () = self.stopped() => {
+                // A shutdown would have closed the list of children already.
                 let is_unexpected = self.inner.children.close();
                 let why = "the node has ended, because one of its actors or its supervisor did";
                 is_unexpected.then(|| why.to_owned())
@@ -309,8 +315,9 @@ impl Node {
     ) -> Stopped {
         let ctx = &self.inner.ctx;
         let parts = self.inner.begin_shutdown();
-        ctx.is_draining.send_replace(parts.first && server.is_some());
-        let shutdown_task = ctx.own.spawn(stop::stop(parts, within));
+        ctx.is_draining.send_replace(parts.is_first && server.is_some());
+        let internal_runtime = &ctx.own;
+        let shutdown_task = internal_runtime.spawn(stop::stop(parts, within));
         if let Some(server) = server {
             let _drain = EndDrainOnDrop(ctx);
             server.await;
@@ -355,12 +362,12 @@ impl<M: ractor::Message> Drop for StopUnlessTaken<M> {
 impl Inner {
     /// Refuses further actors, and returns what the shutdown task needs.
     fn begin_shutdown(&self) -> stop::ShutdownParts {
-        let first = self.children.close();
+        let is_first = self.children.close();
         stop::ShutdownParts {
             ctx: self.ctx.clone(),
             root: self.root.clone(),
             children: self.children.clone(),
-            first,
+            is_first,
         }
     }
 
@@ -368,9 +375,10 @@ impl Inner {
     fn shut_down_in_background(&self, trigger: &str) {
         if self.root.get_status() < ractor::ActorStatus::Stopping {
             let parts = self.begin_shutdown();
-            if parts.first {
+            if parts.is_first {
                 self.ctx.set_shutdown_trigger(trigger);
-                drop(self.ctx.own.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
+                let internal_runtime = &self.ctx.own;
+                drop(internal_runtime.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
             }
         }
     }

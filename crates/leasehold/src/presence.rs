@@ -13,7 +13,7 @@
 //! | `GROUP/rivals` | the count, a space and the name of a group that is to replace this one | 0 |
 //! | `GROUP/successor` | the count, a space and the name of the group that has the entities of this one | 0 |
 //! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
-//! | `loads~HASH` | a member that balances by load, a page of loads, or a word about the traffic; see `shards/loads/published.rs` | 0 for a member; above 0 for a page; else below 0 |
+//! | `loads~HASH` | a member that balances by load, a page of loads, or a notice of low traffic; see `shards/loads/published.rs` | 0 for a member; above 0 for a page; else below 0 |
 //! | `suspects~HASH` | a term of a shard whose holders have died; see `shards/suspects/stored.rs` | above 0 for a strike; below 0 for a pause |
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
 //! | `complaints~PROCESS` | a replica that cannot connect to that process | 1 if it can connect to another; else 0 |
@@ -36,6 +36,8 @@ use tokio::{sync::watch, task::JoinHandle, time::sleep};
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a caller waits for a withdrawal. An entry that was not withdrawn expires.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often an entry is usually announced within its ttl.
+const REFRESHES_PER_TTL: u32 = 3;
 
 /// How many shards a member of a group takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,13 +66,17 @@ impl Share {
     /// Decodes an entry of a group's roster. Returns `None` if the entry is not a member's.
     #[must_use]
     pub fn of(entry: &Candidacy) -> Option<Self> {
-        Some(Self::new(entry.priority.unsigned_abs().try_into().ok()?, entry.priority < 0))
+        // `STARTING` is out of the range of weights, so it fails this conversion.
+        let weight = u16::try_from(entry.priority.unsigned_abs()).ok()?;
+        let is_quarantined = entry.priority < 0;
+        Some(Self::new(weight, is_quarantined))
     }
 
     pub(crate) const fn is_starting(entry: &Candidacy) -> bool {
         entry.priority == Self::STARTING
     }
 
+    /// Encodes the share as the priority of a roster entry.
     pub(crate) fn priority(self) -> i32 {
         match self {
             Self::Active(weight) => weight.into(),
@@ -84,6 +90,7 @@ impl Share {
 /// releases refuse unknown fields there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
+    /// Distinguishes the processes that have used one replica id.
     pub process: AttemptId,
     pub url: String,
 }
@@ -155,7 +162,7 @@ impl Complaint {
         let name = Self::roster(about);
         let ttl = Self::TTL.max(ctx.store.capabilities().min_ttl);
         let entry = Candidacy { name, replica: self.by.clone(), id: AttemptId::random(), priority };
-        RosterEntry::keep(ctx, entry, Duration::ZERO, Refresh { ttl, longest: ttl, times: 3, marker: None })
+        RosterEntry::keep(ctx, entry, Duration::ZERO, Refresh::with_fixed_ttl(ttl))
     }
 
     pub(crate) async fn read(store: &StoreHandle, about: AttemptId) -> Result<Vec<Self>, StoreError> {
@@ -164,7 +171,8 @@ impl Complaint {
     }
 }
 
-/// Tells operators why a member is in quarantine, until it is dropped.
+/// Tells operators why a member is in quarantine, in which it gets no new shards. Dropping it withdraws the
+/// text.
 #[derive(Debug)]
 pub struct QuarantineCause {
     pub(crate) text: Arc<str>,
@@ -178,13 +186,14 @@ impl QuarantineCause {
         LeaseName::new(format!("quarantine~{}", String::from(member))).expect("a short name")
     }
 
+    /// Publishes `text` as one truncated line. Nothing is stored if that line is not valid in an entry.
     pub(crate) fn announce(ctx: &Context, member: AttemptId, text: Arc<str>) -> Self {
         let line = text.replace(char::is_control, " ");
         let line = line[..line.floor_char_boundary(MAX_NAME_BYTES)].trim();
         let Ok(replica) = ReplicaId::from_stored(line) else { return Self { text, _entry: None } };
         let entry = Candidacy { name: Self::roster(member), replica, id: AttemptId::random(), priority: 0 };
         let ttl = Self::TTL.max(ctx.store.capabilities().min_ttl);
-        let refresh = Refresh { ttl, longest: ttl, times: 3, marker: None };
+        let refresh = Refresh::with_fixed_ttl(ttl);
         Self { text, _entry: Some(RosterEntry::keep(ctx, entry, Duration::ZERO, refresh)) }
     }
 
@@ -203,7 +212,9 @@ impl Marker {
     const PRIORITY: i32 = -1;
     const TTL: Duration = Duration::from_hours(24);
 
+    /// Returns the marker for the roster of `entry`, and its ttl.
     fn entry_for(entry: &Candidacy) -> (Candidacy, Duration) {
+        // All replicas use the same id, so that a roster has only one marker.
         let id = AttemptId::from_bytes([0xff; 16]);
         (Candidacy { id, priority: Self::PRIORITY, ..entry.clone() }, Self::TTL)
     }
@@ -224,6 +235,13 @@ pub(crate) struct Refresh {
     pub(crate) marker: Option<Marker>,
 }
 
+impl Refresh {
+    /// Returns the usual policy: a ttl that does not grow, and no marker.
+    pub(crate) const fn with_fixed_ttl(ttl: Duration) -> Self {
+        Self { ttl, longest: ttl, times: REFRESHES_PER_TTL, marker: None }
+    }
+}
+
 /// Keeps an entry in a roster until it is dropped or its node ends, and then withdraws it in the background.
 /// It does not keep the node alive.
 #[derive(Debug)]
@@ -240,24 +258,25 @@ impl RosterEntry {
     /// If the first announcement fails. Later failures are logged.
     pub async fn announce(node: &Node, candidacy: Candidacy, ttl: Duration) -> Result<Self, StoreError> {
         node.store_handle().announce(&[(candidacy.clone(), ttl)]).await?;
-        let refresh = Refresh { ttl, longest: ttl, times: 3, marker: None };
-        Ok(Self::keep(node.context(), candidacy, ttl / 3, refresh))
+        let refresh = Refresh::with_fixed_ttl(ttl);
+        Ok(Self::keep(node.context(), candidacy, ttl / REFRESHES_PER_TTL, refresh))
     }
 
-    /// Announces `candidacy` in the background, first after `pause`.
-    pub(crate) fn keep(ctx: &Context, candidacy: Candidacy, mut pause: Duration, refresh: Refresh) -> Self {
+    /// Announces `candidacy` in the background, first after `delay`.
+    pub(crate) fn keep(ctx: &Context, candidacy: Candidacy, mut delay: Duration, refresh: Refresh) -> Self {
         let Refresh { mut ttl, longest, times, marker } = refresh;
         let (candidacy_tx, mut candidacy_rx) = watch::channel(candidacy);
         let store = ctx.store.clone();
         let root = ctx.root.clone();
 
-        let task = spawn_on(&ctx.own, async move {
+        let runtime = &ctx.own;
+        let task = spawn_on(runtime, async move {
             loop {
                 tokio::select! {
                     biased;
                     _ = root.wait(None) => break,
                     changed = candidacy_rx.changed() => if changed.is_err() { break },
-                    () = sleep(pause) => {}
+                    () = sleep(delay) => {}
                 }
 
                 let entry = candidacy_rx.borrow_and_update().clone();
@@ -268,12 +287,12 @@ impl RosterEntry {
                 // The request is never cancelled, because it could then arrive after the withdrawal.
                 match store.announce(&entries).await {
                     Ok(()) => {
-                        pause = ttl / times;
+                        delay = ttl / times;
                         ttl = longest.min(ttl * 2);
                     }
                     Err(error) => {
                         telemetry::roster_request_failed(&entry.name, &error);
-                        pause = MAX_RETRY_DELAY.min(ttl / times);
+                        delay = MAX_RETRY_DELAY.min(ttl / times);
                     }
                 }
             }

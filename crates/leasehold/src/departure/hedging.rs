@@ -1,9 +1,10 @@
 //! Limits the *hedges* of a member that leaves its group. A hedge is a handoff proposal to a further member
 //! while an earlier proposal for the same shard is still open.
 //!
-//! Warm-ups often read from the same source, so hedging every shard would slow down the very warm-ups that
-//! are awaited. Only one hedge at a time may therefore be a *guess*, which is sent without evidence that
-//! another member is quicker. All other hedges need such evidence.
+//! A member that gets a proposal runs a *warm-up*, the user's code that prepares it to lead. Warm-ups often
+//! read from the same source, so hedging every shard would slow down the very warm-ups that are awaited. Only
+//! one hedge at a time may therefore be a *guess*, which is sent without evidence that another member is
+//! quicker. All other hedges need such evidence.
 
 use leasehold_core::{ReplicaId, sync::lock};
 use std::{
@@ -26,6 +27,9 @@ const RESERVED_TIME: Duration = Duration::from_secs(2);
 /// timeout.
 const MAX_HEDGE_DELAY: Duration = Duration::from_secs(30);
 
+/// Keeps a member marked as busy until it is dropped. Only its reference count matters.
+pub(crate) type BusyGuard = Arc<()>;
+
 /// The observed warm-up times of the other members. The elections of a group share them while their replica
 /// leaves.
 #[derive(Debug, Clone)]
@@ -43,7 +47,7 @@ pub(crate) struct Hedging {
 #[derive(Debug, Default)]
 struct Member {
     /// Counts the open proposals to this member that are not hedges: each holds a clone.
-    first_choices: Arc<()>,
+    first_choices: BusyGuard,
     /// The longest time from a proposal until this member was ready.
     slowest_warm_up: Option<Duration>,
 }
@@ -53,6 +57,7 @@ impl Member {
         self.slowest_warm_up.is_some()
     }
 
+    /// Returns whether any proposal holds a guard. One reference is that of `self`.
     fn is_busy(&self) -> bool {
         Arc::strong_count(&self.first_choices) > 1
     }
@@ -77,8 +82,9 @@ impl Hedging {
         Self { late_after: Some(late_after + TOLERANCE), ..Self::default() }
     }
 
-    /// Marks the member as [busy](Self::is_busy) until the returned value is dropped.
-    pub(crate) fn add_first_choice(&self, member: &ReplicaId) -> Arc<()> {
+    /// Records that `member` is the first to be asked for a shard. It is [busy](Self::is_busy) until the
+    /// guard is dropped.
+    pub(crate) fn add_first_choice(&self, member: &ReplicaId) -> BusyGuard {
         lock(&self.members).entry(member.clone()).or_default().first_choices.clone()
     }
 
@@ -91,8 +97,8 @@ impl Hedging {
     /// Records that `member` was ready to take over `warm_up_time` after a proposal.
     pub(crate) fn on_ready(&self, member: &ReplicaId, warm_up_time: Duration) {
         let mut members = lock(&self.members);
-        let member = members.entry(member.clone()).or_default();
-        member.slowest_warm_up = member.slowest_warm_up.max(Some(warm_up_time));
+        let observed = members.entry(member.clone()).or_default();
+        observed.slowest_warm_up = observed.slowest_warm_up.max(Some(warm_up_time));
     }
 
     /// Records that a member was ready before another that was asked earlier for the same shard.

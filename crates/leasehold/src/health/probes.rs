@@ -1,8 +1,11 @@
 //! Checks which candidates of a handoff the leader of a service can connect to.
 //!
 //! The candidates are dialled concurrently, so that a silent one delays no other.
+//!
+//! A leader is *unfit* while one of its own health checks fails. Its network may then be at fault, so a
+//! failed probe does not rule a candidate out.
 
-use super::{Health, Reach};
+use super::{Dial, Health};
 use futures_util::{
     FutureExt,
     future::{Shared, select_ok},
@@ -19,14 +22,25 @@ use tokio::time::timeout;
 /// itself.
 const WAIT_FOR_BETTER: Duration = Duration::from_secs(1);
 
+/// The wait for a better-ranked candidate is at most the handoff's time limit divided by this.
+const WAIT_DIVISOR: u32 = 16;
+
+/// A connection attempt, whose result several callers can await.
 type Probe = Shared<BoxFuture<'static, Result<(), Arc<str>>>>;
+
+#[derive(PartialEq, Eq)]
+enum ProbeState {
+    Pending,
+    Connected,
+    Failed,
+}
 
 /// The connection attempts of one handoff.
 pub(crate) struct Probes {
-    reach: Arc<Reach>,
+    dial: Arc<Dial>,
     /// Whether the leader is fit. An unfit leader may be unable to dial, so it also asks candidates that it
     /// has not reached. They decline if they are unfit.
-    is_fit: bool,
+    is_leader_fit: bool,
     wait_for_better: Duration,
     by_replica: Mutex<HashMap<ReplicaId, Probe>>,
 }
@@ -35,12 +49,12 @@ impl Probes {
     /// Creates the probes for a handoff with the time limit `within`. Returns `None` unless the lease belongs
     /// to a service.
     pub(crate) fn new(health: &Health, within: Duration) -> Option<Arc<Self>> {
-        let reach = health.0.network.as_ref()?.reach.clone();
-        let is_fit = health.is_fit();
+        let dial = health.0.network.as_ref()?.dial.clone();
+        let is_leader_fit = health.is_fit();
         Some(Arc::new(Self {
-            reach,
-            is_fit,
-            wait_for_better: WAIT_FOR_BETTER.min(within / 16),
+            dial,
+            is_leader_fit,
+            wait_for_better: WAIT_FOR_BETTER.min(within / WAIT_DIVISOR),
             by_replica: Mutex::default(),
         }))
     }
@@ -49,16 +63,25 @@ impl Probes {
     fn probe(&self, replica: &ReplicaId) -> Probe {
         let mut by_replica = lock(&self.by_replica);
         let probe = by_replica.entry(replica.clone()).or_insert_with(|| {
-            let probe = (self.reach)(replica).shared();
+            let probe = (self.dial)(replica).shared();
             tokio::spawn(probe.clone());
             probe
         });
         probe.clone()
     }
 
+    /// Returns the state of a replica's probe, without waiting for it.
+    fn state_of(&self, replica: &ReplicaId) -> ProbeState {
+        match self.probe(replica).now_or_never() {
+            None => ProbeState::Pending,
+            Some(Ok(())) => ProbeState::Connected,
+            Some(Err(_)) => ProbeState::Failed,
+        }
+    }
+
     /// Checks that a candidate may be asked to take over. After a failure, the next call dials again.
     pub(crate) async fn check(&self, replica: &ReplicaId) -> Result<(), Arc<str>> {
-        if !self.is_fit {
+        if !self.is_leader_fit {
             return Ok(());
         }
         self.probe(replica).await.inspect_err(|_| drop(lock(&self.by_replica).remove(replica)))
@@ -68,7 +91,8 @@ impl Probes {
     /// reachable ones first.
     pub(crate) async fn choose(&self, candidates: &mut Vec<ReplicaId>) {
         let probes: Vec<_> = candidates.iter().map(|replica| self.probe(replica)).collect();
-        if self.is_fit && !probes.is_empty() {
+        if self.is_leader_fit && !probes.is_empty() {
+            // Wait until one probe has connected, or all have failed.
             let _ = select_ok(probes.clone()).await;
         }
 
@@ -82,19 +106,21 @@ impl Probes {
         };
         let _ = timeout(self.wait_for_better, until_best_reached).await;
 
-        let is_reached = |replica: &_| self.probe(replica).now_or_never().map(|result| result.is_ok());
-        if !self.is_fit {
-            return candidates.sort_by_cached_key(|replica| is_reached(replica) != Some(true));
+        if !self.is_leader_fit {
+            candidates.sort_by_cached_key(|replica| self.state_of(replica) != ProbeState::Connected);
+            return;
         }
 
         // Keep the failed candidates that rank before the first reachable one. They are reported as
         // declining, which takes no time.
         let mut has_reached_any = false;
-        candidates.retain(|replica| {
-            is_reached(replica).is_some_and(|is_reached| {
-                has_reached_any |= is_reached;
-                is_reached || !has_reached_any
-            })
+        candidates.retain(|replica| match self.state_of(replica) {
+            ProbeState::Connected => {
+                has_reached_any = true;
+                true
+            }
+            ProbeState::Failed => !has_reached_any,
+            ProbeState::Pending => false,
         });
     }
 }

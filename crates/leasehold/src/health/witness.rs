@@ -8,7 +8,7 @@
 use crate::{
     Node,
     context::Context,
-    presence::{Address, Complaint},
+    presence::{Address, Complaint, RosterEntry},
     support::seed,
 };
 use futures_util::{FutureExt, StreamExt, future::select_ok, stream::FuturesUnordered};
@@ -25,7 +25,7 @@ use tokio::{
 
 /// The interval between two checks of one address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
-/// How long an incoming connection outweighs all complaints. A check may take 10 s.
+/// How long an incoming connection outweighs all complaints. This exceeds the 10 s that a check may take.
 const REACHABLE_FOR: Duration = Duration::from_secs(12);
 /// How often a replica without a recent incoming connection reads the complaints about itself.
 const COMPLAINT_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,6 +33,8 @@ const COMPLAINT_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const NEIGHBOURS: usize = 2;
 /// The most successors that a replica checks in one ring. If all fail, it may be unable to dial at all.
 const MAX_NEIGHBOURS: usize = 8;
+/// Once this process has reached its own address, how long further dials must fail before that counts.
+const SELF_DIAL_GRACE: Duration = CHECK_INTERVAL.saturating_mul(2);
 
 /// The state of the reachability checks that the elections and the listener of one network share. Clones
 /// refer to the same state.
@@ -41,7 +43,7 @@ pub struct Witnesses(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// The replicas that follow this one, in each ring.
+    /// The replicas that follow this one in each ring, by the id of the ring.
     rings: watch::Sender<BTreeMap<u64, Vec<Peer>>>,
     /// When another process last opened a connection.
     reached: watch::Sender<Option<Instant>>,
@@ -115,10 +117,10 @@ impl Witnesses {
         let witness = Witness {
             ctx: node.context().clone(),
             shared: self.0.clone(),
-            own,
+            own_address: own,
             dial,
             answering: watch::Sender::default(),
-            own_failure: watch::Sender::default(),
+            self_dial_failure: watch::Sender::default(),
         };
         async move {
             _ = tokio::join!(
@@ -153,6 +155,7 @@ impl Shared {
         self.rings.borrow().values().any(|ring| !ring.is_empty())
     }
 
+    /// Returns the ids of a replica's entries in all rings. They change when the replica restarts.
     fn entries_of(&self, replica: &ReplicaId) -> BTreeSet<AttemptId> {
         let rings = self.rings.borrow();
         rings
@@ -176,33 +179,40 @@ impl Shared {
 struct Witness<D> {
     ctx: Context,
     shared: Arc<Shared>,
-    own: Address,
+    own_address: Address,
     dial: D,
     /// The neighbours that have answered their last check, each with the time at which that check began.
     answering: watch::Sender<BTreeMap<ReplicaId, Instant>>,
-    /// Set while this process cannot dial its own address: the time from which the failure counts, and its
-    /// cause.
-    own_failure: watch::Sender<Option<(Instant, String)>>,
+    /// Set while this process cannot dial its own address.
+    self_dial_failure: watch::Sender<Option<DialFailure>>,
 }
 
+struct DialFailure {
+    /// The time from which the failure counts as evidence. It may be in the future.
+    counts_from: Instant,
+    cause: String,
+}
+
+/// The state of the checks of one other replica.
 #[derive(Clone)]
 struct Neighbour {
     replica: ReplicaId,
     /// The neighbour's entries in the rings when the checks of its current process began.
     entries: BTreeSet<AttemptId>,
     addresses: Vec<Address>,
+    /// Whether the last check has connected.
     has_answered: bool,
     /// When the first check after the neighbour's last answer began.
     since: Instant,
     /// When the next check begins.
-    due: Instant,
+    next_check_at: Instant,
 }
 
 impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     fn new_neighbour(&self, replica: ReplicaId) -> Neighbour {
         let entries = self.shared.entries_of(&replica);
         let now = Instant::now();
-        Neighbour { replica, entries, addresses: vec![], has_answered: false, since: now, due: now }
+        Neighbour { replica, entries, addresses: vec![], has_answered: false, since: now, next_check_at: now }
     }
 
     /// Checks a neighbour when that is due, or at once if it restarts. A new process takes no shards until it
@@ -221,8 +231,8 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     /// Waits until the check is due, and dials. While the neighbour answers, this makes no request to the
     /// store.
     async fn check_when_due(&self, mut neighbour: Neighbour) -> Neighbour {
-        sleep_until(neighbour.due).await;
-        neighbour.due = Instant::now() + CHECK_INTERVAL;
+        sleep_until(neighbour.next_check_at).await;
+        neighbour.next_check_at = Instant::now() + CHECK_INTERVAL;
         if neighbour.has_answered {
             neighbour.since = Instant::now();
         } else if let Ok(addresses) = Address::read(&self.ctx.store, &neighbour.replica).await {
@@ -240,7 +250,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
             neighbour.has_answered = true;
         } else if had_answered {
             // Not every ring shows a restart, so the address is read again at once.
-            neighbour.due = Instant::now();
+            neighbour.next_check_at = Instant::now();
         }
         neighbour
     }
@@ -272,7 +282,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
             let is_unreachable = !neighbour.has_answered && !neighbour.addresses.is_empty();
             if is_unreachable || self.neighbours(&failing_neighbours).contains(&neighbour.replica) {
                 if neighbour.has_answered {
-                    let started_at = neighbour.due - CHECK_INTERVAL;
+                    let started_at = neighbour.next_check_at - CHECK_INTERVAL;
                     self.answering
                         .send_modify(|answering| _ = answering.insert(neighbour.replica.clone(), started_at));
                 } else {
@@ -283,18 +293,26 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
                 being_checked.remove(&neighbour.replica);
             }
 
-            // Keep one complaint for each process of a failing neighbour, and drop all other complaints.
-            let mut previous_complaints = std::mem::take(&mut complaints);
-            for Neighbour { addresses, since, .. } in failing_neighbours.values() {
-                // An older answer does not show that this replica can still dial.
-                let reaches_others = self.answering.borrow().values().any(|started_at| started_at > since);
-                let complaint = Complaint { by: self.ctx.replica.clone(), reaches_others };
-                for Address { process, .. } in addresses {
-                    complaints.insert(
-                        *process,
-                        complaint.file(&self.ctx, *process, previous_complaints.remove(process)),
-                    );
-                }
+            self.update_complaints(&mut complaints, &failing_neighbours);
+        }
+    }
+
+    /// Keeps one complaint for each process of a failing neighbour, and withdraws all other complaints.
+    fn update_complaints(
+        &self,
+        complaints: &mut BTreeMap<AttemptId, RosterEntry>,
+        failing_neighbours: &BTreeMap<ReplicaId, Neighbour>,
+    ) {
+        let mut previous_complaints = std::mem::take(complaints);
+        for Neighbour { addresses, since, .. } in failing_neighbours.values() {
+            // Only a successful check that began after the failures shows that this replica can still dial.
+            let reaches_others = self.answering.borrow().values().any(|started_at| started_at > since);
+            let complaint = Complaint { by: self.ctx.replica.clone(), reaches_others };
+            for Address { process, .. } in addresses {
+                complaints.insert(
+                    *process,
+                    complaint.file(&self.ctx, *process, previous_complaints.remove(process)),
+                );
             }
         }
     }
@@ -304,14 +322,16 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     fn neighbours(&self, failing_neighbours: &BTreeMap<ReplicaId, Neighbour>) -> BTreeSet<ReplicaId> {
         let mut neighbours = BTreeSet::new();
         for ring in self.shared.rings.borrow().values() {
-            let last_index = (0..ring.len())
-                .filter(|index| !failing_neighbours.contains_key(&ring[*index].replica))
-                .nth(NEIGHBOURS - 1);
-            neighbours.extend(
-                ring.iter()
-                    .take(last_index.map_or(MAX_NEIGHBOURS, |index| index + 1))
-                    .map(|peer| peer.replica.clone()),
-            );
+            let mut healthy_count = 0;
+            for peer in ring.iter().take(MAX_NEIGHBOURS) {
+                neighbours.insert(peer.replica.clone());
+                if !failing_neighbours.contains_key(&peer.replica) {
+                    healthy_count += 1;
+                }
+                if healthy_count == NEIGHBOURS {
+                    break;
+                }
+            }
         }
         neighbours
     }
@@ -322,13 +342,16 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         let mut grace = Duration::ZERO;
         loop {
             let started_at = Instant::now();
-            let failure = (self.dial)(self.own.clone()).await.err();
-            if failure.is_none() {
-                // An address that has worked gets further tries.
-                grace = CHECK_INTERVAL * 2;
+            let error = (self.dial)(self.own_address.clone()).await.err();
+            if error.is_none() {
+                grace = SELF_DIAL_GRACE;
             }
-            let since = self.own_failure.borrow().as_ref().map_or(started_at + grace, |(since, _)| *since);
-            self.own_failure.send_replace(failure.map(|why| (since, why)));
+            let counts_from = self
+                .self_dial_failure
+                .borrow()
+                .as_ref()
+                .map_or(started_at + grace, |failure| failure.counts_from);
+            self.self_dial_failure.send_replace(error.map(|cause| DialFailure { counts_from, cause }));
             sleep_until(started_at + CHECK_INTERVAL).await;
         }
     }
@@ -346,7 +369,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
                 loop {
                     if self.shared.has_peers()
                         && let Ok(stored_complaints) =
-                            Complaint::read(&self.ctx.store, self.own.process).await
+                            Complaint::read(&self.ctx.store, self.own_address.process).await
                     {
                         complaints = stored_complaints;
                         read_at = Instant::now();
@@ -375,10 +398,11 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     ) -> Option<String> {
         // Behind some kinds of NAT, a process cannot dial itself although others can. Once they have, its own
         // dial means nothing.
-        if let Some((since, why)) = &*self.own_failure.borrow()
-            && (last_connection < Some(*since) && *since <= Instant::now())
+        if let Some(failure) = &*self.self_dial_failure.borrow()
+            && last_connection.is_none_or(|connected_at| connected_at < failure.counts_from)
+            && failure.counts_from <= Instant::now()
         {
-            return Some(why.clone());
+            return Some(failure.cause.clone());
         }
 
         // A witness that reaches nobody may be at fault itself. Its complaint counts only if some neighbours
@@ -386,8 +410,8 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         let answering = self.answering.borrow();
         let all_agree = answering.keys().all(|peer| complaints.iter().any(|complaint| complaint.by == *peer));
         let is_credible =
-            |complaint: &&Complaint| complaint.reaches_others || all_agree && !answering.is_empty();
+            |complaint: &&Complaint| complaint.reaches_others || (all_agree && !answering.is_empty());
         let Complaint { by, .. } = complaints.iter().find(is_credible)?;
-        Some(format!("replica {by} cannot connect to its advertised address, {}", self.own.url))
+        Some(format!("replica {by} cannot connect to its advertised address, {}", self.own_address.url))
     }
 }

@@ -4,7 +4,7 @@ use super::{
     Inner, Node, StopUnlessTaken,
     children::Children,
     guardian::Guardian,
-    root::{Root, RootArgs},
+    root::{Root, RootArgs, RootMsg, StoreActors},
 };
 use crate::{
     client::{floors::Floors, handle::StoreHandle, store_client::StoreClientArgs},
@@ -24,12 +24,12 @@ use crate::{
 use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
 };
-use ractor::{Actor, ActorCell};
+use ractor::{Actor, ActorCell, ActorProcessingErr};
 use std::{
     fmt,
     sync::{Arc, OnceLock},
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::watch};
 
 /// A node before its start. Created by [`Node::builder`].
 ///
@@ -45,6 +45,7 @@ use tokio::runtime::Handle;
 #[must_use = "a node does nothing before `start` is called"]
 pub struct NodeBuilder {
     store: SharedStore,
+    /// The configured id. An invalid one is reported by `start`.
     replica: Option<Result<ReplicaId, NameError>>,
     clock: Option<Arc<dyn Clock>>,
     wall_clock: Arc<dyn WallClock>,
@@ -175,10 +176,10 @@ impl NodeBuilder {
     }
 
     async fn spawn_node(self) -> Result<Node, StartError> {
-        let app = Handle::try_current().map_err(|_| StartError::NoRuntime)?;
+        let worker_runtime = Handle::try_current().map_err(|_| StartError::NoRuntime)?;
         let replica = self.replica.transpose()?.unwrap_or_else(ReplicaId::generate);
         let has_renewal_runtime = self.renew_on.is_some();
-        let own = self.renew_on.unwrap_or_else(|| app.clone());
+        let internal_runtime = self.renew_on.unwrap_or_else(|| worker_runtime.clone());
 
         let traces = Traces::new(self.propagator);
         let store = StoreHandle::new(self.store);
@@ -187,7 +188,10 @@ impl NodeBuilder {
         let meters = Meters::new(self.meters);
         let (clock, probe) = match self.clock {
             Some(clock) => (clock, Probe::idle()),
-            None => (Arc::new(BootClock) as _, Probe::new(&app, &own, has_renewal_runtime, meters.clone())),
+            None => (
+                Arc::new(BootClock) as _,
+                Probe::new(&worker_runtime, &internal_runtime, has_renewal_runtime, meters.clone()),
+            ),
         };
         let events =
             Events::new(replica.clone(), self.observers, store.incidents().clone()).with_probe(probe.clone());
@@ -209,20 +213,9 @@ impl NodeBuilder {
         // Spawn the actors from a task on leasehold's own runtime, so that they run on that runtime.
         let guardian_node = Arc::new(OnceLock::new());
         let guardian = Guardian { node: guardian_node.clone() };
-        let start_task = own.spawn(async move {
-            let (root, _) = match self.supervisor {
-                Some(supervisor) => {
-                    let (guardian, _) = Actor::spawn_linked(None, guardian, (), supervisor).await?;
-                    Actor::spawn_linked(None, Root, args, guardian.get_cell()).await?
-                }
-                None => Actor::spawn(None, Root, args).await?,
-            };
-            let stop_guard = StopUnlessTaken::new(root.clone());
-            let actors = root.call(super::root::RootMsg::GetStoreActors, None).await?;
-            Ok::<_, ractor::ActorProcessingErr>((stop_guard, actors.unwrap()))
-        });
-        let Ok(Ok((root, actors))) = start_task.await else { return Err(StartError::NoRuntime) };
-        let root = root.into_actor();
+        let start_task = internal_runtime.spawn(spawn_root(self.supervisor, guardian, args));
+        let Ok(Ok((root_guard, actors))) = start_task.await else { return Err(StartError::NoRuntime) };
+        let root = root_guard.into_actor();
 
         let ctx = Context::new(Shared {
             store,
@@ -233,19 +226,19 @@ impl NodeBuilder {
             meters,
             probe,
             traces,
-            app,
-            own,
+            app: worker_runtime,
+            own: internal_runtime,
             floors,
             walk_budget: WalkBudget::default(),
             shutdown_hooks: Default::default(),
             shutdown_trigger: OnceLock::new(),
             origins: Origins::default(),
             worst_end,
-            failures: tokio::sync::watch::Sender::default(),
+            failures: watch::Sender::default(),
             root: root.get_cell(),
-            is_draining: tokio::sync::watch::Sender::default(),
-            stop_holds: tokio::sync::watch::Sender::default(),
-            running_holds: tokio::sync::watch::Sender::default(),
+            is_draining: watch::Sender::default(),
+            stop_holds: watch::Sender::default(),
+            running_holds: watch::Sender::default(),
             store_client: actors.store_client,
             watcher: actors.watcher,
             messenger: actors.messenger,
@@ -255,6 +248,28 @@ impl NodeBuilder {
         let _ = guardian_node.set(node.downgrade());
         Ok(node)
     }
+}
+
+/// Spawns the root actor, and waits until it has started the actors that talk to the store.
+///
+/// With a `supervisor`, the `guardian` is placed between it and the root. The returned guard stops the root
+/// if the start of the node is cancelled.
+async fn spawn_root(
+    supervisor: Option<ActorCell>,
+    guardian: Guardian,
+    args: RootArgs,
+) -> Result<(StopUnlessTaken<RootMsg>, StoreActors), ActorProcessingErr> {
+    let (root, _) = match supervisor {
+        Some(supervisor) => {
+            let (guardian, _) = Actor::spawn_linked(None, guardian, (), supervisor).await?;
+            Actor::spawn_linked(None, Root, args, guardian.get_cell()).await?
+        }
+        None => Actor::spawn(None, Root, args).await?,
+    };
+    let stop_guard = StopUnlessTaken::new(root.clone());
+    let actors = root.call(RootMsg::GetStoreActors, None).await?;
+    // If the root ends without a reply, this task panics, and the caller reports a failed start.
+    Ok((stop_guard, actors.unwrap()))
 }
 
 impl fmt::Debug for NodeBuilder {

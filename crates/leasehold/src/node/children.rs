@@ -11,7 +11,9 @@ use tokio::sync::Notify;
 
 /// The actors that a shutdown must stop before the root. Clones share the same list.
 #[derive(Clone, Default)]
-pub(super) struct Children(Arc<Shared>);
+pub(super) struct Children {
+    shared: Arc<Shared>,
+}
 
 #[derive(Default)]
 struct Shared {
@@ -29,6 +31,7 @@ struct Registry {
     ended_early: HashSet<ActorId>,
     /// Set when the shutdown begins. From then on, no actor is started.
     is_closed: bool,
+    /// The result of the first shutdown that has finished.
     outcome: Option<Stopped>,
 }
 
@@ -40,7 +43,9 @@ pub(super) struct Child {
 }
 
 /// A reservation for an actor that is being started. A shutdown waits until it is filled or dropped.
-pub(super) struct Reservation(Children);
+pub(super) struct Reservation {
+    children: Children,
+}
 
 impl Children {
     /// Reserves an entry; `None` once the shutdown has begun. Both are decided under one lock, so a shutdown
@@ -51,7 +56,7 @@ impl Children {
             return None;
         }
         registry.pending_starts += 1;
-        Some(Reservation(self.clone()))
+        Some(Reservation { children: self.clone() })
     }
 
     /// Refuses all later starts. Returns whether this was the first call.
@@ -65,9 +70,9 @@ impl Children {
 
     /// Waits until there are actors to stop, or no start is in progress. Returns the actors; none if all have
     /// ended. They stay in the list, so that two concurrent shutdowns both wait for all of them.
-    pub(super) async fn alive(&self) -> Vec<Child> {
+    pub(super) async fn wait_for_running(&self) -> Vec<Child> {
         loop {
-            let mut start_ended = std::pin::pin!(self.0.start_ended.notified());
+            let mut start_ended = std::pin::pin!(self.shared.start_ended.notified());
             // Registered before the list is read, so that no arrival in between is missed.
             start_ended.as_mut().enable();
             {
@@ -82,7 +87,8 @@ impl Children {
         }
     }
 
-    /// Removes a child of the root that has ended.
+    /// Removes a child of the root that has ended. An unknown child may belong to a start that is still in
+    /// progress, so it is remembered, and [`Reservation::fill`] does not add it.
     pub(super) fn on_actor_ended(&self, id: ActorId) {
         let mut registry = self.registry();
         if registry.actors.remove(&id).is_none() && registry.pending_starts > 0 {
@@ -96,7 +102,7 @@ impl Children {
     }
 
     fn registry(&self) -> MutexGuard<'_, Registry> {
-        lock(&self.0.registry)
+        lock(&self.shared.registry)
     }
 }
 
@@ -109,7 +115,7 @@ impl Child {
 impl Reservation {
     /// Registers the started actor, and then ends the reservation.
     pub(super) fn fill(self, child: Child) {
-        let mut registry = self.0.registry();
+        let mut registry = self.children.registry();
         let id = child.cell.get_id();
         if !registry.ended_early.remove(&id) {
             registry.actors.insert(id, child);
@@ -119,12 +125,12 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut registry = self.0.registry();
+        let mut registry = self.children.registry();
         registry.pending_starts -= 1;
         if registry.pending_starts == 0 {
             registry.ended_early.clear();
         }
         drop(registry);
-        self.0.0.start_ended.notify_waiters();
+        self.children.shared.start_ended.notify_waiters();
     }
 }

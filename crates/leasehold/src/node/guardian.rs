@@ -2,12 +2,13 @@
 //! graceful shutdown.
 //!
 //! The root cannot do this in its own `post_stop`: ractor links no new children to a stopping actor, and
-//! workers still begin holds during a shutdown.
+//! workers still spawn actors to acquire leases during a shutdown.
 
 use super::WeakNode;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::{Arc, OnceLock};
 
+/// The parent of the root, if the node has a supervisor.
 pub(super) struct Guardian {
     /// Set once the node has started.
     pub(super) node: Arc<OnceLock<WeakNode>>,
@@ -38,9 +39,11 @@ impl Actor for Guardian {
         Ok(())
     }
 
+    /// Starts the shutdown and waits for the root to end, because ractor kills the children of a stopped
+    /// actor.
     async fn post_stop(&self, me: ActorRef<()>, (): &mut ()) -> Result<(), ActorProcessingErr> {
-        let Some(node) = self.node.get() else { return Ok(()) };
-        if let Some(node) = node.upgrade() {
+        let Some(weak_node) = self.node.get() else { return Ok(()) };
+        if let Some(node) = weak_node.upgrade() {
             node.inner.shut_down_in_background("its supervisor has stopped it");
         }
         for root in me.get_children() {

@@ -10,7 +10,7 @@ use crate::{
     support::supervision::ended_child,
 };
 use leasehold_core::ReplicaId;
-use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
+use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
 
 /// The three actors that talk to the store.
 #[derive(Debug, Clone)]
@@ -18,6 +18,12 @@ pub(crate) struct StoreActors {
     pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) watcher: ActorRef<WatcherMsg>,
     pub(crate) messenger: ActorRef<MessengerMsg>,
+}
+
+impl StoreActors {
+    fn contains(&self, id: ActorId) -> bool {
+        [self.store_client.get_id(), self.watcher.get_id(), self.messenger.get_id()].contains(&id)
+    }
 }
 
 pub(crate) enum RootMsg {
@@ -34,10 +40,12 @@ pub(crate) struct RootArgs {
     pub(super) children: Children,
 }
 
+/// The actor at the top of a node's supervision tree.
 pub(crate) struct Root;
 
 pub(crate) struct RootState {
     args: RootArgs,
+    /// `None` until `post_start` has spawned them.
     actors: Option<StoreActors>,
 }
 
@@ -58,10 +66,10 @@ impl Actor for Root {
     ) -> Result<(), ActorProcessingErr> {
         let RootArgs { client, replica, .. } = &state.args;
         let (watcher, _) = Actor::spawn_linked(None, Watcher, client.store.clone(), me.get_cell()).await?;
-        let args = (client.clone(), watcher.clone());
-        let (store_client, _) = Actor::spawn_linked(None, StoreClient, args, me.get_cell()).await?;
-        let args = MessengerArgs { store: client.store.clone(), replica: replica.clone() };
-        let (messenger, _) = Actor::spawn_linked(None, Messenger, args, me.get_cell()).await?;
+        let client_args = (client.clone(), watcher.clone());
+        let (store_client, _) = Actor::spawn_linked(None, StoreClient, client_args, me.get_cell()).await?;
+        let messenger_args = MessengerArgs { store: client.store.clone(), replica: replica.clone() };
+        let (messenger, _) = Actor::spawn_linked(None, Messenger, messenger_args, me.get_cell()).await?;
         state.actors = Some(StoreActors { store_client, watcher, messenger });
         Ok(())
     }
@@ -88,8 +96,7 @@ impl Actor for Root {
         state.args.children.on_actor_ended(child_id);
         // Elections and holders may end at any time. But without any one of these three actors, no lease can
         // be renewed or released. So the whole node ends now, which kills every worker.
-        let Some(StoreActors { store_client, watcher, messenger }) = &state.actors else { return Ok(()) };
-        if [store_client.get_id(), watcher.get_id(), messenger.get_id()].contains(&child_id) {
+        if state.actors.as_ref().is_some_and(|actors| actors.contains(child_id)) {
             me.stop(Some("one of its actors ended".into()));
         }
         Ok(())

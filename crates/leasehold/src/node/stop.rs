@@ -1,4 +1,8 @@
 //! Shutting down a node, in order and within a time limit.
+//!
+//! The users of leases stop first: elections, groups, schedules, and *holds*, which use a lease for one job.
+//! The actors that talk to the store stop after them, so that the leases can still be released. The root
+//! actor stops last.
 
 use super::{children::Children, root::RootMsg};
 use crate::{
@@ -15,20 +19,23 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+/// How long to wait for the root to exit once it was stopped or killed. It has no work left by then.
+const ROOT_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The parts of a node that a shutdown needs. They outlive the last `Node` handle.
 pub(super) struct ShutdownParts {
     pub(super) ctx: Context,
     pub(super) root: ActorRef<RootMsg>,
     pub(super) children: Children,
     /// Whether this is the first shutdown.
-    pub(super) first: bool,
+    pub(super) is_first: bool,
 }
 
 /// Shuts the node down gracefully, and kills whatever still runs after `within`.
 pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     let now = Instant::now();
     let deadline = now + within.min(leasehold_core::timing::MAX_TTL);
-    if parts.first {
+    if parts.is_first {
         // Releases that were unconfirmed before the shutdown do not count: they have expired, or the store
         // client still retries them. A second, concurrent shutdown must not reset the result of the first.
         parts.ctx.worst_end.forget();
@@ -52,22 +59,22 @@ pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
         root.stop(None);
     } else {
         // Out of time: kill the whole tree. The leases are left to expire, so none is released while its
-        // worker may still run (I6).
+        // worker may still run (invariant I6).
         root.kill();
     }
-    // In both cases the root has nothing left to wait for.
-    let _ = root.wait(Some(Duration::from_secs(1))).await;
+    let _ = root.wait(Some(ROOT_EXIT_TIMEOUT)).await;
     outcome
 }
 
 /// Stops all elections, groups, schedules and holds, and then closes the messenger and the watcher.
 async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
+    // If another shutdown is under way, the earlier deadlines apply.
     parts.ctx.stop_holds.send_modify(|current_plan| {
         *current_plan = Some(current_plan.map_or(plan, |current_plan| current_plan.min(plan)));
     });
     loop {
         // Repeated until no actor is left and none is being started.
-        let children = parts.children.alive().await;
+        let children = parts.children.wait_for_running().await;
         if children.is_empty() {
             break;
         }
@@ -84,6 +91,7 @@ async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
             "the server has not ended in time, so its holds are refused now; end its loops and streams by `stopping`"
         );
     }
+    // Each hold keeps a receiver of this channel until it has ended.
     parts.ctx.running_holds.closed().await;
 
     // No actor needs messages or watches any more.
@@ -99,14 +107,18 @@ async fn finish_requests(parts: &ShutdownParts, deadline: Instant) -> bool {
     let store_client = &parts.ctx.store_client;
     let close_request =
         timeout_at(deadline, request(|done| store_client.cast(StoreClientMsg::Close { done }).is_ok()));
-    // If the store client has ended, the whole tree has ended with it, which the caller detects.
-    close_request.await.is_ok_and(|is_settled| is_settled != Some(false))
+    match close_request.await {
+        Ok(Some(have_all_ended)) => have_all_ended,
+        // The store client has ended, and the whole tree with it, which the caller detects.
+        Ok(None) => true,
+        Err(_elapsed) => false,
+    }
 }
 
-/// Sends a request and waits for the answer. `None` if the actor has ended, because it has nothing left to
-/// close.
-async fn request<T: Send + 'static>(ask: impl FnOnce(Reply<T>) -> bool) -> Option<T> {
+/// Sends a request with `send`, which returns whether the actor has accepted it, and waits for the reply.
+/// Returns `None` if the actor has ended.
+async fn request<T: Send + 'static>(send: impl FnOnce(Reply<T>) -> bool) -> Option<T> {
     let (reply_tx, reply_rx) = oneshot::channel();
-    let is_sent = ask(Reply::new(move |value| drop(reply_tx.send(value))));
+    let is_sent = send(Reply::new(move |value| drop(reply_tx.send(value))));
     if is_sent { reply_rx.await.ok() } else { None }
 }

@@ -1,9 +1,12 @@
 //! Assigns a target and a standby to each shard, as pure functions of the members and the current owners.
 //!
+//! The *target* is the member that should lead a shard, and the *standby* takes over if the target crashes.
+//! Members and shards are identified by their indices. Targets are chosen in three steps:
+//!
 //! 1. A member's quota is its weighted share, rounded down. The remainder goes first to members that already
 //!    hold more.
 //! 2. Owners keep shards up to their quota.
-//! 3. Each other shard goes to the member with room that has the highest rendezvous score for it.
+//! 3. Each other shard goes to the member below its quota that has the highest rendezvous score for it.
 //!
 //! Carrying out a part of the moves does not change the result, so replicas agree even if they see moves
 //! late. This plan counts shards; `by_load` weighs them.
@@ -14,6 +17,7 @@ mod tests;
 
 use std::cmp::Reverse;
 
+/// A member that takes shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) hash: u64,
@@ -65,27 +69,29 @@ pub(super) const fn digest(shard: u64, stickiness: Stickiness) -> i32 {
 /// Returns the member that should lead each shard; `None` only if there are no members.
 pub(super) fn targets(members: &[Member], shards: &[Shard]) -> Vec<Option<usize>> {
     let mut holdings = by_member(members, shards.iter().map(|shard| shard.owner));
-    for (member, holdings) in members.iter().zip(&mut holdings) {
-        holdings.sort_by_cached_key(|&index| {
+    for (member, held) in members.iter().zip(&mut holdings) {
+        held.sort_by_cached_key(|&index| {
             Reverse((shards[index].stickiness, score(shards[index].hash, member.hash)))
         });
     }
-    let mut room = quotas(members, shards.len(), None, |member, nth| {
+    let mut free_slots = quotas(members, shards.len(), None, |member, nth| {
         holdings[member].get(nth).map(|&index| shards[index].stickiness)
     });
 
     // Owners keep their stickiest shards, up to their quota.
     let mut targets = vec![None; shards.len()];
-    for (member, holdings) in holdings.iter().enumerate() {
-        for &index in holdings.iter().take(room[member]) {
+    for (member, held) in holdings.iter().enumerate() {
+        for &index in held.iter().take(free_slots[member]) {
             targets[index] = Some(member);
         }
-        room[member] = room[member].saturating_sub(holdings.len());
+        free_slots[member] = free_slots[member].saturating_sub(held.len());
     }
 
-    // The other shards go to the members that have room left.
-    for (shard, target) in shards.iter().zip(&mut targets).filter(|(_, target)| target.is_none()) {
-        *target = place(shard, members, &mut room);
+    // The other shards go to the members that are still below their quota.
+    for (shard, target) in shards.iter().zip(&mut targets) {
+        if target.is_none() {
+            *target = place(shard, members, &mut free_slots);
+        }
     }
     targets
 }
@@ -101,12 +107,12 @@ pub(super) fn standbys(
     let mut standbys = vec![None; shards.len()];
     for (lost_member, orphans) in held.iter().enumerate().filter(|(_, orphans)| !orphans.is_empty()) {
         let nth_held = |member: usize, nth| (nth < held[member].len()).then_some(Stickiness::Full);
-        let mut room = quotas(members, shards.len(), Some(lost_member), nth_held);
-        for (room, held) in room.iter_mut().zip(&held) {
-            *room = room.saturating_sub(held.len());
+        let mut free_slots = quotas(members, shards.len(), Some(lost_member), nth_held);
+        for (slots, member_shards) in free_slots.iter_mut().zip(&held) {
+            *slots = slots.saturating_sub(member_shards.len());
         }
         for &index in orphans {
-            standbys[index] = place(&shards[index], members, &mut room);
+            standbys[index] = place(&shards[index], members, &mut free_slots);
         }
     }
     standbys
@@ -117,13 +123,20 @@ pub(super) fn standbys(
 /// warm-up.
 pub(super) fn warm_standby(members: &[Member], shard: &Shard) -> Option<usize> {
     let weighted_score = |member: Member| {
-        let uniform = ((score(shard.hash, member.hash) >> 12) as f64 + 0.5) / (1_u64 << 52) as f64;
+        let uniform = to_unit_interval(score(shard.hash, member.hash));
         // The score is positive, so its bit pattern sorts like its value.
         (f64::from(member.weight) / -uniform.ln()).to_bits()
     };
     (0..members.len())
         .filter(|&index| Some(index) != shard.owner)
         .max_by_key(|&index| weighted_score(members[index]))
+}
+
+/// Maps a hash uniformly to the open interval (0, 1), where the logarithm is finite and negative.
+fn to_unit_interval(hash: u64) -> f64 {
+    // With this many bits, an `f64` still represents the added half exactly.
+    const BITS: u32 = 52;
+    ((hash >> (u64::BITS - BITS)) as f64 + 0.5) / (1_u64 << BITS) as f64
 }
 
 /// Groups the indices of the shards by their owners.
@@ -137,38 +150,39 @@ fn by_member(members: &[Member], owners: impl Iterator<Item = Option<usize>>) ->
     held
 }
 
-/// Returns how many of `count` shards each member gets, leaving out the member `without`.
+/// Returns how many of `count` shards each member gets, leaving out the member `excluded_member`.
 ///
 /// `nth_held(member, n)` returns the stickiness of the member's nth stickiest shard, counted from 0, if it
 /// holds that many.
 fn quotas(
     members: &[Member],
     count: usize,
-    without: Option<usize>,
+    excluded_member: Option<usize>,
     nth_held: impl Fn(usize, usize) -> Option<Stickiness>,
 ) -> Vec<usize> {
     let weight =
-        |member: usize| if Some(member) == without { 0 } else { usize::from(members[member].weight) };
+        |member: usize| if Some(member) == excluded_member { 0 } else { usize::from(members[member].weight) };
     let total = (0..members.len()).map(weight).sum::<usize>().max(1);
     let fraction = |member| count * weight(member) % total;
-    let mut quotas: Vec<_> = (0..members.len()).map(|member| count * weight(member) / total).collect();
+    let mut shares: Vec<_> = (0..members.len()).map(|member| count * weight(member) / total).collect();
 
     // Hand out the remainder, first to the members that would otherwise have to give up a shard.
     let mut order: Vec<_> = (0..members.len()).filter(|&member| fraction(member) > 0).collect();
     order.sort_by_cached_key(|&index| {
-        Reverse((nth_held(index, quotas[index]), fraction(index), members[index].hash))
+        Reverse((nth_held(index, shares[index]), fraction(index), members[index].hash))
     });
-    let remainder = count - quotas.iter().sum::<usize>();
+    let remainder = count - shares.iter().sum::<usize>();
     for member in order.into_iter().take(remainder) {
-        quotas[member] += 1;
+        shares[member] += 1;
     }
-    quotas
+    shares
 }
 
-/// Chooses the member with room that has the highest score for the shard, and reduces its room.
-fn place(shard: &Shard, members: &[Member], room: &mut [usize]) -> Option<usize> {
-    let with_room = (0..members.len()).filter(|&member| room[member] > 0);
-    let best = with_room.max_by_key(|&member| score(shard.hash, members[member].hash))?;
-    room[best] -= 1;
+/// Chooses the member with the highest score for the shard among those with a free slot, and takes that slot.
+/// Returns `None` if all members are full.
+fn place(shard: &Shard, members: &[Member], free_slots: &mut [usize]) -> Option<usize> {
+    let candidates = (0..members.len()).filter(|&member| free_slots[member] > 0);
+    let best = candidates.max_by_key(|&member| score(shard.hash, members[member].hash))?;
+    free_slots[best] -= 1;
     Some(best)
 }

@@ -20,6 +20,10 @@ use leasehold_core::{BoxFuture, timing::MAX_TTL};
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
+const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(30);
+const DEFAULT_MOVE_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_MOVE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Configures this replica as a member of a group. Created by [`Node::shards`] and [`Node::partitions`].
 ///
 /// # Examples
@@ -43,8 +47,10 @@ use tokio::sync::watch;
 /// ```
 #[must_use = "a replica joins the group only once `lead`, `lead_actor` or `lead_tree` is called"]
 pub struct ShardsBuilder<K = u32> {
+    /// The settings that do not depend on `K`.
     untyped: GroupOptions,
-    key: fn(&str) -> K,
+    /// Converts the last part of a shard's lease name to the key that the user's code gets.
+    parse_key: fn(&str) -> K,
 }
 
 impl Node {
@@ -109,6 +115,7 @@ impl Node {
     }
 }
 
+/// Defines setters for the lease options that the elections of all shards share.
 macro_rules! election_setters {
     ($($name:ident: $type:ty),*) => {$(
         #[doc = concat!("[`ElectionBuilder::", stringify!($name), "`](crate::ElectionBuilder::", stringify!($name), ") for each shard.")]
@@ -134,24 +141,24 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         &self.untyped.node
     }
 
-    fn new(node: &Node, group: &str, keys: Keys, key: fn(&str) -> K) -> Self {
+    fn new(node: &Node, group: &str, keys: Keys, parse_key: fn(&str) -> K) -> Self {
         let untyped = GroupOptions {
             node: node.clone(),
             group: group.to_owned(),
             keys,
             options: LeaseOptions::default(),
             weight: 1,
-            settle: Duration::from_secs(30),
-            move_within: Duration::from_secs(30),
+            settle: DEFAULT_SETTLE_TIME,
+            move_within: DEFAULT_MOVE_TIMEOUT,
             warm_up: None,
             keeps_warm: false,
             health: None,
             replaces_lease: false,
             balances_by_load: false,
-            pauses: false,
+            pauses_after_crashes: false,
             keeps_note: false,
         };
-        Self { untyped, key }
+        Self { untyped, parse_key }
     }
 
     election_setters!(
@@ -231,7 +238,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// `leasehold resume` takes the group or the lease of one shard, and also succeeds if none is paused. The
     /// shard starts within a third of the ttl, and keeps its strikes.
     pub const fn pause_after_crashes(mut self, pauses: bool) -> Self {
-        self.untyped.pauses = pauses;
+        self.untyped.pauses_after_crashes = pauses;
         self
     }
 
@@ -256,7 +263,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// At most half of the time is for the warm-up. The old worker has the rest to finish, and is then
     /// dropped. The limit also applies to the worker of a removed partition.
     pub fn move_within(mut self, within: Duration) -> Self {
-        self.untyped.move_within = within.max(Duration::from_secs(1));
+        self.untyped.move_within = within.max(MIN_MOVE_TIMEOUT);
         self
     }
 
@@ -340,10 +347,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
     {
         let warm_up = Arc::new(warm_up);
-        let key = self.key;
+        let parse_key = self.parse_key;
         self.untyped.warm_up = Some(Box::new(move |shard| {
             let warm_up = warm_up.clone();
-            let shard = key(shard);
+            let shard = parse_key(shard);
             WarmUp::new(move || warm_up(shard.clone()))
         }));
         self
@@ -440,10 +447,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
         let work = Arc::new(work);
-        let key = self.key;
+        let parse_key = self.parse_key;
         self.start(Box::new(move |shard, election, setup| {
             let work = work.clone();
-            let shard = key(shard);
+            let shard = parse_key(shard);
             Box::pin(election.lead(move |term| work(shard.clone(), setup.apply(term))))
         }))
     }
@@ -459,10 +466,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         F: Fn(K, Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
         let make = Arc::new(make);
-        let key = self.key;
+        let parse_key = self.parse_key;
         self.start(Box::new(move |shard, election, setup| {
             let make = make.clone();
-            let shard = key(shard);
+            let shard = parse_key(shard);
             Box::pin(election.lead_actor(move |term| make(shard.clone(), setup.apply(term))))
         }))
     }
@@ -478,10 +485,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         F: Fn(K, Term) -> Tree<A> + Send + Sync + 'static,
     {
         let make = Arc::new(make);
-        let key = self.key;
+        let parse_key = self.parse_key;
         self.start(Box::new(move |shard, election, setup| {
             let make = make.clone();
-            let shard = key(shard);
+            let shard = parse_key(shard);
             Box::pin(election.lead_tree(move |term| make(shard.clone(), setup.apply(term))))
         }))
     }
@@ -493,6 +500,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         &self.untyped.group
     }
 
+    /// Joins the group and spawns its actor, which calls `lead` to start the election of a shard.
     fn start(self, lead: Box<LeadShard>) -> BoxFuture<'static, Result<Shards<K>, ShardsError>> {
         Box::pin(async move {
             let args = Box::new(self.untyped.join(lead).await?);
@@ -508,7 +516,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
                 .await?;
             Ok(Shards {
                 names,
-                key: self.key,
+                key: self.parse_key,
                 actor,
                 report,
                 failures,

@@ -22,6 +22,7 @@ const MAX_LOG_DELAY: Duration = Duration::from_secs(30);
 /// Counts the shards that this replica gains and gives up. Dropping it logs the change that is under way.
 pub(super) struct ChangeLog {
     shared: Arc<Shared>,
+    /// The task that logs the pending change.
     task: Option<AbortOnDrop>,
 }
 
@@ -35,6 +36,7 @@ struct Shared {
 struct Change {
     gained: usize,
     given_up: usize,
+    /// How many shards this replica leads after the latest move.
     leading: usize,
     begun_at: Instant,
     log_at: Instant,
@@ -50,12 +52,12 @@ impl ChangeLog {
         if before == after {
             return;
         }
-        let mut change = lock(&self.shared.change);
-        if change.is_none() {
+        let mut pending = lock(&self.shared.change);
+        if pending.is_none() {
             self.task = Some(spawn(log_when_over(self.shared.clone())).into());
         }
         let change =
-            change.get_or_insert(Change { gained: 0, given_up: 0, leading: 0, begun_at: now, log_at: now });
+            pending.get_or_insert(Change { gained: 0, given_up: 0, leading: 0, begun_at: now, log_at: now });
         change.gained += after.saturating_sub(before);
         change.given_up += before.saturating_sub(after);
         change.leading = after;
@@ -74,6 +76,7 @@ impl Shared {
         lock(&self.change).as_ref().map(|change| change.log_at)
     }
 
+    /// Logs and clears the pending change, if there is one.
     fn log(&self) {
         let Some(Change { gained, given_up, leading, .. }) = lock(&self.change).take() else { return };
         let Self { group, replica, .. } = self;
@@ -83,6 +86,7 @@ impl Shared {
     }
 }
 
+/// Logs the pending change at its deadline, which further moves may postpone.
 async fn log_when_over(shared: Arc<Shared>) {
     while let Some(at) = shared.log_at() {
         if at <= Instant::now() {

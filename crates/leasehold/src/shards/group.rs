@@ -3,10 +3,15 @@
 //! Messages update its [`View`]. The actor then *reconciles*: it starts and stops the elections of its
 //! shards, and moves shards, so that the group approaches its plan. `moving` has the moves, and the departure
 //! from the group.
+//!
+//! The *plan* says which member should lead each shard, and which *stands by* to take it over. The members
+//! find each other in the *roster*, a list in the store whose entries expire. If the group replaces a plain
+//! lease of the same name, a member may lead only during its shared hold of that lease, the [`GroupHold`].
 
 mod moving;
 
 use super::{
+    assignment::Member,
     change_log::ChangeLog,
     copies::{self, Demand},
     evidence::Change,
@@ -22,7 +27,7 @@ use super::{
     sources::{self, Presence},
     starts::CrashHistory,
     suspects::SuspectExchange,
-    view::{Role, View},
+    view::{Role, Shard, View},
     view_sync::ViewSync,
 };
 use crate::{
@@ -40,8 +45,8 @@ use crate::{
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind, Verb,
-    campaign::Defeat,
+    AttemptId, Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind,
+    Verb, campaign::Defeat,
 };
 use moving::Leaving;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -58,6 +63,9 @@ use tokio::{
 
 /// How long a small group collects changes before it reconciles, because changes come in bursts.
 const DEBOUNCE: Duration = Duration::from_millis(5);
+/// The group size that one [`DEBOUNCE`] covers. The delay grows with each multiple of either number.
+const SHARDS_PER_DEBOUNCE: usize = 256;
+const MEMBERS_PER_DEBOUNCE: usize = 16;
 /// How long after a change the standbys are updated. The delay lets takeovers go first, and saves requests
 /// for transient states.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
@@ -85,20 +93,23 @@ pub(super) struct Settings {
     pub(super) node: Node,
     pub(super) names: Names,
     pub(super) start_election: Box<StartElection>,
+    /// Whether the user has configured a warm-up.
     pub(super) warms_up: bool,
     /// Runs the warm-ups of standbys; `None` unless this replica keeps warm.
     pub(super) warm_up_pool: Option<WarmUpPool>,
+    /// How long balancing waits after a change of the members.
     pub(super) settle: Duration,
     pub(super) weight: u16,
     pub(super) health: Health,
     /// Until this time, a replica that has joined a running service takes shards only once another process
     /// has connected to it.
-    pub(super) new_until: Instant,
+    pub(super) needs_connection_until: Instant,
+    /// The time limit of one move.
     pub(super) move_within: Duration,
     /// No shard is claimed before this time, so that replicas that start together see each other first.
-    pub(super) begin_at: Instant,
-    /// The latest time to which joining members can delay `begin_at`.
-    pub(super) begin_by: Instant,
+    pub(super) first_claims_at: Instant,
+    /// The latest time to which joining members can delay `first_claims_at`.
+    pub(super) first_claims_deadline: Instant,
     /// Set if the group replaces the lease of its name.
     pub(super) group_hold: Option<GroupHoldSettings>,
     /// The leases that the watch follows.
@@ -109,11 +120,13 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Starts to acquire the group hold. Returns `None` if the group replaces no lease.
     fn request_group_hold(&self, group: &ActorRef<GroupMsg>) -> Option<GroupHold> {
         Some(GroupHold::request(&self.node, &self.names.group, self.group_hold.as_ref()?, group.clone()))
     }
 }
 
+/// The initial state of the actor, which is read from the store while this replica joins.
 pub(super) struct GroupArgs {
     pub(super) settings: Settings,
     pub(super) view: View,
@@ -139,13 +152,13 @@ pub(super) struct Group {
     view: View,
     view_sync: ViewSync,
     /// The shards for which this replica runs an election.
-    local: BTreeMap<LeaseName, LocalShard>,
+    local_shards: BTreeMap<LeaseName, LocalShard>,
     moves: Moves,
     member_health: MemberHealth,
     /// The id of this replica's entry in the roster.
     member: AttemptId,
     /// The published cause of this replica's quarantine.
-    cause: Option<QuarantineCause>,
+    quarantine_cause: Option<QuarantineCause>,
     /// The crashes before this process; `None` once this replica leaves.
     crash_history: Option<CrashHistory>,
     /// Notified when the store may have lost the layout.
@@ -158,6 +171,7 @@ pub(super) struct Group {
     members_changed: Arc<Notify>,
     /// When the standbys are updated next.
     standbys_at: Option<Instant>,
+    /// The timer of the next reconciliation.
     alarm: Alarm<Instant>,
     /// The members whose reachability this replica checks; `None` unless the group is a service.
     ring: Option<Ring>,
@@ -168,6 +182,7 @@ pub(super) struct Group {
     paused: Vec<LeaseName>,
     /// A guard that makes the shards share their warnings, and log their routine events at level debug.
     _repetitions: Arc<Repetitions>,
+    /// The background tasks, which are aborted when the actor ends.
     _sources: JoinSet<()>,
 }
 
@@ -234,7 +249,7 @@ impl Actor for GroupActor {
         me.cast(GroupMsg::Reconcile)?;
         Ok(Box::new(Group {
             me: me.clone(),
-            standbys_at: Some(settings.begin_at),
+            standbys_at: Some(settings.first_claims_at),
             invitations: Invitations::new(settings.node.store_handle().capabilities().wake_up),
             ring: settings.health.witnesses().map(Witnesses::ring),
             change_log: ChangeLog::new(settings.names.group.clone(), settings.node.replica().clone()),
@@ -242,11 +257,11 @@ impl Actor for GroupActor {
             settings,
             view,
             view_sync,
-            local: BTreeMap::new(),
+            local_shards: BTreeMap::new(),
             moves: Moves::default(),
             member_health,
             member,
-            cause: None,
+            quarantine_cause: None,
             paused: Vec::new(),
             crash_history: Some(crash_history),
             recheck_layout,
@@ -290,58 +305,18 @@ impl Group {
             GroupMsg::SendInvitations => {
                 return self.invitations.send(self.settings.node.context(), &self.settings.names.members);
             }
-            GroupMsg::Roster(roster) => {
-                let me = self.settings.node.replica();
-                if let Some(leaving) = &mut self.leaving {
-                    leaving.is_announced |= roster
-                        .iter()
-                        .any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
-                }
-                self.member_health.on_roster(&roster, self.member, now);
-                let has_changed = self.view.on_roster(&roster, now);
-                self.view_sync.on_roster(has_changed, now);
-                if has_changed {
-                    self.moves.set_due([]);
-                    self.delay_first_claims(now);
-                    self.members_changed.notify_one();
-                } else {
-                    // No takeover has to go first, so the same reconciliation can update the standbys.
-                    self.standbys_at.get_or_insert(now);
-                }
-            }
-            GroupMsg::Observed(record) => {
-                let change = self.view.on_event(&record, now);
-                if change.is_some() && !self.view.is_planned() {
-                    self.view_sync.on_unplanned_change(now);
-                }
-                self.on_record(&record, change, now);
-            }
+            GroupMsg::Roster(roster) => self.on_roster(&roster, now),
+            GroupMsg::Observed(record) => self.on_watch_event(&record, now),
             GroupMsg::Digests(digests) => {
                 if !self.view_sync.on_digests(&mut self.view, digests.as_deref(), now) {
                     return;
                 }
             }
-            GroupMsg::Read(answers) => {
-                self.view_sync.on_read(&answers, now);
-                for (name, record) in answers {
-                    if let Some(record) = record {
-                        let change = self.view.on_read(&record, now);
-                        self.on_record(&record, change, now);
-                    } else {
-                        self.view.on_read_failed(&name, now);
-                    }
-                }
-            }
+            GroupMsg::Read(answers) => self.on_leases_read(answers, now),
             GroupMsg::Loads { loads, started_at } => self.view.on_loads(&loads, started_at),
             GroupMsg::Suspects { read, started_at } => self.view.on_suspects(read, started_at),
             GroupMsg::Invited(shards) => self.invitations.receive(shards, now),
-            GroupMsg::Leases(leases) => {
-                for removed in self.view.shards.keys().filter(|name| !leases.contains(name)) {
-                    self.settings.watched.remove(removed);
-                    self.member_health.on_shard_removed(removed);
-                }
-                self.view.set_leases(leases, now);
-            }
+            GroupMsg::Leases(leases) => self.on_partitions_changed(leases, now),
             GroupMsg::Shard(name, event) => self.on_shard_event(&name, *event, now),
             GroupMsg::WarmUp(name, progress @ (WarmUpProgress::Begun | WarmUpProgress::Succeeded)) => {
                 return self.on_warm_up(&name, progress, now);
@@ -369,6 +344,54 @@ impl Group {
         self.reconcile_at(now + self.debounce());
     }
 
+    fn on_roster(&mut self, roster: &[Candidacy], now: Instant) {
+        let me = self.settings.node.replica();
+        if let Some(leaving) = &mut self.leaving {
+            leaving.is_announced |=
+                roster.iter().any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
+        }
+        self.member_health.on_roster(roster, self.member, now);
+        let has_changed = self.view.on_roster(roster, now);
+        self.view_sync.on_roster(has_changed, now);
+        if has_changed {
+            self.moves.set_due([]);
+            self.delay_first_claims(now);
+            self.members_changed.notify_one();
+        } else {
+            // No takeover has to go first, so the same reconciliation can update the standbys.
+            self.standbys_at.get_or_insert(now);
+        }
+    }
+
+    fn on_watch_event(&mut self, record: &LeaseRecord, now: Instant) {
+        let change = self.view.on_event(record, now);
+        if change.is_some() && !self.view.is_planned() {
+            self.view_sync.on_unplanned_change(now);
+        }
+        self.on_record(record, change, now);
+    }
+
+    /// Applies a read of several leases. A record is `None` if its read has failed.
+    fn on_leases_read(&mut self, answers: Vec<(LeaseName, Option<LeaseRecord>)>, now: Instant) {
+        self.view_sync.on_read(&answers, now);
+        for (name, record) in answers {
+            if let Some(record) = record {
+                let change = self.view.on_read(&record, now);
+                self.on_record(&record, change, now);
+            } else {
+                self.view.on_read_failed(&name, now);
+            }
+        }
+    }
+
+    fn on_partitions_changed(&mut self, leases: BTreeSet<LeaseName>, now: Instant) {
+        for removed in self.view.shards.keys().filter(|name| !leases.contains(name)) {
+            self.settings.watched.remove(removed);
+            self.member_health.on_shard_removed(removed);
+        }
+        self.view.set_leases(leases, now);
+    }
+
     fn on_group_hold_event(&mut self, event: GroupHoldEvent, now: Instant) {
         let Some(group_hold) = &mut self.group_hold else { return };
         match event {
@@ -376,14 +399,14 @@ impl Group {
                 group_hold.state = GroupHoldState::Taken(term);
                 // Members that have waited together get the lease together. Without a delay, the first would
                 // claim all shards.
-                self.settings.begin_at = self.settings.begin_at.max(now + START_DELAY);
+                self.settings.first_claims_at = self.settings.first_claims_at.max(now + START_DELAY);
                 self.view.restart_vacancies(now);
             }
             GroupHoldEvent::Ending(within) => {
                 group_hold.state = GroupHoldState::Ending;
                 let departure =
                     self.departure("its hold of the group's lease ends", StopPlan::new(now, within));
-                for shard in self.local.values_mut() {
+                for shard in self.local_shards.values_mut() {
                     shard.give_up(departure.clone());
                 }
             }
@@ -392,7 +415,7 @@ impl Group {
             }
             GroupHoldEvent::Left(stopped) => match &mut self.leaving {
                 Some(leaving) => {
-                    leaving.worst = leaving.worst.max(stopped);
+                    leaving.worst_result = leaving.worst_result.max(stopped);
                     self.group_hold = None;
                 }
                 None => self.group_hold = self.settings.request_group_hold(&self.me),
@@ -400,11 +423,12 @@ impl Group {
         }
     }
 
+    /// Handles a lease record that the view has already applied. `change` is what was new in it, if anything.
     fn on_record(&mut self, record: &LeaseRecord, change: Option<Change>, now: Instant) {
         self.settings.node.context().floors.raise(&record.name, record.counter);
         let Some(change) = change else { return };
         self.member_health.on_change(&change, now);
-        // After a loss of data, each shard has a first term again.
+        // A lease without a previous term may mean that the store has lost its data, including the layout.
         if record.predecessor == Predecessor::None {
             self.recheck_layout.notify_one();
         }
@@ -413,9 +437,9 @@ impl Group {
     /// Postpones the first claims while members are still arriving. Otherwise the first of a hundred would
     /// claim all shards, only to hand them over again.
     fn delay_first_claims(&mut self, now: Instant) {
-        let Settings { begin_at, begin_by, .. } = &mut self.settings;
-        if now < *begin_at && *begin_at < *begin_by {
-            *begin_at = (now + NEXT_MEMBER_WITHIN).min(*begin_by);
+        let Settings { first_claims_at, first_claims_deadline, .. } = &mut self.settings;
+        if now < *first_claims_at && *first_claims_at < *first_claims_deadline {
+            *first_claims_at = (now + NEXT_MEMBER_WITHIN).min(*first_claims_deadline);
             self.view.restart_vacancies(now);
         }
     }
@@ -435,12 +459,12 @@ impl Group {
     /// Returns how long changes are collected before a reconciliation. Its cost grows with shards times
     /// members, so larger groups reconcile less often.
     fn debounce(&self) -> Duration {
-        let size = self.view.shards.len() * self.view.members.len().div_ceil(16);
-        (DEBOUNCE * size.div_ceil(256).max(1) as u32).min(STANDBYS_AFTER)
+        let size = self.view.shards.len() * self.view.members.len().div_ceil(MEMBERS_PER_DEBOUNCE);
+        (DEBOUNCE * size.div_ceil(SHARDS_PER_DEBOUNCE).max(1) as u32).min(STANDBYS_AFTER)
     }
 
     fn on_shard_event(&mut self, name: &LeaseName, event: ShardEvent, now: Instant) {
-        let Some(shard) = self.local.get_mut(name) else { return };
+        let Some(shard) = self.local_shards.get_mut(name) else { return };
         match event {
             ShardEvent::Position(position) => {
                 shard.on_position(&position, now);
@@ -457,13 +481,14 @@ impl Group {
                 self.on_move_ended(name, moved, now);
             }
             ShardEvent::Stopped(stopped) => {
-                self.local.remove(name);
+                self.local_shards.remove(name);
                 self.report_leading(name, false, now);
                 self.on_election_ended(name, stopped, now);
             }
         }
     }
 
+    /// Tells the handle and the change log whether this replica now `leads` the shard.
     fn report_leading(&mut self, name: &LeaseName, leads: bool, now: Instant) {
         let report = &self.settings.report;
         let led_before = report.borrow().leading.len();
@@ -503,18 +528,11 @@ impl Group {
     fn reconcile(&mut self, now: Instant) {
         self.alarm.clear();
         let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
-        let share = self.announce(now);
+        let share = self.publish_share(now);
         self.view.update(share, now);
         self.follow_suspects(now);
 
-        if let Some(ring) = &self.ring {
-            let living_members =
-                self.view.membership.processes().filter(|(id, _)| self.view.members.contains_key(*id));
-            ring.set_entries(
-                self.settings.node.replica(),
-                living_members.map(|(id, entry)| (id, Some(entry))),
-            );
-        }
+        self.update_ring();
         self.settings.health.set_has_successor(self.view.peers().active > 0);
         let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
         self.update_gauges(vacant, now);
@@ -522,9 +540,9 @@ impl Group {
             self.view_sync.publish(&self.view);
         }
 
-        if now < self.settings.begin_at && self.leaving.is_none() {
-            self.standbys_at = Some(self.settings.begin_at);
-            return self.reconcile_at(self.settings.begin_at);
+        if now < self.settings.first_claims_at && self.leaving.is_none() {
+            self.standbys_at = Some(self.settings.first_claims_at);
+            return self.reconcile_at(self.settings.first_claims_at);
         }
 
         self.view.plan(with_standbys);
@@ -539,7 +557,8 @@ impl Group {
             self.campaign(with_standbys, now);
         }
         self.follow_shards(now);
-        if !self.balance(now) || vacant > 0 {
+        let is_balanced = self.balance(now);
+        if !is_balanced || vacant > 0 {
             self.reconcile_at(now + TICK.max(self.debounce()));
         }
         if let Some(at) = self.standbys_at {
@@ -547,6 +566,19 @@ impl Group {
         }
     }
 
+    /// Tells the reachability checks which members are alive.
+    fn update_ring(&self) {
+        if let Some(ring) = &self.ring {
+            let living_members =
+                self.view.membership.processes().filter(|(id, _)| self.view.members.contains_key(*id));
+            ring.set_entries(
+                self.settings.node.replica(),
+                living_members.map(|(id, entry)| (id, Some(entry))),
+            );
+        }
+    }
+
+    /// Returns whether elections may start: the group hold is either acquired or not needed.
     fn may_lead(&self) -> bool {
         self.group_hold.as_ref().is_none_or(|group_hold| group_hold.term().is_some())
     }
@@ -555,7 +587,7 @@ impl Group {
     fn release_ending_group_hold(&mut self) {
         if let Some(group_hold) = &mut self.group_hold
             && matches!(group_hold.state, GroupHoldState::Ending)
-            && self.local.is_empty()
+            && self.local_shards.is_empty()
         {
             group_hold.leave();
         }
@@ -563,7 +595,8 @@ impl Group {
 
     /// Watches the shards that concern this replica, and reads those of the others that may have changed.
     fn follow_shards(&mut self, now: Instant) {
-        let is_needed = |name: &LeaseName| self.local.contains_key(name) || self.member_health.follows(name);
+        let is_needed =
+            |name: &LeaseName| self.local_shards.contains_key(name) || self.member_health.follows(name);
         self.view.choose_watched(&self.settings.watched, is_needed, now);
         let digests_at = self.view_sync.read_digests(&self.view, &self.me, now);
         let shards_at = self.view_sync.read_shards(&mut self.view, &self.me, now);
@@ -591,12 +624,12 @@ impl Group {
     }
 
     /// Judges this replica's health, and publishes and returns the resulting share.
-    fn announce(&mut self, now: Instant) -> Share {
-        let Settings { health, new_until, weight, .. } = &self.settings;
+    fn publish_share(&mut self, now: Instant) -> Share {
+        let Settings { health, needs_connection_until, weight, .. } = &self.settings;
         let conditions = Conditions {
             weight: if self.leaving.is_some() || !self.may_lead() { 0 } else { *weight },
             unfit: health.refusal(),
-            is_unproven: now < *new_until && health.is_unproven(),
+            is_unproven: now < *needs_connection_until && health.is_unproven(),
             peers: (!self.view.members.is_empty()).then(|| self.view.peers()),
         };
         let Verdict { share, cause, penalty } =
@@ -605,8 +638,8 @@ impl Group {
         if let Some(penalty) = penalty {
             self.log_penalty(&penalty);
         }
-        if cause.as_ref() != self.cause.as_ref().map(|current| &current.text) {
-            self.cause =
+        if cause.as_ref() != self.quarantine_cause.as_ref().map(|current| &current.text) {
+            self.quarantine_cause =
                 cause.map(|text| QuarantineCause::announce(self.settings.node.context(), self.member, text));
         }
         if let Some(share_tx) = &self.share {
@@ -640,75 +673,112 @@ impl Group {
 
     /// Starts the elections in which this replica has a role, and withdraws from the others.
     fn campaign(&mut self, with_standbys: bool, now: Instant) {
+        let eligibility = Eligibility {
+            taker: self.view.taker(),
+            takes_leftovers: self.member_health.is_quarantined(now)
+                && self.settings.weight > 0
+                && self.settings.health.is_fit(),
+        };
+        self.start_missing_elections(eligibility, with_standbys, now);
+        if with_standbys && self.settings.warm_up_pool.is_some() {
+            self.allot_warm_copies(eligibility, now);
+        }
+        self.end_unneeded_elections(eligibility, with_standbys, now);
+    }
+
+    fn start_missing_elections(&mut self, eligibility: Eligibility, with_standbys: bool, now: Instant) {
+        for (name, shard) in &self.view.shards {
+            let role = eligibility.role(&self.view, &self.invitations, name, shard, now);
+            let needs_election = role == Role::Claim || (role == Role::Standby && with_standbys);
+            if needs_election && !self.local_shards.contains_key(name) {
+                let group_hold = self.group_hold.as_ref().and_then(GroupHold::term).cloned();
+                let election = (self.settings.start_election)(name, self.me.get_cell(), group_hold);
+                let local = LocalShard::start(name.clone(), election, self.me.clone(), now);
+                self.local_shards.insert(name.clone(), local);
+            }
+        }
+    }
+
+    /// Decides which standby elections may keep the result of a warm-up in memory, and tells them.
+    fn allot_warm_copies(&mut self, eligibility: Eligibility, now: Instant) {
+        let view = &self.view;
+        let crashes = self.crash_history.as_ref().map_or(0, CrashHistory::crashes);
+        let mut demands = Vec::new();
+        for (name, local) in &mut self.local_shards {
+            if local.leads() || self.moves.is_moving(name) {
+                continue;
+            }
+            let Some(shard) = view.shards.get(name) else { continue };
+            demands.push(Demand {
+                copy: &mut local.copy,
+                mode: view.standby_mode(shard, crashes, now),
+                is_used: eligibility.role(view, &self.invitations, name, shard, now) != Role::None,
+                is_extra: view.is_extra_copy(shard),
+            });
+        }
+
+        // Keep an unused copy until a new member has had time to show whether it can warm up.
+        let grace = self.settings.settle.saturating_add(self.settings.move_within);
+        copies::allot(demands, view.max_copies(), grace, now);
+        for local in self.local_shards.values_mut() {
+            local.send_standby_mode();
+        }
+    }
+
+    /// Ends the elections of removed partitions, and those in which this replica no longer has a role.
+    fn end_unneeded_elections(&mut self, eligibility: Eligibility, with_standbys: bool, now: Instant) {
         let removal =
             self.departure("the partition was removed", StopPlan::new(now, self.settings.move_within));
         let view = &self.view;
-        let taker = self.view.taker();
-        let is_reserve = self.member_health.is_quarantined(now)
-            && self.settings.weight > 0
-            && self.settings.health.is_fit();
-        let role = |name: &LeaseName, shard| match taker {
-            Some(_) if self.invitations.is_invited(name, now) => Role::Claim,
-            Some(taker) => view.role(shard, taker, now),
-            None if is_reserve && view.is_left_over(shard, now) => Role::Claim,
-            None => Role::None,
-        };
-
-        // Start the missing elections.
-        for (name, shard) in &view.shards {
-            let role = role(name, shard);
-            if (role == Role::Claim || role == Role::Standby && with_standbys)
-                && !self.local.contains_key(name)
-            {
-                let group_hold = self.group_hold.as_ref().and_then(GroupHold::term).cloned();
-                let starting = (self.settings.start_election)(name, self.me.get_cell(), group_hold);
-                self.local
-                    .insert(name.clone(), LocalShard::start(name.clone(), starting, self.me.clone(), now));
-            }
-        }
-
-        // Decide which standbys keep a warm copy.
-        if with_standbys && self.settings.warm_up_pool.is_some() {
-            let crashes = self.crash_history.as_ref().map_or(0, CrashHistory::crashes);
-            let standbys =
-                self.local.iter_mut().filter(|(name, local)| !local.leads() && !self.moves.is_moving(name));
-            let demands = standbys.filter_map(|(name, local)| {
-                let shard = view.shards.get(name)?;
-                Some(Demand {
-                    copy: &mut local.copy,
-                    mode: view.standby_mode(shard, crashes, now),
-                    is_used: role(name, shard) != Role::None,
-                    is_extra: view.is_extra(shard),
-                })
-            });
-            // Within this time, a new member has shown whether it can warm up.
-            let grace = self.settings.settle.saturating_add(self.settings.move_within);
-            copies::allot(demands.collect(), view.max_copies(), grace, now);
-            self.local.values_mut().for_each(LocalShard::send_standby_mode);
-        }
-
-        // End the elections in which this replica no longer has a role.
-        for (name, local) in &mut self.local {
+        for (name, local) in &mut self.local_shards {
             let Some(shard) = view.shards.get(name) else {
                 local.give_up(removal.clone());
                 continue;
             };
-            if local.leads() || self.moves.is_moving(name) || role(name, shard) != Role::None {
+            let is_needed = local.leads()
+                || self.moves.is_moving(name)
+                || eligibility.role(view, &self.invitations, name, shard, now) != Role::None;
+            if is_needed {
                 continue;
             }
             // A change of the plan must not waste a warm-up. And a successor that is ready must stay, because
             // the leader may have stopped its worker for it (invariant I31).
-            if taker.is_none() {
-                local.withdraw(Involvement::Ready);
+            if eligibility.taker.is_none() {
+                local.withdraw_unless(Involvement::Ready);
             } else if view.is_barred(shard, now) {
-                local.withdraw(Involvement::WarmingUp);
+                local.withdraw_unless(Involvement::WarmingUp);
             } else if with_standbys && !local.is_kept(now) {
-                local.withdraw(if local.copy.may_stay() {
-                    Involvement::Warm
-                } else {
-                    Involvement::WarmingUp
-                });
+                let stage = if local.copy.may_stay() { Involvement::Warm } else { Involvement::WarmingUp };
+                local.withdraw_unless(stage);
             }
+        }
+    }
+}
+
+/// Which shards this replica may take, as of one reconciliation.
+#[derive(Clone, Copy)]
+struct Eligibility {
+    /// This replica as a member of the plan; `None` if the plan may assign it no shards.
+    taker: Option<Member>,
+    /// Whether this replica, although in quarantine, tries the shards that the others leave vacant.
+    takes_leftovers: bool,
+}
+
+impl Eligibility {
+    /// Returns this replica's role for a shard. An invitation from the holder overrides the plan.
+    fn role(
+        self,
+        view: &View,
+        invitations: &Invitations,
+        name: &LeaseName,
+        shard: &Shard,
+        now: Instant,
+    ) -> Role {
+        match self.taker {
+            Some(_) if invitations.is_invited(name, now) => Role::Claim,
+            Some(taker) => view.role(shard, taker, now),
+            None if self.takes_leftovers && view.is_left_over(shard, now) => Role::Claim,
+            None => Role::None,
         }
     }
 }

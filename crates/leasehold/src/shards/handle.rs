@@ -50,8 +50,9 @@ pub struct Shards<K = u32> {
     /// The node's list of failures. Dropping the handle removes this group's entry.
     pub(super) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(super) node: WeakNode,
-    /// The time that `stop` passes on to `drop`.
+    /// The time limit that `stop` has set; `None` if the handle is simply dropped.
     pub(super) stop_within: Option<Duration>,
+    /// Warns if the handle is dropped right after its creation, which is usually a mistake.
     pub(super) early_drop: EarlyDrop,
 }
 
@@ -94,6 +95,7 @@ impl<K> Shards<K> {
         let failure = failed.await.ok().and_then(|report| report.failure.clone());
         match failure {
             Some(error) => error,
+            // The group has ended without a failure.
             None => std::future::pending().await,
         }
     }
@@ -107,6 +109,7 @@ impl<K> Shards<K> {
         let actor = self.actor.get_cell();
         let report = self.report.clone();
         self.stop_within = Some(within);
+        // `Drop` sends the request to leave.
         drop(self);
         let _ = actor.wait(None).await;
         report.borrow().stopped.unwrap_or(Stopped::Killed)
@@ -116,10 +119,11 @@ impl<K> Shards<K> {
 impl<K> Drop for Shards<K> {
     fn drop(&mut self) {
         self.failures.send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
-        if self.stop_within.is_none() && self.node.upgrade().is_some_and(|node| node.is_shutting_down()) {
-            return;
-        }
         if self.stop_within.is_none() {
+            // A shutdown stops the group itself, and a second request could shorten its deadlines.
+            if self.node.upgrade().is_some_and(|node| node.is_shutting_down()) {
+                return;
+            }
             self.early_drop.warn_if_early("group", self.name());
         }
         let plan = StopPlan::new(Instant::now(), self.stop_within.unwrap_or(DEFAULT_STOP_TIMEOUT));

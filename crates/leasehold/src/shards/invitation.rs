@@ -1,13 +1,15 @@
 //! Asks a member to campaign for shards that are about to be handed to it, whatever its own plan says.
 //!
-//! An invitation is a message about the group's roster. Its body has the names of the leases, one on each
-//! line. Releases up to 0.1.7 only read the roster when they get one.
+//! Every message between replicas names a lease. An invitation names the group's *roster*, its list of
+//! members, to which all members subscribe. The body lists the leases of the shards, one on each line.
+//! Releases up to 0.1.7 ignore the body, and just read the roster again.
 
 use crate::{client::messenger::MessengerMsg, context::Context};
 use leasehold_core::{LeaseName, Message, ReplicaId, TraceContext};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
+/// The message kind of an invitation.
 const KIND: &str = "shards-offered";
 /// The number of lease names that fit into a message, even if all have the greatest length.
 const NAMES_PER_MESSAGE: usize = 256;
@@ -33,6 +35,7 @@ impl Invitations {
         !self.unsent.is_empty()
     }
 
+    /// Queues an invitation until the next call of [`send`](Self::send).
     pub(super) fn add(&mut self, to: &ReplicaId, shard: &LeaseName) {
         self.unsent.entry(to.clone()).or_default().push(shard.clone());
     }
@@ -40,8 +43,8 @@ impl Invitations {
     /// Sends the queued invitations.
     pub(super) fn send(&mut self, ctx: &Context, roster: &LeaseName) {
         for (to, shards) in std::mem::take(&mut self.unsent) {
-            for shards in shards.chunks(NAMES_PER_MESSAGE) {
-                let names: Vec<_> = shards.iter().map(LeaseName::as_str).collect();
+            for batch in shards.chunks(NAMES_PER_MESSAGE) {
+                let names: Vec<_> = batch.iter().map(LeaseName::as_str).collect();
                 let message = Message {
                     from: ctx.replica.clone(),
                     lease: roster.clone(),
@@ -54,6 +57,7 @@ impl Invitations {
         }
     }
 
+    /// Records that this replica is invited to `shards`, and forgets expired invitations.
     pub(super) fn receive(&mut self, shards: Vec<LeaseName>, now: Instant) {
         self.received.retain(|_, until| now < *until);
         self.received.extend(shards.into_iter().map(|shard| (shard, now + self.valid_for)));
@@ -69,7 +73,7 @@ impl Invitations {
     }
 }
 
-/// Returns the shards that a message offers, or `None` if it is no invitation.
+/// Returns the shards that a message offers, or `None` if it is not an invitation.
 pub(super) fn decode(message: &Message) -> Option<Vec<LeaseName>> {
     if &*message.kind != KIND {
         return None;

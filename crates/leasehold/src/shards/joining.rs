@@ -1,4 +1,7 @@
 //! Joins a group: checks its layout, enters its roster, and reads the initial state for its actor.
+//!
+//! The *layout* is the number of shards, on which all members must agree. The *roster* is the list of members
+//! in the store. A group is *idle* if none of its shards is held, as at its first start.
 
 use super::{
     Layout, ShardsError,
@@ -15,7 +18,7 @@ use super::{
     sources::{Presence, leases_of},
     starts::CrashHistory,
     suspects::{SuspectExchange, Suspects},
-    view::{SMALL, View},
+    view::{MAX_SMALL_GROUP_SHARDS, View},
     view_sync::ViewSync,
 };
 use crate::{
@@ -26,6 +29,7 @@ use crate::{
     presence::Share,
     support::reply::Callback,
     term::Term,
+    worker::BeforeWork,
 };
 use leasehold_core::{AttemptId, LeaseName, NameSet, Scope};
 use ractor::ActorCell;
@@ -57,7 +61,7 @@ pub(super) struct GroupOptions {
     pub(super) health: Option<Health>,
     pub(super) replaces_lease: bool,
     pub(super) balances_by_load: bool,
-    pub(super) pauses: bool,
+    pub(super) pauses_after_crashes: bool,
     pub(super) keeps_note: bool,
 }
 
@@ -88,6 +92,76 @@ pub(super) enum Keys {
     Named(watch::Receiver<BTreeSet<String>>),
 }
 
+/// The names in the store that follow from a group's [`Keys`].
+struct ResolvedKeys {
+    names: Names,
+    /// The leases of the current shards.
+    leases: BTreeSet<LeaseName>,
+    /// Reports later changes of the partitions; `None` for a fixed number of shards.
+    partitions: Option<watch::Receiver<BTreeSet<String>>>,
+}
+
+impl Keys {
+    /// Validates the group's name and size, and derives the names of its leases.
+    fn resolve(self, group: &str) -> Result<ResolvedKeys, ShardsError> {
+        match self {
+            Self::Count(count) => {
+                let layout = Layout::new(group, count)?;
+                let leases = (0..count).map(|shard| layout.lease(shard)).collect();
+                Ok(ResolvedKeys { names: layout.names, leases, partitions: None })
+            }
+            Self::Named(mut partitions) => {
+                let names = Names::of_partitions(group)?;
+                let leases = leases_of(&names, &partitions.borrow_and_update())?;
+                Ok(ResolvedKeys { names, leases, partitions: Some(partitions) })
+            }
+        }
+    }
+}
+
+/// Starts the elections of a group's shards, all with the same settings.
+struct ElectionFactory {
+    names: Names,
+    warm_up: Option<Box<WarmUpFor>>,
+    move_within: Duration,
+    lead: Box<LeadShard>,
+    node: Node,
+    health: Health,
+    warm_up_pool: Option<WarmUpPool>,
+    before_work: BeforeWork,
+    pacer: Pacer,
+    options: LeaseOptions,
+    setup: TermSetup,
+}
+
+impl ElectionFactory {
+    /// Starts the election for `lease` as a child of `group`. Its terms depend on `group_hold`, if that is
+    /// set.
+    fn start(&self, lease: &LeaseName, group: ActorCell, group_hold: Option<Term>) -> StartingElection {
+        let warm_up = self.observed_warm_up(lease, &group);
+        let election = self
+            .node
+            .election(lease)
+            .health(self.health.clone())
+            .depending_on(group_hold)
+            .with_warm_up_pool(self.warm_up_pool.clone())
+            .before_work(self.before_work.clone())
+            .in_shard_group(group, self.pacer.clone(), self.options.clone(), warm_up);
+        (self.lead)(self.names.key(lease), election, self.setup.clone())
+    }
+
+    /// Creates the user's warm-up for a shard, if there is one, and makes it report its progress to `group`.
+    fn observed_warm_up(&self, lease: &LeaseName, group: &ActorCell) -> Option<WarmUp> {
+        let create_warm_up = self.warm_up.as_ref()?;
+        let mut warm_up = create_warm_up(self.names.key(lease));
+        let group = group.clone();
+        let lease = lease.clone();
+        let report = move |progress| drop(group.send_message(GroupMsg::WarmUp(lease.clone(), progress)));
+        warm_up.observer = Some(WarmUpObserver::new(self.move_within, Callback::new(report)));
+        Some(warm_up)
+    }
+}
+
 impl GroupOptions {
     /// Joins the group, and returns the arguments for its actor.
     pub(super) async fn join(self, lead: Box<LeadShard>) -> Result<GroupArgs, ShardsError> {
@@ -104,35 +178,24 @@ impl GroupOptions {
             health,
             replaces_lease,
             balances_by_load,
-            pauses,
+            pauses_after_crashes,
             keeps_note,
         } = self;
 
         // Validate the settings, and check or store the layout.
         let health = health.unwrap_or_default().fork();
-        let (names, leases, partitions) = match keys {
-            Keys::Count(count) => {
-                let layout = Layout::new(group, count)?;
-                let leases = (0..count).map(|shard| layout.lease(shard)).collect();
-                (layout.names, leases, None)
-            }
-            Keys::Named(mut partitions) => {
-                let names = Names::of_partitions(&group)?;
-                let leases = leases_of(&names, &partitions.borrow_and_update())?;
-                (names, leases, Some(partitions))
-            }
-        };
+        let ResolvedKeys { names, leases, partitions } = keys.resolve(&group)?;
         let limits = options.settings(node.context())?;
         let group_hold = replaces_lease
             .then(|| GroupHoldSettings::new(&options, limits.join_within + limits.release_within));
         let marker = Marker::new(&node, &names, options.ttl);
         with_retries(|| marker.establish()).await?;
 
-        // Use a live scope, because with a scope of fixed names each replica would read each lease once in
-        // each ttl.
+        // Watch the leases, and read their current state. The watch uses `Scope::Live`, because with fixed
+        // names each replica would read each lease once per ttl.
         let store = node.store_handle();
         let watched = NameSet::default();
-        let is_small = leases.len() <= SMALL;
+        let is_small = leases.len() <= MAX_SMALL_GROUP_SHARDS;
         if is_small {
             for lease in &leases {
                 let _ = watched.insert(lease.clone());
@@ -160,10 +223,12 @@ impl GroupOptions {
             tracing::warn!(target: TARGET, group = %names.group, crashes = crash_history.crashes(), "this replica keeps crashing; it takes no shards for a while");
         }
 
-        // Enter the roster.
-        let new_until = Instant::now() + if is_idle { Duration::ZERO } else { NEW_FOR };
+        // Enter the roster. A replica that joins a running service takes no shards until another process has
+        // connected to it, and one that replaces a lease takes none until it holds that lease.
+        let needs_connection_until = Instant::now() + if is_idle { Duration::ZERO } else { NEW_FOR };
         let first_weight = if replaces_lease { 0 } else { weight };
-        let share = Share::new(first_weight, is_quarantined || !is_idle && health.is_unproven());
+        let starts_in_quarantine = is_quarantined || (!is_idle && health.is_unproven());
+        let share = Share::new(first_weight, starts_in_quarantine);
         let enter = || async {
             // Each try has its own id, because the entries of a failed one are withdrawn in the background.
             let member = AttemptId::random();
@@ -183,7 +248,9 @@ impl GroupOptions {
         // Build the initial view from the roster, the loads and the leases.
         let me = node.replica();
         let now = Instant::now();
-        let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);
+        let step_in_after = ttl / 2;
+        let mut view =
+            View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), step_in_after);
         if balances_by_load {
             view.balance_by_load();
         }
@@ -194,9 +261,9 @@ impl GroupOptions {
             member_health.on_change(&change, now);
         }
         let mut suspects = None;
-        if pauses {
-            let read = with_retries(|| Suspects::read(store, &names.group)).await?;
-            view.on_suspects(Some(Arc::new(read)), now);
+        if pauses_after_crashes {
+            let stored_suspects = with_retries(|| Suspects::read(store, &names.group)).await?;
+            view.on_suspects(Some(Arc::new(stored_suspects)), now);
             suspects = Some(SuspectExchange::new(
                 store,
                 &names.group,
@@ -218,42 +285,31 @@ impl GroupOptions {
         } else if keeps_warm {
             tracing::warn!(target: TARGET, group = %names.group, "`keep_warm` does nothing without `warm_up`, so each term starts cold");
         }
-        let start_election = {
-            let warm_up_pool = warm_up_pool.clone();
-            let node = node.clone();
-            let names = names.clone();
-            let health = health.clone();
-            let pacer = Pacer::new(node.context().store_client.clone());
-            Box::new(move |lease: &LeaseName, group: ActorCell, group_hold| {
-                let key = names.key(lease);
-                let warm_up = warm_up.as_ref().map(|warm_up| {
-                    let group = group.clone();
-                    let lease = lease.clone();
-                    let report = move |progress| {
-                        drop(group.send_message(GroupMsg::WarmUp(lease.clone(), progress)));
-                    };
-                    let mut warm_up = warm_up(key);
-                    warm_up.observer = Some(WarmUpObserver::new(move_within, Callback::new(report)));
-                    warm_up
-                });
-                lead(
-                    key,
-                    node.election(lease)
-                        .health(health.clone())
-                        .depending_on(group_hold)
-                        .with_warm_up_pool(warm_up_pool.clone())
-                        .before_work(before_work.clone())
-                        .in_shard_group(group, pacer.clone(), options.clone(), warm_up),
-                    setup.clone(),
-                )
-            })
+        let factory = ElectionFactory {
+            names: names.clone(),
+            warm_up,
+            move_within,
+            lead,
+            node: node.clone(),
+            health: health.clone(),
+            warm_up_pool: warm_up_pool.clone(),
+            before_work,
+            pacer: Pacer::new(node.context().store_client.clone()),
+            options,
+            setup,
         };
+        let start_election =
+            Box::new(move |lease: &LeaseName, supervisor: ActorCell, parent: Option<Term>| {
+                factory.start(lease, supervisor, parent)
+            });
 
         // In an idle group, wait for the replicas that start at the same time before claiming shards.
-        let (begin_at, begin_by) = match (is_idle, is_small) {
-            (false, _) => (now, now),
-            (true, true) => (now + START_DELAY, now + START_DELAY),
-            (true, false) => (now + NEXT_MEMBER_WITHIN, now + MAX_START_DELAY),
+        let (first_claims_at, first_claims_deadline) = if !is_idle {
+            (now, now)
+        } else if is_small {
+            (now + START_DELAY, now + START_DELAY)
+        } else {
+            (now + NEXT_MEMBER_WITHIN, now + MAX_START_DELAY)
         };
         let view_sync = ViewSync::new(&node, &names.group, presence.id(), ttl);
         let report = watch::Sender::new(Report::default());
@@ -266,10 +322,10 @@ impl GroupOptions {
             settle,
             weight,
             health,
-            new_until,
+            needs_connection_until,
             move_within,
-            begin_at,
-            begin_by,
+            first_claims_at,
+            first_claims_deadline,
             group_hold,
             watched,
             suspects,

@@ -89,14 +89,19 @@ pub(super) fn hash(bytes: impl AsRef<[u8]>) -> u64 {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Names {
     pub(super) group: LeaseName,
+    /// The list of the group's members.
     pub(super) members: LeaseName,
+    /// The vacant lease whose name records the layout.
     pub(super) marker: LeaseName,
+    /// The lease that is held while a marker is created or revoked.
     pub(super) lock: LeaseName,
     /// The common prefix of the shards' leases.
     pub(super) prefix: String,
 }
 
 impl Names {
+    /// Derives the names. `kind` is `shard` or `partition`, and `layout` is the last part of the marker's
+    /// name.
     fn new(group: LeaseName, kind: &str, layout: &str) -> Result<Self, ShardsError> {
         if group.as_str().len() > MAX_GROUP_BYTES {
             return Err(ShardsError::NameTooLong { group });
@@ -114,6 +119,7 @@ impl Names {
         Self::new(LeaseName::new(group)?, "partition", "named")
     }
 
+    /// Returns the lease for a shard's index or a partition's name.
     pub(super) fn lease(&self, key: &str) -> Result<LeaseName, NameError> {
         LeaseName::new(format!("{}{key}", self.prefix))
     }

@@ -1,5 +1,8 @@
 //! Distributes the loads that workers report to all members of the group, through the store.
 //!
+//! The loads are kept in a *roster*, a list in the store whose entries expire. Each member packs the loads of
+//! its shards into a few entries, its *pages*. A further entry says if its [`Traffic`] is unusually low.
+//!
 //! | file | its job |
 //! |---|---|
 //! | this one | the task that samples, publishes and reads |
@@ -12,7 +15,7 @@ mod published;
 mod table;
 
 pub use published::PublishedLoads;
-pub(super) use table::LoadTable;
+pub(super) use table::{Balancing, LoadTable};
 
 use crate::{client::handle::StoreHandle, node::Node, observe::telemetry, presence::RosterEntry, term::Term};
 use averages::{Averages, SAMPLE_EVERY};
@@ -29,11 +32,15 @@ const MIN_READ_INTERVAL: Duration = Duration::from_millis(250);
 /// For this many rounds after its traffic has changed, a member reads whether the traffic of the others has
 /// changed too. Until it knows that the group is quiet, its averages keep falling.
 const EAGER_ROUNDS: u64 = 2;
+/// An entry lasts this many times as long as the membership of its writer, and at least [`MIN_ENTRY_TTL`].
+const ENTRY_TTL_FACTOR: u32 = 6;
+const MIN_ENTRY_TTL: Duration = Duration::from_mins(1);
+const REFRESHES_PER_TTL: u32 = 3;
 
 /// Returns the ttl of the entries. They must outlive a crashed member until the next holders have published
 /// their own.
 fn entry_ttl(member_ttl: Duration) -> Duration {
-    (member_ttl * 6).max(Duration::from_mins(1))
+    (member_ttl * ENTRY_TTL_FACTOR).max(MIN_ENTRY_TTL)
 }
 
 /// The task that publishes the loads of this replica's shards, and reads those of all members.
@@ -61,15 +68,7 @@ impl LoadExchange {
         let flag = published::flag(roster.clone(), node.replica().clone(), member);
         Ok(Self {
             _flag: RosterEntry::announce(node, flag, ttl).await?,
-            pages: Pages {
-                roster,
-                ttl,
-                present: Vec::new(),
-                traffic: Traffic::Usual,
-                traffic_entry: None,
-                replaced: Vec::new(),
-                refresh_at: Instant::now(),
-            },
+            pages: Pages::new(roster, ttl),
             store,
             group: group.clone(),
             member_ttl,
@@ -100,6 +99,7 @@ impl LoadExchange {
                     }
                     Err(error) => telemetry::roster_request_failed(&roster, &error),
                 }
+                // Read again after a ttl or on request, but not before the minimum interval has passed.
                 let _ = tokio::join!(
                     sleep(MIN_READ_INTERVAL),
                     timeout(self.member_ttl, members_changed.notified())
@@ -113,12 +113,7 @@ impl LoadExchange {
             let mut running_terms = BTreeMap::new();
             loop {
                 sleep(SAMPLE_EVERY).await;
-                while let Ok(term) = terms.try_recv() {
-                    let shard = ShardKey::of_lease(term.name());
-                    averages.begin_term(shard);
-                    running_terms.insert(shard, term);
-                }
-                running_terms.retain(|_, term| !term.remaining().is_zero());
+                update_running_terms(&mut running_terms, &mut terms, &mut averages);
 
                 let published = latest_loads.borrow().clone();
                 let samples = running_terms.iter().map(|(shard, term)| (*shard, term.load())).collect();
@@ -126,7 +121,7 @@ impl LoadExchange {
                 rounds_since_change = if traffic == self.pages.traffic { rounds_since_change + 1 } else { 0 };
                 self.pages.set_traffic(traffic);
                 self.pages.set(published::pages(averages.loads()), published.next_priority());
-                if let Err(error) = self.pages.store(&self.store).await {
+                if let Err(error) = self.pages.flush(&self.store).await {
                     telemetry::roster_request_failed(&roster, &error);
                 }
                 if rounds_since_change < EAGER_ROUNDS {
@@ -138,38 +133,70 @@ impl LoadExchange {
     }
 }
 
+/// Adds the newly begun `terms`, each with a fresh average, and removes those that have ended.
+fn update_running_terms(
+    running_terms: &mut BTreeMap<ShardKey, Term>,
+    terms: &mut mpsc::UnboundedReceiver<Term>,
+    averages: &mut Averages,
+) {
+    while let Ok(term) = terms.try_recv() {
+        let shard = ShardKey::of_lease(term.name());
+        averages.begin_term(shard);
+        running_terms.insert(shard, term);
+    }
+    running_terms.retain(|_, term| !term.remaining().is_zero());
+}
+
 /// The roster entries with this replica's loads. They are left to expire when the replica ends, so that the
 /// next holders find them.
 struct Pages {
     roster: LeaseName,
     ttl: Duration,
-    present: Vec<Candidacy>,
+    current: Vec<Candidacy>,
     traffic: Traffic,
+    /// The entry that announces `traffic`; `None` if there is nothing to announce.
     traffic_entry: Option<Candidacy>,
-    /// Outdated entries, which are withdrawn once the present ones are stored.
+    /// Outdated entries, which are withdrawn once the current ones are stored.
     replaced: Vec<Candidacy>,
+    /// When the entries must be written next.
     refresh_at: Instant,
 }
 
 impl Pages {
+    fn new(roster: LeaseName, ttl: Duration) -> Self {
+        Self {
+            roster,
+            ttl,
+            current: Vec::new(),
+            traffic: Traffic::Usual,
+            traffic_entry: None,
+            replaced: Vec::new(),
+            refresh_at: Instant::now(),
+        }
+    }
+
     /// Replaces the pages in memory. A page with an unchanged text keeps its entry; new pages get `priority`.
+    ///
+    /// The texts have the type `ReplicaId` because they are stored in the `replica` field of an entry.
     fn set(&mut self, texts: Vec<ReplicaId>, priority: i32) {
-        self.replaced.extend(self.present.extract_if(.., |page| !texts.contains(&page.replica)));
+        self.replaced.extend(self.current.extract_if(.., |page| !texts.contains(&page.replica)));
         for text in texts {
-            if !self.present.iter().any(|page| page.replica == text) {
+            if !self.current.iter().any(|page| page.replica == text) {
                 let name = self.roster.clone();
-                self.present.push(Candidacy { name, replica: text, id: AttemptId::random(), priority });
+                self.current.push(Candidacy { name, replica: text, id: AttemptId::random(), priority });
                 self.refresh_at = Instant::now();
             }
         }
     }
 
+    /// Replaces the traffic entry in memory, if the state has changed.
     fn set_traffic(&mut self, traffic: Traffic) {
         if traffic == self.traffic {
             return;
         }
         let old_entry = std::mem::replace(&mut self.traffic_entry, traffic.entry(&self.roster));
-        // A reset is left to expire, so that all members see it, and then each other's new loads.
+        // A `Reset` entry is not withdrawn but left to expire. That gives all members time to see it, and to
+        // read each other's new loads.
         if self.traffic != Traffic::Reset {
             self.replaced.extend(old_entry);
         }
@@ -178,15 +205,15 @@ impl Pages {
     }
 
     /// Stores the entries if they have changed or need a refresh, and withdraws the replaced ones.
-    async fn store(&mut self, store: &StoreHandle) -> Result<(), StoreError> {
+    async fn flush(&mut self, store: &StoreHandle) -> Result<(), StoreError> {
         // If a request fails, the replaced entries are left to expire.
         let replaced = std::mem::take(&mut self.replaced);
         let now = Instant::now();
         if now >= self.refresh_at {
             let entries: Vec<_> =
-                self.present.iter().chain(&self.traffic_entry).map(|page| (page.clone(), self.ttl)).collect();
+                self.current.iter().chain(&self.traffic_entry).map(|page| (page.clone(), self.ttl)).collect();
             store.announce(&entries).await?;
-            self.refresh_at = now + self.ttl / 3;
+            self.refresh_at = now + self.ttl / REFRESHES_PER_TTL;
         }
         for page in &replaced {
             store.withdraw(page).await?;

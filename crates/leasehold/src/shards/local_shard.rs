@@ -31,16 +31,21 @@ const KEPT_AFTER_END: Duration = Duration::from_secs(120);
 
 pub(super) type StartingElection = BoxFuture<'static, Result<Election, ElectError>>;
 
+/// A request from the group to the task.
 enum Command {
+    /// Hand the shard over to another member, and report the result.
     Move { to: ReplicaId, within: Duration, reason: String },
-    Tell(ElectionMsg),
+    /// Pass this message on to the election's actor.
+    Forward(ElectionMsg),
 }
 
+/// The state of the election, as far as the group knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Standby,
     Leading,
-    /// The last term ended by a move. The end of that term may be reported after the end of the move.
+    /// The last term ended by a move. The election may report the end of that term later, which must not be
+    /// mistaken for a worker that ended by itself.
     Moved,
     /// The election has failed permanently.
     Failed,
@@ -53,7 +58,9 @@ pub(super) struct LocalShard {
     commands: mpsc::UnboundedSender<Command>,
     _task: AbortOnDrop,
     state: State,
+    /// Until when the election stays although the group has no use for it; see [`KEPT_AFTER_END`].
     kept_until: Instant,
+    /// Whether the election may keep the result of a warm-up in memory while it stands by.
     pub(super) copy: CopyState,
     /// The mode that the election was last told.
     sent_mode: StandbyMode,
@@ -62,6 +69,7 @@ pub(super) struct LocalShard {
 }
 
 impl LocalShard {
+    /// Spawns the task. Dropping the returned handle aborts it.
     pub(super) fn start(
         name: LeaseName,
         starting: StartingElection,
@@ -89,6 +97,7 @@ impl LocalShard {
         }
     }
 
+    /// Updates the state after the election has reported a new position.
     pub(super) fn on_position(&mut self, position: &Position, now: Instant) {
         self.state = match (self.state, position) {
             (State::GivenUp, _) => State::GivenUp,
@@ -108,9 +117,9 @@ impl LocalShard {
         }
     }
 
-    pub(super) fn on_move_ended(&mut self, is_done: bool, now: Instant) {
+    pub(super) fn on_move_ended(&mut self, has_succeeded: bool, now: Instant) {
         self.kept_until = now;
-        if is_done && self.state == State::Standby {
+        if has_succeeded && self.state == State::Standby {
             self.state = State::Moved;
         }
     }
@@ -130,7 +139,7 @@ impl LocalShard {
     pub(super) fn send_standby_mode(&mut self) {
         if self.sent_mode != self.copy.mode {
             self.sent_mode = self.copy.mode;
-            self.tell(WarmerMsg::Mode(self.sent_mode).into());
+            self.forward(WarmerMsg::Mode(self.sent_mode).into());
         }
     }
 
@@ -141,16 +150,17 @@ impl LocalShard {
     /// Tells the election not to wait for this member. The candidacy of a crashed member stays in the store
     /// until it expires.
     pub(super) fn on_member_gone(&self, member: ReplicaId) {
-        self.tell(ElectionMsg::CandidateGone { candidate: member, why: "it takes no shards".into() });
+        self.forward(ElectionMsg::CandidateGone { candidate: member, why: "it takes no shards".into() });
     }
 
-    /// Ends the election, unless it has reached the stage `unless` when it gets the message.
-    pub(super) fn withdraw(&self, unless: Involvement) {
-        self.tell(ElectionMsg::Withdraw { unless, why: "it takes no shards" });
+    /// Ends the election, unless it has reached `stage` by the time it gets the message.
+    pub(super) fn withdraw_unless(&self, stage: Involvement) {
+        self.forward(ElectionMsg::Withdraw { unless: stage, why: "it takes no shards" });
     }
 
+    /// Asks the election to hand the shard over, and then to end.
     pub(super) fn leave(&self, departure: Departure) {
-        self.tell(ElectionMsg::Leave(Box::new(departure)));
+        self.forward(ElectionMsg::Leave(Box::new(departure)));
     }
 
     /// Ends the term and the election. The shard is handed over only if a successor is ready already.
@@ -159,8 +169,8 @@ impl LocalShard {
         self.leave(Departure { plan: departure.plan.without_search(), ..departure });
     }
 
-    fn tell(&self, msg: ElectionMsg) {
-        let _ = self.commands.send(Command::Tell(msg));
+    fn forward(&self, msg: ElectionMsg) {
+        let _ = self.commands.send(Command::Forward(msg));
     }
 }
 
@@ -173,6 +183,7 @@ async fn run(
     let mut position = election.position();
     position.mark_changed();
     let mut handoff = pin!(Fuse::terminated());
+    // Set once the election is asked to leave. If it has not ended by then, it counts as killed.
     let mut deadline: Option<Instant> = None;
     loop {
         tokio::select! {
@@ -190,7 +201,7 @@ async fn run(
                 Some(Command::Move { to, within, reason }) => {
                     handoff.set(hand_off(&election, to, within, reason).fuse());
                 }
-                Some(Command::Tell(msg)) => {
+                Some(Command::Forward(msg)) => {
                     if let ElectionMsg::Leave(departure) = &msg {
                         let end = election.latest_end(&departure.plan);
                         deadline = Some(deadline.map_or(end, |earlier| earlier.min(end)));
@@ -202,7 +213,7 @@ async fn run(
                 }
                 None => return Stopped::Killed,
             },
-            // An election that fails while it leaves never shows that it has stopped.
+            // An election that fails while it leaves never reports `Stopped`, so watch its actor too.
             _ = election.actor().wait(None), if deadline.is_some() => return election.last_end(),
         }
     }

@@ -33,7 +33,16 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause before a step is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often a joining replica looks for the marker while another holds the lock.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time to object, as a multiple of the time that the store needs to notify a watcher.
+const OBJECTION_WAKE_UPS: u32 = 4;
+/// How long to wait for the lease of a marker, in ttls.
+const MARKER_WAIT_TTLS: u32 = 3;
+/// How long to wait for the lock, in ttls.
+const LOCK_WAIT_TTLS: u32 = 6;
 
+/// Returns whether a marker was revoked, which is recorded by ending its last term as failed.
 fn is_revoked(marker: &LeaseRecord) -> bool {
     marker.predecessor.work() == WorkEnd::Failed
 }
@@ -44,7 +53,7 @@ impl Names {
         let mut markers = Vec::new();
         for record in store.list(&format!("{}/", self.lock.as_str())).await? {
             let record = record?;
-            // Other leases may begin like the markers.
+            // Skip unrelated leases that have the same prefix.
             let layout = self.layout(&record.name);
             let is_marker = layout == "named" || layout.starts_with(|c: char| c.is_ascii_digit());
             if is_marker && !layout.contains('/') && !is_revoked(&record) {
@@ -70,6 +79,7 @@ impl Names {
     }
 }
 
+/// Describes the last part of a marker's name for an error message.
 fn describe_layout(layout: &str) -> String {
     match layout.strip_suffix("-sha256") {
         Some("1") => "1 shard".to_owned(),
@@ -98,21 +108,23 @@ impl Marker {
     /// Checks the layout, and stores it if the group is new.
     pub(super) async fn establish(&self) -> Result<(), ShardsError> {
         let store = self.node.store_handle();
+        // Wait long enough for the periodic check of a running member.
         let wait_until = Instant::now() + CHECK_EVERY + MIN_TTL;
         loop {
             if self.names.check(store).await? {
                 return Ok(());
             }
-            // Members without a marker are about to restore it.
+            // If the group has members, the store has lost the marker. Wait for them to restore it.
             let roster = store.candidates(&self.names.members).await?;
             let has_members = roster.iter().any(|entry| Share::of(entry).is_some());
             // The holder of the lock is about to write the marker too. Do not queue for the lock, or a
             // hundred replicas would join one after the other.
-            let is_awaited = has_members || store.inspect(&self.names.lock).await?.claim().is_some();
-            if !is_awaited || Instant::now() >= wait_until {
+            let expects_other_writer =
+                has_members || store.inspect(&self.names.lock).await?.claim().is_some();
+            if !expects_other_writer || Instant::now() >= wait_until {
                 return self.with_lock(self.clone().create()).await;
             }
-            sleep(if has_members { RETRY_DELAY } else { MIN_READ_INTERVAL * 2 }).await;
+            sleep(if has_members { RETRY_DELAY } else { LOCK_POLL_INTERVAL }).await;
         }
     }
 
@@ -122,9 +134,10 @@ impl Marker {
         if self.names.check(store).await? {
             return Ok(());
         }
-        // A store in memory does not outlive its members.
+        // A store in memory cannot lose its data while members run, so nobody could object there.
         if store.capabilities().durability != Durability::Process {
-            sleep((store.capabilities().wake_up * 4).clamp(MIN_OBJECTION_TIME, MAX_OBJECTION_TIME)).await;
+            let objection_time = store.capabilities().wake_up * OBJECTION_WAKE_UPS;
+            sleep(objection_time.clamp(MIN_OBJECTION_TIME, MAX_OBJECTION_TIME)).await;
             if self.names.check(store).await? {
                 return Ok(());
             }
@@ -149,7 +162,8 @@ impl Marker {
             delay = match self.restore(&mut is_restoring).await {
                 Ok(()) => CHECK_EVERY,
                 Err(error @ ShardsError::Mismatch { .. }) => {
-                    return drop(group.cast(GroupMsg::Replaced(error.to_string())));
+                    let _ = group.cast(GroupMsg::Replaced(error.to_string()));
+                    return;
                 }
                 Err(_) if is_restoring => RETRY_DELAY,
                 Err(_) => self.ttl / 3,
@@ -158,12 +172,16 @@ impl Marker {
         }
     }
 
-    /// Writes the marker again if it is missing. `is_restoring` stays set until no other layout has one.
+    /// Writes the marker again if it is missing, and then revokes those of other layouts. `is_restoring`
+    /// stays set if either step fails, so that the next call completes the revocation.
     async fn restore(&self, is_restoring: &mut bool) -> Result<(), ShardsError> {
         let store = self.node.store_handle();
         let marker = store.inspect(&self.names.marker).await?;
-        if marker.counter.is_none() || is_revoked(&marker) && !self.names.check(store).await? {
-            if !std::mem::replace(is_restoring, true) {
+        let is_missing = marker.counter.is_none();
+        // A revoked marker is reinstated only if no other layout has one. Otherwise `check` fails.
+        if is_missing || (is_revoked(&marker) && !self.names.check(store).await?) {
+            if !*is_restoring {
+                *is_restoring = true;
                 warn!(group = %self.names.group, "the store has lost the layout of the group; it is stored again");
             }
             // Write without the lock, because its holder is waiting for this very objection.
@@ -194,8 +212,9 @@ impl Marker {
         self.hold_marker(&self.names.marker, |term| _ = term.leave_note(*b"layout")).await
     }
 
+    /// Acquires the lease of a marker, calls `work`, and releases the lease.
     async fn hold_marker(&self, marker: &LeaseName, work: fn(&Term)) -> Result<(), ShardsError> {
-        let holding = self.lease(marker, 3).hold(move |term| async move { work(&term) });
+        let holding = self.lease(marker, MARKER_WAIT_TTLS).hold(move |term| async move { work(&term) });
         Box::pin(holding).await.map(drop).map_err(ShardsError::not_created)
     }
 
@@ -204,7 +223,9 @@ impl Marker {
         &self,
         work: impl Future<Output = Result<(), ShardsError>> + Send + 'static,
     ) -> Result<(), ShardsError> {
-        let holding = self.lease(&self.names.lock, 6).hold(|_| async move { Ok::<_, BoxError>(work.await) });
+        let holding = self
+            .lease(&self.names.lock, LOCK_WAIT_TTLS)
+            .hold(|_| async move { Ok::<_, BoxError>(work.await) });
         Box::pin(holding).await.map_err(ShardsError::not_created)?.output
     }
 

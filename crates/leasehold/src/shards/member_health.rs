@@ -1,7 +1,8 @@
 //! Decides from failures, stalls and warm-ups whether this replica is in quarantine. It does no I/O.
 //!
-//! Each replica judges itself and announces its share, so that all members compute the same plan. About
-//! another member, it decides only whether moves to that member should wait.
+//! A member in *quarantine* keeps its shards, but gets no new ones. Each replica judges only itself, and
+//! announces the result as its [`Share`], so that all members compute the same assignment. About another
+//! member, it decides only whether moves to that member should wait.
 //!
 //! | file | its question |
 //! |---|---|
@@ -60,7 +61,9 @@ pub(super) struct Verdict {
 
 /// A new quarantine, with what the warning about it needs.
 pub(super) enum Penalty {
+    /// Workers have failed or leases have expired repeatedly on this replica.
     Faults { length: Duration, cause: Arc<str> },
+    /// The warm-ups of several shards have failed in a row.
     WarmUps { length: Duration, error: Arc<str> },
 }
 
@@ -73,6 +76,7 @@ struct WarmUpFinding {
     has_quarantine: bool,
 }
 
+/// The evidence about this replica, and its current penalties.
 pub(super) struct MemberHealth {
     me: ReplicaId,
     ttl: Duration,
@@ -85,7 +89,7 @@ pub(super) struct MemberHealth {
     quarantine: Quarantine,
     warm_up_finding: Option<WarmUpFinding>,
     /// Until when no shard is moved to these members for balance.
-    avoided: HashMap<ReplicaId, Instant>,
+    avoided_until: HashMap<ReplicaId, Instant>,
 }
 
 impl MemberHealth {
@@ -106,12 +110,13 @@ impl MemberHealth {
             expiries: Expiries::new(ttl),
             warm_ups: WarmUps::default(),
             leaving_peers: LeavingPeers::default(),
-            quarantine: Quarantine::after(crashes, now),
+            quarantine: Quarantine::after_crashes(crashes, now),
             warm_up_finding: None,
-            avoided: HashMap::new(),
+            avoided_until: HashMap::new(),
         }
     }
 
+    /// Collects the evidence from a change of a shard's lease.
     pub(super) fn on_change(&mut self, change: &Change, now: Instant) {
         if let Some(old_holder) = &change.expired_on
             && change.is_current
@@ -128,7 +133,7 @@ impl MemberHealth {
         if let Some(end) = &change.end
             && let Some(pause) = self.pause_after(end, change.expired_on.is_some())
         {
-            self.avoided.insert(end.replica.clone(), now + pause);
+            self.avoided_until.insert(end.replica.clone(), now + pause);
         }
     }
 
@@ -177,7 +182,7 @@ impl MemberHealth {
     /// Briefly pauses the moves to a member, so that this replica does not offer it all shards in quick
     /// succession.
     pub(super) fn on_move_failed(&mut self, to: &ReplicaId, now: Instant) {
-        self.avoided.entry(to.clone()).or_insert(now + PAUSE_AFTER_REFUSAL);
+        self.avoided_until.entry(to.clone()).or_insert(now + PAUSE_AFTER_REFUSAL);
     }
 
     /// Evaluates the evidence, and returns this replica's share.
@@ -191,25 +196,32 @@ impl MemberHealth {
         now: Instant,
     ) -> Verdict {
         let Conditions { weight, unfit, is_unproven, peers } = conditions;
-        self.avoided.retain(|_, until| now < *until);
+        self.avoided_until.retain(|_, until| now < *until);
         let warm_up_penalty = self.judge_warm_ups(blocks_others, now);
         let penalty = self.judge_terms(now).or(warm_up_penalty);
         self.quarantine.on_peers(peers.unwrap_or_default(), now);
-        let is_new = is_unproven && peers.is_none_or(|peers| peers.active > 0);
-        let share = Share::new(weight, unfit.is_some() || is_new || self.is_quarantined(now));
+        // A replica that nobody has reached yet holds back, unless no other member is active.
+        let awaits_connection = is_unproven && peers.is_none_or(|peers| peers.active > 0);
+        let declines_shards = unfit.is_some() || awaits_connection || self.is_quarantined(now);
+        let share = Share::new(weight, declines_shards);
         let cause = if weight > 0 { unfit.or_else(|| self.cause(now)) } else { None };
         Verdict { share, cause, penalty }
     }
 
+    /// Counts the failures and stalls that are now proven. Returns the quarantine that they begin, if any.
     fn judge_terms(&mut self, now: Instant) -> Option<Penalty> {
         let mut faults = vec![Fault::Failure; self.failures.take_proven(now)];
         if self.expiries.take_stall(now) {
             faults.push(Fault::Stall);
         }
-        let length = faults.into_iter().filter_map(|fault| self.quarantine.add_fault(fault, now)).max()?;
-        Some(Penalty::Faults { length, cause: self.cause(now)? })
+        let mut new_length: Option<Duration> = None;
+        for fault in faults {
+            new_length = new_length.max(self.quarantine.add_fault(fault, now));
+        }
+        Some(Penalty::Faults { length: new_length?, cause: self.cause(now)? })
     }
 
+    /// Turns a streak of failed warm-ups into a finding. Returns the quarantine that it begins, if any.
     fn judge_warm_ups(&mut self, blocks_others: impl FnOnce() -> bool, now: Instant) -> Option<Penalty> {
         self.leaving_peers.update(self.warm_ups.is_running(), now);
         self.warm_up_finding.take_if(|finding| now >= finding.until);
@@ -220,17 +232,18 @@ impl MemberHealth {
         // Slowness alone is no reason for a quarantine: all members may be as slow, and a slow member can
         // still take vacant shards.
         let has_quarantine = !streak.is_slow || blocks_others();
-        let length = quarantine::SHORTEST;
+        let length = quarantine::MIN_LENGTH;
         let cause = format!("its warm-ups fail: {}", streak.error).into();
         self.warm_up_finding = Some(WarmUpFinding { until: now + length, cause, has_quarantine });
         has_quarantine.then_some(Penalty::WarmUps { length, error: streak.error })
     }
 
+    /// Describes the current quarantine for operators, or else the finding about warm-ups.
     fn cause(&self, now: Instant) -> Option<Arc<str>> {
-        self.quarantine
-            .cause(now)
-            .map(Arc::from)
-            .or_else(|| Some(self.warm_up_finding.as_ref()?.cause.clone()))
+        match self.quarantine.cause(now) {
+            Some(cause) => Some(Arc::from(cause)),
+            None => self.warm_up_finding.as_ref().map(|finding| finding.cause.clone()),
+        }
     }
 
     fn has_quarantine_for_warm_ups(&self) -> bool {
@@ -238,7 +251,9 @@ impl MemberHealth {
     }
 
     pub(super) fn is_quarantined(&self, now: Instant) -> bool {
-        self.quarantine.is_on(now) || self.has_quarantine_for_warm_ups() && !self.leaving_peers.is_under_way()
+        // A quarantine for warm-ups is suspended while another member leaves and needs successors.
+        self.quarantine.is_active(now)
+            || (self.has_quarantine_for_warm_ups() && !self.leaving_peers.is_under_way())
     }
 
     pub(super) const fn fails_warm_ups(&self) -> bool {
@@ -247,7 +262,7 @@ impl MemberHealth {
 
     /// Returns whether moves for balance to this member should wait.
     pub(super) fn avoids(&self, member: &ReplicaId) -> bool {
-        self.avoided.contains_key(member)
+        self.avoided_until.contains_key(member)
     }
 
     /// Returns whether a verdict depends on how this shard fares elsewhere.

@@ -2,6 +2,8 @@
 //!
 //! This module also decides when the membership has *settled*: when it has been stable for long enough that
 //! shards may move for balance.
+//!
+//! The *roster* is the list of members in the store. An entry expires unless its member refreshes it.
 
 use crate::presence::Share;
 use leasehold_core::{AttemptId, Candidacy, ReplicaId};
@@ -13,24 +15,42 @@ const SETTLE_AT_START: Duration = Duration::from_secs(1);
 /// Changes delay balancing by at most this many settle times.
 const MAX_DELAY_FACTOR: u32 = 10;
 
+/// A member's entry in the roster.
+#[derive(PartialEq, Eq)]
+struct Entry {
+    /// The id of the entry, which changes when the member restarts.
+    process: AttemptId,
+    share: Share,
+}
+
+/// The times of a series of changes, between which the membership has not settled.
+#[derive(Clone, Copy)]
+struct ChangeSeries {
+    first: Instant,
+    last: Instant,
+}
+
+/// The known members of a group, and their recent changes.
 pub(super) struct Membership {
     /// The ttl of the roster's entries.
     ttl: Duration,
+    /// The *settle time*: how long balancing waits after a change.
     settle: Duration,
-    entries: BTreeMap<ReplicaId, (AttemptId, Share)>,
+    entries: BTreeMap<ReplicaId, Entry>,
     /// When a term of each member was seen to crash. The roster still lists such a member until its entry
     /// expires.
-    crashed: BTreeMap<ReplicaId, Instant>,
+    crashed_at: BTreeMap<ReplicaId, Instant>,
+    /// When the roster was last read successfully.
     read_at: Instant,
     /// Until this time, a member that is missing from the roster is kept. After an outage, members need time
     /// to announce themselves again.
     unreliable_until: Instant,
     /// Whether the roster says that the group has just started.
     is_starting: bool,
-    /// The times of the first and the last of the changes that delay balancing.
-    changes: Option<(Instant, Instant)>,
+    /// The changes that currently delay all balancing.
+    changes: Option<ChangeSeries>,
     /// The time of the [small change](Self::record_small_change) that delays balancing.
-    small_change: Option<Instant>,
+    small_change_at: Option<Instant>,
     /// Whether this replica had shards to give away at the last call of `is_settled`.
     has_moves: bool,
     /// When each new member began to take shards. Each has its own settle time, so that later joins do not
@@ -46,12 +66,12 @@ impl Membership {
             ttl,
             settle,
             entries: BTreeMap::new(),
-            crashed: BTreeMap::new(),
+            crashed_at: BTreeMap::new(),
             read_at: now,
             unreliable_until: now,
             is_starting: false,
             changes: None,
-            small_change: None,
+            small_change_at: None,
             has_moves: false,
             newcomers: BTreeMap::new(),
             trigger: None,
@@ -61,26 +81,26 @@ impl Membership {
     /// Applies a read of the roster. Returns whether it differs from the known members.
     pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: &ReplicaId, now: Instant) -> bool {
         self.is_starting = roster.iter().any(Share::is_starting);
-        let member = |entry: &Candidacy| Some((entry.replica.clone(), (entry.id, Share::of(entry)?)));
-        let entries: BTreeMap<_, _> = roster.iter().rev().filter_map(member).collect();
+        // Iterate in reverse, so that the first entry wins if a replica has several.
+        let mut entries = BTreeMap::new();
+        for entry in roster.iter().rev() {
+            if let Some(share) = Share::of(entry) {
+                entries.insert(entry.replica.clone(), Entry { process: entry.id, share });
+            }
+        }
         if self.is_stale(now) || !entries.contains_key(me) {
             self.unreliable_until = now + self.ttl;
         }
         self.read_at = now;
 
-        // Forget a crash once the member has restarted, or its entry is gone or must have expired.
-        self.crashed.retain(|replica, at| {
-            let ids = entries.get(replica).zip(self.entries.get(replica));
-            let has_restarted = ids.is_some_and(|(new, old)| new.0 != old.0);
-            // Where the store has no clock, an entry is seen to expire later than its ttl.
-            !has_restarted && self.entries.contains_key(replica) && now < *at + self.ttl * 2
-        });
+        self.forget_old_crashes(&entries, now);
 
-        // A process that replaces another under its id is a new member, which may not last.
-        let is_new = |(replica, (id, share)): (&ReplicaId, &(AttemptId, Share))| {
-            matches!(share, Share::Active(_)) && self.entries.get(replica).is_some_and(|(old, _)| old != id)
-        };
-        if let Some((replica, _)) = entries.iter().find(|entry| is_new(*entry)) {
+        // A restarted member may not last, so balancing waits as after any other change.
+        let restarted_member = entries.iter().find(|&(replica, entry)| {
+            matches!(entry.share, Share::Active(_))
+                && self.entries.get(replica).is_some_and(|old| old.process != entry.process)
+        });
+        if let Some((replica, _)) = restarted_member {
             self.record_change(format!("{replica} has restarted"), now);
         }
 
@@ -92,24 +112,39 @@ impl Membership {
         differs
     }
 
+    /// Forgets a crash once the member has restarted, or its entry is gone or must have expired.
+    fn forget_old_crashes(&mut self, new_entries: &BTreeMap<ReplicaId, Entry>, now: Instant) {
+        // On a store without a clock, an entry is seen to expire later than its ttl.
+        let max_entry_lifetime = self.ttl * 2;
+        self.crashed_at.retain(|replica, at| {
+            let Some(old) = self.entries.get(replica) else { return false };
+            let has_restarted = new_entries.get(replica).is_some_and(|new| new.process != old.process);
+            !has_restarted && now < *at + max_entry_lifetime
+        });
+    }
+
     /// Returns whether the last successful read of the roster is too old to rely on.
     pub(super) fn is_stale(&self, now: Instant) -> bool {
+        // The roster is read three times per ttl, so this is the time of two reads.
         now > self.read_at + self.ttl * 2 / 3
     }
 
     /// Returns since when the roster has been reliable, or `None` if it is not.
     pub(super) fn reliable_since(&self, now: Instant) -> Option<Instant> {
-        (!self.is_stale(now) && now >= self.unreliable_until).then_some(self.unreliable_until)
+        if self.is_stale(now) || now < self.unreliable_until {
+            return None;
+        }
+        Some(self.unreliable_until)
     }
 
     /// Records the crash of a member. Returns `false` if it was known already.
     pub(super) fn record_crash(&mut self, replica: &ReplicaId, now: Instant) -> bool {
-        self.crashed.insert(replica.clone(), now).is_none()
+        self.crashed_at.insert(replica.clone(), now).is_none()
     }
 
     /// Returns the members, with the ids of their roster entries.
     pub(super) fn processes(&self) -> impl Iterator<Item = (&ReplicaId, AttemptId)> {
-        self.entries.iter().map(|(replica, (id, _))| (replica, *id))
+        self.entries.iter().map(|(replica, entry)| (replica, entry.process))
     }
 
     /// Returns the living members and their shares. `holds` tells whether a replica holds a shard, which
@@ -121,15 +156,17 @@ impl Membership {
     ) -> BTreeMap<ReplicaId, Share> {
         // A store that reports this replica as crashed has lost its connections, and is wrong about the
         // others too.
-        let is_witness_sound = !self.crashed.contains_key(me);
-        let is_dead = |replica| is_witness_sound && self.crashed.contains_key(replica) && !holds(replica);
+        let are_crash_reports_reliable = !self.crashed_at.contains_key(me);
+        let is_dead =
+            |replica| are_crash_reports_reliable && self.crashed_at.contains_key(replica) && !holds(replica);
         let living = self.entries.iter().filter(|(replica, _)| !is_dead(*replica));
-        living.map(|(replica, (_, share))| (replica.clone(), *share)).collect()
+        living.map(|(replica, entry)| (replica.clone(), entry.share)).collect()
     }
 
     /// Records a change that delays all moves for balance by the settle time.
     pub(super) fn record_change(&mut self, trigger: String, now: Instant) {
-        self.changes = Some((self.changes.map_or(now, |(first, _)| first), now));
+        let first = self.changes.map_or(now, |series| series.first);
+        self.changes = Some(ChangeSeries { first, last: now });
         self.trigger = Some(trigger);
     }
 
@@ -138,7 +175,7 @@ impl Membership {
     /// Such changes may never stop, so one is ignored if a move is already waiting.
     pub(super) fn record_small_change(&mut self, trigger: String, now: Instant) {
         if !self.has_moves {
-            self.small_change = Some(now);
+            self.small_change_at = Some(now);
             self.trigger = Some(trigger);
         }
     }
@@ -167,17 +204,17 @@ impl Membership {
     pub(super) fn is_settled(&mut self, now: Instant, is_balanced: bool) -> bool {
         self.has_moves = !is_balanced;
         let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
-        self.small_change.take_if(|at| now >= *at + settle);
-        self.are_members_settled(settle, now, is_balanced) && self.small_change.is_none()
+        self.small_change_at.take_if(|at| now >= *at + settle);
+        self.are_members_settled(settle, now, is_balanced) && self.small_change_at.is_none()
     }
 
     /// Returns whether the last change is older than `settle`, or changes have delayed balancing for too
     /// long.
     fn are_members_settled(&mut self, settle: Duration, now: Instant, is_balanced: bool) -> bool {
-        let Some((first, last)) = self.changes else {
+        let Some(ChangeSeries { first, last }) = self.changes else {
             if is_balanced {
                 self.newcomers.retain(|_, since| now < *since + self.settle);
-                if self.small_change.is_none() {
+                if self.small_change_at.is_none() {
                     self.trigger = None;
                 }
             }
@@ -185,7 +222,8 @@ impl Membership {
         };
         let is_quiet = now >= last + settle;
         let is_overdue = now >= first + self.settle * MAX_DELAY_FACTOR;
-        if is_quiet || is_overdue && is_balanced {
+        // Keep an overdue series until its moves are done, so that a further change cannot delay them again.
+        if is_quiet || (is_overdue && is_balanced) {
             self.changes = None;
         }
         is_quiet || is_overdue

@@ -12,25 +12,21 @@ use leasehold_core::{Candidacy, LeaseName, LeaseRecord, ReplicaId, StoreError};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
+/// A message to the actor of a group. `started_at` is always the time at which a read began.
 pub(super) enum GroupMsg {
     /// The roster of the members was read.
     Roster(Vec<Candidacy>),
     /// The watch has reported the lease of a shard.
     Observed(Box<LeaseRecord>),
-    /// The digests of the members; `None` if they could not be read.
+    /// The checksums of the shards that each member holds; `None` if they could not be read.
     Digests(Option<Vec<Candidacy>>),
     /// The leases of these shards were read. A record is `None` if its read has failed.
     Read(Vec<(LeaseName, Option<LeaseRecord>)>),
     /// The published loads were read.
-    Loads {
-        loads: Arc<PublishedLoads>,
-        started_at: Instant,
-    },
-    /// The suspects were read. `read` is `None` if the request has failed.
-    Suspects {
-        read: Option<Arc<Suspects>>,
-        started_at: Instant,
-    },
+    Loads { loads: Arc<PublishedLoads>, started_at: Instant },
+    /// The records of shards that may crash their holders were read. `read` is `None` if the request has
+    /// failed.
+    Suspects { read: Option<Arc<Suspects>>, started_at: Instant },
     /// Another member is about to hand these shards to this one.
     Invited(Vec<LeaseName>),
     /// The partitions have changed, and now have these leases.
@@ -39,12 +35,15 @@ pub(super) enum GroupMsg {
     Invite(LeaseName, ReplicaId),
     /// Send the invitations that have been queued.
     SendInvitations,
+    /// The election of this shard has reported an event.
     Shard(LeaseName, Box<ShardEvent>),
+    /// A warm-up for this shard has begun or ended on this replica.
     WarmUp(LeaseName, WarmUpProgress),
     /// The user has changed this replica's weight.
     Weight(u16),
     /// Another layout has replaced this replica's in the store. The text describes the mismatch.
     Replaced(String),
+    /// This replica's hold of the lease that the group replaces has changed.
     GroupHold(Box<GroupHoldEvent>),
     /// Update the plan, and act on it.
     Reconcile,
@@ -69,17 +68,21 @@ pub(super) enum GroupHoldEvent {
 
 /// An event of one shard's election.
 pub(super) enum ShardEvent {
+    /// The election has a new state, such as leading.
     Position(Position),
     /// A move has ended.
     Moved(Result<(), MoveError>),
+    /// The election has ended. This is its last event.
     Stopped(Stopped),
 }
 
 /// Why a shard was not handed over.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MoveError {
+    /// The election has refused to start the handoff.
     #[error(transparent)]
     NotBegun(#[from] HandOffError),
+    /// The handoff has started, but did not complete.
     #[error("it should go to {to}, but {ending}")]
     Failed { to: ReplicaId, ending: Ending, took: Duration },
 }

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 const MAX_MOVES: usize = 8;
 /// How many shards a replica that leaves moves at once, while it has time.
 const MAX_MOVES_WHEN_LEAVING: usize = 32;
-/// How many shards all owners together move to one replica at once, roughly. Its inbox holds 256 messages.
+/// Roughly how many shards all owners together move to one replica at once. The limit keeps their proposals
+/// from overflowing the receiver's inbox, which holds 256 messages.
 const MAX_ARRIVALS: usize = 32;
 /// The first pause after a failed move. It doubles with each further failure.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -43,17 +44,18 @@ pub(super) enum Purpose {
 /// The queued and running moves of the shards that this replica leads.
 #[derive(Default)]
 pub(super) struct Moves {
+    /// The moves that wait to begin, in one queue for each destination.
     due: BTreeMap<Destination, VecDeque<LeaseName>>,
     under_way: BTreeMap<LeaseName, Destination>,
     /// How many of the running moves go to each destination.
     arrivals: BTreeMap<Destination, usize>,
     /// How many moves have begun since this replica began to leave.
-    departed: usize,
-    pauses: BTreeMap<LeaseName, Pause>,
+    begun_since_leaving: usize,
+    backoffs: BTreeMap<LeaseName, Backoff>,
 }
 
 /// The back-off of a shard whose last move has failed.
-struct Pause {
+struct Backoff {
     length: Duration,
     until: Instant,
 }
@@ -85,34 +87,36 @@ impl Moves {
         may_begin: impl Fn(&LeaseName, Option<&ReplicaId>) -> bool,
     ) -> Vec<(LeaseName, Destination)> {
         let is_leaving = matches!(purpose, Purpose::Leave(_));
-        let room = self.room(purpose, now);
+        let capacity = self.capacity(purpose, now);
         let mut new_moves = Vec::new();
-        while new_moves.len() < room
+        while new_moves.len() < capacity
             && let Some((shard, to)) = self.take_next(purpose)
         {
-            let is_paused = !is_leaving && self.pauses.get(&shard).is_some_and(|pause| now < pause.until);
-            if !is_paused && may_begin(&shard, to.as_ref()) {
+            let is_backing_off =
+                !is_leaving && self.backoffs.get(&shard).is_some_and(|backoff| now < backoff.until);
+            if !is_backing_off && may_begin(&shard, to.as_ref()) {
                 *self.arrivals.entry(to.clone()).or_default() += 1;
                 self.under_way.insert(shard.clone(), to.clone());
                 new_moves.push((shard, to));
             }
         }
         if is_leaving {
-            self.departed += new_moves.len();
+            self.begun_since_leaving += new_moves.len();
         }
         new_moves
     }
 
     /// Returns how many moves may begin now.
-    fn room(&self, purpose: Purpose, now: Instant) -> usize {
+    fn capacity(&self, purpose: Purpose, now: Instant) -> usize {
         let Purpose::Leave(plan) = purpose else { return MAX_MOVES.saturating_sub(self.under_way.len()) };
         if now >= plan.begin_until {
             return usize::MAX;
         }
-        // Exceed the limit when behind schedule, so that slow workers do not use up the time of other shards.
+        // All moves must have begun by `begin_until`, at an even pace. Exceed the limit when behind that
+        // schedule, so that slow workers do not use up the time of other shards.
         let progress = (now - plan.since).div_duration_f64(plan.begin_until - plan.since);
-        let total = self.departed + self.due.values().map(VecDeque::len).sum::<usize>();
-        let overdue = ((total as f64 * progress) as usize).saturating_sub(self.departed);
+        let total = self.begun_since_leaving + self.due.values().map(VecDeque::len).sum::<usize>();
+        let overdue = ((total as f64 * progress) as usize).saturating_sub(self.begun_since_leaving);
         MAX_MOVES_WHEN_LEAVING.saturating_sub(self.under_way.len()).max(overdue)
     }
 
@@ -129,24 +133,29 @@ impl Moves {
     }
 
     /// Returns when a leaving replica must call [`begin`](Self::begin) again, even if no move has ended.
+    /// Returns `None` if no move is waiting.
     pub(super) fn next_step(&self, plan: &StopPlan, now: Instant) -> Option<Instant> {
         let step = (plan.begin_until - plan.since) / STEPS;
-        self.due.values().any(|shards| !shards.is_empty()).then(|| plan.begin_until.min(now + step))
+        if self.due.values().all(VecDeque::is_empty) {
+            return None;
+        }
+        Some(plan.begin_until.min(now + step))
     }
 
     /// Records a failed move, and returns its destination. The shard stays on this replica for a pause that
     /// grows with each failure.
     pub(super) fn on_failed(&mut self, shard: &LeaseName, now: Instant) -> Destination {
-        let last = self.pauses.get(shard).map_or(Duration::ZERO, |pause| pause.length);
+        let previous_length = self.backoffs.get(shard).map_or(Duration::ZERO, |backoff| backoff.length);
         let to = self.on_ended(shard);
-        let length = (last * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
-        self.pauses.insert(shard.clone(), Pause { length, until: now + length });
+        let length = (previous_length * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        self.backoffs.insert(shard.clone(), Backoff { length, until: now + length });
         to
     }
 
-    /// Records that the shard has moved or its election has ended. Returns the destination of the move.
+    /// Records that the shard has moved or its election has ended. Returns the destination of the move, or
+    /// `None` if there was no move or it had no destination.
     pub(super) fn on_ended(&mut self, shard: &LeaseName) -> Destination {
-        self.pauses.remove(shard);
+        self.backoffs.remove(shard);
         let to = self.under_way.remove(shard)?;
         match self.arrivals.get_mut(&to) {
             Some(count) if *count > 1 => *count -= 1,

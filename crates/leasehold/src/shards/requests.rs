@@ -4,6 +4,13 @@ use super::error::ShardsError;
 use leasehold_core::StoreErrorKind;
 use std::time::Duration;
 
+/// The delay before each retry.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+
+const fn is_transient(kind: &StoreErrorKind) -> bool {
+    matches!(kind, StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_) | StoreErrorKind::Locked(_))
+}
+
 /// Runs `step`, and retries it twice after transient errors of the store, which is busiest just when the
 /// replicas of a large group start.
 pub(super) async fn with_retries<T, E, F>(step: impl Fn() -> F) -> Result<T, ShardsError>
@@ -11,14 +18,12 @@ where
     F: Future<Output = Result<T, E>>,
     E: Into<ShardsError>,
 {
-    use StoreErrorKind::{Locked, TimedOut, Unreachable};
-    for pause in [Duration::from_millis(250), Duration::from_secs(1)] {
+    for delay in RETRY_DELAYS {
         match step().await.map_err(Into::into) {
-            Err(ShardsError::Store(error))
-                if matches!(error.kind(), Unreachable | TimedOut(_) | Locked(_)) => {}
+            Err(ShardsError::Store(error)) if is_transient(error.kind()) => {}
             result => return result,
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(delay).await;
     }
     step().await.map_err(Into::into)
 }

@@ -1,9 +1,9 @@
 //! The *group hold*, which implements [`replacing_lease`](super::ShardsBuilder::replacing_lease).
 //!
 //! An earlier version of the user's program may do the same work without shards, under a lease with the name
-//! of the group. To exclude that program, each member takes a seat in a shared term of that lease, and runs
-//! shards only during its own hold. So the store does the excluding, whichever release the other program
-//! uses, and no member relies on another.
+//! of the group. To exclude that program, each member holds that lease in shared mode, like a reader of a
+//! read-write lock, and runs shards only while it does. So the store enforces the exclusion, whichever
+//! release the other program uses, and no member relies on another.
 
 use super::{
     layout::Names,
@@ -42,23 +42,23 @@ const PRIORITY: i32 = i32::MAX - 1;
 pub(super) struct GroupHoldSettings {
     options: LeaseOptions,
     /// How long the hold takes to end at most, unless a worker is stuck.
-    longest_end: Duration,
+    release_timeout: Duration,
 }
 
 impl GroupHoldSettings {
     /// Derives the settings from those of the shards. With the same timing, the shards get their whole grace
     /// when renewals of the hold fail.
-    pub(super) fn new(shards: &LeaseOptions, longest_end: Duration) -> Self {
+    pub(super) fn new(shards: &LeaseOptions, release_timeout: Duration) -> Self {
         let options =
             LeaseOptions { priority: PRIORITY, crash_witness: false, max_silence: None, ..shards.clone() };
-        Self { options, longest_end }
+        Self { options, release_timeout }
     }
 }
 
 pub(super) enum GroupHoldState {
-    Waiting {
-        _handoffs: AcceptHandoffs,
-    },
+    /// The lease is not acquired yet.
+    Waiting { _handoffs: AcceptHandoffs },
+    /// The lease is held, so shards may run.
     Taken(Term),
     /// The lease is lost, or about to be.
     Ending,
@@ -68,7 +68,7 @@ pub(super) enum GroupHoldState {
 pub(super) struct GroupHold {
     pub(super) state: GroupHoldState,
     /// Dropping this receiver ends the hold.
-    wanted: Option<watch::Receiver<()>>,
+    keep_alive: Option<watch::Receiver<()>>,
     _task: AbortOnDrop,
 }
 
@@ -81,17 +81,17 @@ impl GroupHold {
         group: ActorRef<GroupMsg>,
     ) -> Self {
         let lease = || Lease::with(node.clone(), name.clone(), settings.options.clone()).ignoring_shutdown();
-        let (wanted_tx, wanted_rx) = watch::channel(());
+        let (keep_alive_tx, keep_alive_rx) = watch::channel(());
         let task = GroupHoldTask {
             group,
-            wanted: wanted_tx,
-            was_taken: AtomicBool::new(false),
+            keep_alive: keep_alive_tx,
+            was_acquired: AtomicBool::new(false),
             retry_after: settings.options.ttl,
-            longest_end: settings.longest_end,
+            release_timeout: settings.release_timeout,
         };
-        let task = spawn(task.run(lease().shared_at_once(), lease()));
+        let handle = spawn(task.run(lease().shared_at_once(), lease()));
         let state = GroupHoldState::Waiting { _handoffs: AcceptHandoffs::start(node.context(), name) };
-        Self { state, wanted: Some(wanted_rx), _task: task.into() }
+        Self { state, keep_alive: Some(keep_alive_rx), _task: handle.into() }
     }
 
     /// Returns the term of the hold while shards may start.
@@ -101,7 +101,7 @@ impl GroupHold {
 
     /// Ends the wait or the hold. [`GroupHoldEvent::Left`] follows.
     pub(super) fn leave(&mut self) {
-        self.wanted = None;
+        self.keep_alive = None;
     }
 }
 
@@ -140,12 +140,15 @@ impl Drop for AcceptHandoffs {
     }
 }
 
+/// The task that acquires, holds and releases the lease.
 struct GroupHoldTask {
     group: ActorRef<GroupMsg>,
-    wanted: watch::Sender<()>,
-    was_taken: AtomicBool,
+    /// Closed when the group no longer needs the lease.
+    keep_alive: watch::Sender<()>,
+    was_acquired: AtomicBool,
+    /// The back-off after a failed acquisition.
     retry_after: Duration,
-    longest_end: Duration,
+    release_timeout: Duration,
 }
 
 impl GroupHoldTask {
@@ -153,22 +156,24 @@ impl GroupHoldTask {
         let stopped = tokio::select! {
             biased;
             stopped = self.hold(shared, exclusive) => stopped,
-            stopped = self.give_up() => stopped,
+            stopped = self.until_abandoned() => stopped,
         };
         self.report(GroupHoldEvent::Left(stopped));
     }
 
+    /// Acquires the lease and holds it, exclusively if the store cannot share it. Returns `Unconfirmed` if
+    /// the lease was lost, or the store has not confirmed its release.
     async fn hold(&self, shared: Lease, exclusive: Lease) -> Stopped {
-        let mut held = shared.hold_scoped(|term| self.keep_while_wanted(term)).await;
+        let mut result = shared.hold_scoped(|term| self.hold_until_released(term)).await;
         // A user's own `LeaseStore` may not support shared holds.
-        if let Err(HoldError::NotAcquired { name, defeat: Defeat::Store(error) }) = &held
+        if let Err(HoldError::NotAcquired { name, defeat: Defeat::Store(error) }) = &result
             && matches!(error.kind(), StoreErrorKind::Config(_))
         {
             tracing::warn!(group = %name, %error, "the members cannot share the lease of the group's name, so one of them runs all shards");
-            held = exclusive.hold_scoped(|term| self.keep_while_wanted(term)).await;
+            result = exclusive.hold_scoped(|term| self.hold_until_released(term)).await;
         }
-        match held {
-            Ok(held) if matches!(held.release, Some(Release::Released | Release::NotHolder(_))) => {
+        match result {
+            Ok(run) if matches!(run.release, Some(Release::Released | Release::NotHolder(_))) => {
                 Stopped::Clean
             }
             Ok(_) | Err(HoldError::Lost(_)) => Stopped::Unconfirmed,
@@ -184,16 +189,16 @@ impl GroupHoldTask {
     }
 
     /// Keeps the lease until the group no longer wants it.
-    async fn keep_while_wanted(&self, term: Term) -> Result<(), Infallible> {
-        self.was_taken.store(true, Ordering::Relaxed);
+    async fn hold_until_released(&self, term: Term) -> Result<(), Infallible> {
+        self.was_acquired.store(true, Ordering::Relaxed);
         self.report(GroupHoldEvent::Taken(term.clone()));
         let _ends_shards = EndShardsOnDrop(self);
         tokio::select! {
             biased;
-            () = self.wanted.closed() => {}
+            () = self.keep_alive.closed() => {}
             within = term.quiescing() => {
                 self.report(GroupHoldEvent::Ending(within));
-                self.wanted.closed().await;
+                self.keep_alive.closed().await;
             }
         }
         Ok(())
@@ -201,12 +206,12 @@ impl GroupHoldTask {
 
     /// Resolves when the group should stop waiting for the hold to end. The hold then ends in the background,
     /// and still releases the lease only after the workers have ended (invariant I6).
-    async fn give_up(&self) -> Stopped {
-        self.wanted.closed().await;
-        if !self.was_taken.load(Ordering::Relaxed) {
+    async fn until_abandoned(&self) -> Stopped {
+        self.keep_alive.closed().await;
+        if !self.was_acquired.load(Ordering::Relaxed) {
             return Stopped::Clean;
         }
-        sleep(self.longest_end).await;
+        sleep(self.release_timeout).await;
         Stopped::Unconfirmed
     }
 
@@ -227,15 +232,15 @@ impl Drop for EndShardsOnDrop<'_> {
     }
 }
 
-/// Warns if the lease with the group's name has an exclusive holder. This is no error, because a program may
+/// Warns if the lease with the group's name has an exclusive holder. This is not an error: a program may
 /// use the name for both on purpose.
-pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: ReplicaId, replaces: bool) {
+pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: ReplicaId, replaces_lease: bool) {
     let Ok(record) = store.inspect(&names.group).await else { return };
     let Some(holder) = record.claim().map(|claim| &claim.replica) else { return };
     if holder.is_shared() {
         return;
     }
-    if replaces {
+    if replaces_lease {
         tracing::warn!(group = %names.group, %holder, "the shards wait until this replica gives up the lease of the group's name");
         return;
     }

@@ -1,6 +1,9 @@
 //! The background tasks that follow a group's roster, its leases and the names of its partitions.
 //!
 //! Each task reports to the group's actor.
+//!
+//! The *roster* is the list of members in the store. Each member keeps an expiring entry there with its
+//! [`Share`], which says how many shards it takes. Members poll the roster, and notify each other of changes.
 
 use super::{MAX_SHARDS, ShardsError, invitation, layout::Names, message::GroupMsg};
 use crate::{
@@ -27,44 +30,52 @@ use tracing::{error, warn};
 
 /// The kind of message that makes a member read the roster now.
 const MEMBERS_CHANGED: &str = "members-changed";
-/// The shortest time between two reads of the roster, for each eight members. It limits the reads when many
-/// members start together, because each of them notifies all others.
+/// The shortest time between two reads of the roster, for each [`MEMBERS_PER_INTERVAL`] members. It limits
+/// the reads when many members start together, because each of them notifies all others.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(20);
+const MEMBERS_PER_INTERVAL: usize = 8;
+/// How often the roster is read within the ttl of an entry, if nothing changes.
+const READS_PER_TTL: u32 = 3;
 /// A transient failure is reported once it has lasted this long.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 const WARN_EVERY: Duration = Duration::from_mins(1);
+/// How long a leaving member waits for its entry to be withdrawn.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// This replica's entry in the roster of its group, and the task that keeps reading that roster.
 pub(super) struct Presence {
     node: Node,
     group: LeaseName,
-    own: Candidacy,
+    /// The contents of the entry when this replica joined.
+    candidacy: Candidacy,
+    /// Keeps the entry in the store.
     entry: RosterEntry,
     ttl: Duration,
 }
 
 impl Presence {
-    /// Adds this replica to the roster, and returns all entries. If the group is just starting, `starting` is
-    /// how long the roster says so.
+    /// Adds this replica to the roster, and returns all entries. With a `start_period`, it also adds an entry
+    /// that tells the members for that long that the group has just started.
     pub(super) async fn enter(
         node: &Node,
         names: &Names,
         id: AttemptId,
         share: Share,
         ttl: Duration,
-        starting: Option<Duration>,
+        start_period: Option<Duration>,
     ) -> Result<(Self, Vec<Candidacy>), StoreError> {
         let store = node.store_handle();
         let name = names.members.clone();
         let replica = node.replica().clone();
-        let own = Candidacy { name, replica, id, priority: share.priority() };
-        if let Some(marker_ttl) = starting {
-            let marker = Candidacy { id: AttemptId::random(), priority: Share::STARTING, ..own.clone() };
+        let candidacy = Candidacy { name, replica, id, priority: share.priority() };
+        if let Some(marker_ttl) = start_period {
+            let marker =
+                Candidacy { id: AttemptId::random(), priority: Share::STARTING, ..candidacy.clone() };
             store.announce(&[(marker, marker_ttl)]).await?;
         }
-        let entry = RosterEntry::announce(node, own.clone(), ttl).await?;
+        let entry = RosterEntry::announce(node, candidacy.clone(), ttl).await?;
         let roster = store.candidates(&names.members).await?;
-        let presence = Self { node: node.clone(), group: names.group.clone(), own, entry, ttl };
+        let presence = Self { node: node.clone(), group: names.group.clone(), candidacy, entry, ttl };
         // Remove the entries of earlier processes with this replica id, which may have had another weight. A
         // process that is still alive announces itself again.
         for duplicate in roster.iter().filter(|entry| presence.is_duplicate(entry)) {
@@ -74,24 +85,24 @@ impl Presence {
     }
 
     pub(super) const fn id(&self) -> AttemptId {
-        self.own.id
+        self.candidacy.id
     }
 
     /// Returns the share with which this replica has joined.
     pub(super) fn share(&self) -> Share {
-        Share::of(&self.own).expect("the entry of a member")
+        Share::of(&self.candidacy).expect("the entry of a member")
     }
 
     /// Returns whether `entry` is that of another member with this replica's id.
     fn is_duplicate(&self, entry: &Candidacy) -> bool {
-        entry.replica == self.own.replica && entry.id != self.own.id && Share::of(entry).is_some()
+        entry.replica == self.candidacy.replica && entry.id != self.candidacy.id && Share::of(entry).is_some()
     }
 
     /// Announces `share` and reads the roster, until the sender is dropped. Then leaves the roster, and ends
     /// the group.
     pub(super) async fn run(self, share: watch::Receiver<Share>, group: ActorRef<GroupMsg>) {
         let messenger = self.node.context().messenger.clone();
-        let name = self.own.name.clone();
+        let name = self.candidacy.name.clone();
         let id = seed::fresh();
         let roster_changed = Arc::new(Notify::new());
         let reader_notify = roster_changed.clone();
@@ -118,7 +129,7 @@ impl Presence {
 
         // Wait only briefly, because a shutdown needs its time for the releases. An entry that was not
         // withdrawn expires.
-        let _ = timeout(Duration::from_millis(200), self.entry.withdraw()).await;
+        let _ = timeout(WITHDRAW_TIMEOUT, self.entry.withdraw()).await;
         group.stop(None);
     }
 
@@ -131,56 +142,51 @@ impl Presence {
         group: &ActorRef<GroupMsg>,
     ) {
         let store = self.node.store_handle().with_min_limit(self.ttl);
-        let name = &self.own.name;
+        let name = &self.candidacy.name;
         let mut notified_share = None;
         let mut had_duplicate = false;
-        let mut retry = MIN_READ_INTERVAL;
+        let poll_interval = self.ttl / READS_PER_TTL;
+        let mut backoff = MIN_READ_INTERVAL;
         let mut min_pause = MIN_READ_INTERVAL;
         let mut outage = None;
         loop {
             match store.candidates(name).await {
                 Ok(roster) => {
                     outage = None;
-                    let members = roster.iter().filter_map(Share::of).count();
-                    min_pause = (MIN_READ_INTERVAL * members.div_ceil(8).max(1) as u32).min(self.ttl / 3);
+                    min_pause = min_read_interval(&roster).min(poll_interval);
                     let stored_share =
-                        roster.iter().find(|entry| entry.id == self.own.id).and_then(Share::of);
+                        roster.iter().find(|entry| entry.id == self.candidacy.id).and_then(Share::of);
                     // Notify the other members of a new share only once the roster shows it.
-                    if std::mem::replace(&mut notified_share, stored_share) != stored_share
-                        && stored_share.is_some()
-                    {
+                    if stored_share.is_some() && stored_share != notified_share {
                         self.notify_members(&roster);
                     }
+                    notified_share = stored_share;
                     let has_duplicate = roster.iter().any(|entry| self.is_duplicate(entry));
-                    if !std::mem::replace(&mut had_duplicate, has_duplicate) && has_duplicate {
-                        warn!(roster = %name, replica = %self.own.replica, "another process has this replica id, or this node has joined the group twice; both count as one member, and moves may fail");
+                    if has_duplicate && !had_duplicate {
+                        warn!(roster = %name, replica = %self.candidacy.replica, "another process has this replica id, or this node has joined the group twice; both count as one member, and moves may fail");
                     }
+                    had_duplicate = has_duplicate;
                     let _ = group.cast(GroupMsg::Roster(roster));
                 }
                 Err(error) => {
                     telemetry::roster_request_failed(name, &error);
-                    outage
-                        .get_or_insert_with(|| Outage {
-                            presence: self,
-                            since: Instant::now(),
-                            warned_at: None,
-                        })
-                        .record_failure(error);
-                    // Otherwise the group's gauges would keep showing their last values.
+                    outage.get_or_insert_with(|| Outage::begin(self)).record_failure(error);
+                    // Reconcile anyway, or the group's gauges would keep showing their last values.
                     let _ = group.cast(GroupMsg::Reconcile);
                 }
             }
 
             // Poll faster, with a back-off, until the roster shows this replica's current share.
             let is_shown = notified_share == Some(*share.borrow());
-            let pause = if is_shown { self.ttl / 3 } else { retry };
-            retry = if is_shown { MIN_READ_INTERVAL } else { (retry * 2).min(self.ttl / 3) };
+            let pause = if is_shown { poll_interval } else { backoff };
+            backoff = if is_shown { MIN_READ_INTERVAL } else { (backoff * 2).min(poll_interval) };
             let _ = tokio::join!(sleep(min_pause), timeout(pause, roster_changed.notified()));
         }
     }
 
+    /// Asks all other members to read the roster now.
     fn notify_members(&self, roster: &[Candidacy]) {
-        let Candidacy { name, replica, .. } = &self.own;
+        let Candidacy { name, replica, .. } = &self.candidacy;
         let message = Message {
             from: replica.clone(),
             lease: name.clone(),
@@ -195,6 +201,12 @@ impl Presence {
     }
 }
 
+/// Returns the shortest time between two reads for a group of this size.
+fn min_read_interval(roster: &[Candidacy]) -> Duration {
+    let members = roster.iter().filter_map(Share::of).count();
+    MIN_READ_INTERVAL * members.div_ceil(MEMBERS_PER_INTERVAL).max(1) as u32
+}
+
 /// Reports that the roster cannot be read, until it is dropped.
 ///
 /// Elections report their own obstacles, but a replica that is unfit or has no share runs no election.
@@ -204,7 +216,12 @@ struct Outage<'a> {
     warned_at: Option<Instant>,
 }
 
-impl Outage<'_> {
+impl<'a> Outage<'a> {
+    fn begin(presence: &'a Presence) -> Self {
+        Self { presence, since: Instant::now(), warned_at: None }
+    }
+
+    /// Reports a failed read, unless the error is transient and the outage is still short.
     fn record_failure(&mut self, error: StoreError) {
         if error.retry() == Retry::Soon && self.since.elapsed() < REPORT_AFTER {
             return;
@@ -216,6 +233,7 @@ impl Outage<'_> {
         self.report(Some(&Obstacle::Store(error)));
     }
 
+    /// Tells the meters what obstructs the group, or with `None` that the outage is over.
     fn report(&self, by: Option<&Obstacle>) {
         let Presence { node, group, .. } = self.presence;
         node.context().meters.record(&Measurement::Obstructed { lease: group, replica: node.replica(), by });
@@ -254,12 +272,16 @@ pub(super) fn leases_of(
     if partitions.len() > MAX_SHARDS as usize {
         return Err(ShardsError::Count { group: names.group.clone(), count: partitions.len() });
     }
-    let lease = |partition: &String| {
-        let log_error =
-            |error: &_| error!(group = %names.group, ?partition, %error, "the partition gets no worker");
-        names.lease(partition).inspect_err(log_error).ok()
-    };
-    Ok(partitions.iter().filter_map(lease).collect())
+    let mut leases = BTreeSet::new();
+    for partition in partitions {
+        match names.lease(partition) {
+            Ok(lease) => {
+                leases.insert(lease);
+            }
+            Err(error) => error!(group = %names.group, ?partition, %error, "the partition gets no worker"),
+        }
+    }
+    Ok(leases)
 }
 
 /// Forwards each new set of partitions to the group.

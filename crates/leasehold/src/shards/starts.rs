@@ -1,7 +1,8 @@
 //! Counts the crashes of a member in the store, because the count must outlive its processes.
 //!
-//! Each process keeps an entry in a roster of its member, and withdraws all entries when it leaves the group.
-//! So the entries that a process finds are those of crashes in a row.
+//! Each member has a *roster* for this: a list in the store whose entries expire. A process adds an entry
+//! when it starts, and removes all entries when it leaves the group cleanly. So each entry that a new process
+//! finds stands for one crash since the last clean stop.
 
 use super::layout::hash;
 use crate::{node::Node, presence::RosterEntry};
@@ -21,7 +22,7 @@ const STABLE_AFTER: Duration = Duration::from_mins(10);
 pub(super) struct CrashHistory {
     node: Node,
     crashes: Vec<Candidacy>,
-    own: RosterEntry,
+    own_entry: RosterEntry,
     started_at: Instant,
 }
 
@@ -32,17 +33,19 @@ impl CrashHistory {
         let replica = node.replica().clone();
         let name = format!("starts~{:016x}", hash(format!("{}\n{}", group.as_str(), replica.as_str())));
         let name = LeaseName::new(name).expect("a short name");
-        let own = Candidacy { name: name.clone(), replica, id, priority: 0 };
+        let candidacy = Candidacy { name: name.clone(), replica, id, priority: 0 };
         let ttl = TTL.min(store.capabilities().max_ttl);
-        let (own, crashes) = tokio::join!(RosterEntry::announce(node, own, ttl), store.candidates(&name));
-        let own = own?;
+        let (own_entry, crashes) =
+            tokio::join!(RosterEntry::announce(node, candidacy, ttl), store.candidates(&name));
+        let own_entry = own_entry?;
         let mut crashes = crashes?;
 
         crashes.retain(|start| start.id != id);
-        for oldest in crashes.drain(..crashes.len().saturating_sub(MAX_CRASHES)) {
+        let excess = crashes.len().saturating_sub(MAX_CRASHES);
+        for oldest in crashes.drain(..excess) {
             store.withdraw(&oldest).await?;
         }
-        Ok(Self { node: node.clone(), crashes, own, started_at: Instant::now() })
+        Ok(Self { node: node.clone(), crashes, own_entry, started_at: Instant::now() })
     }
 
     /// Returns the number of crashes in a row before this process, or 0 once it has run for [`STABLE_AFTER`].
@@ -55,7 +58,7 @@ impl CrashHistory {
     pub(super) fn end(self) {
         let store = self.node.store_handle().clone();
         let crashes = self.crashes;
-        drop(self.own);
+        drop(self.own_entry);
         tokio::spawn(async move { join_all(crashes.iter().map(|crash| store.withdraw(crash))).await });
     }
 }

@@ -6,6 +6,8 @@
 //! refreshing. If it outlives the term, it withdraws both. If it dies, the strike stays, and no member
 //! campaigns until the pause has expired.
 //!
+//! Strikes and pauses are kept in a *roster*, a list in the store whose entries expire.
+//!
 //! | file | its job |
 //! |---|---|
 //! | this one | the task that reads and writes |
@@ -34,7 +36,7 @@ use tokio::{
     sync::{Notify, oneshot},
     time::{Instant, sleep, timeout},
 };
-use trials::{Trial, Trials};
+use trials::{Changes, Trial, Trials};
 
 /// How long a worker waits for its strike to be stored before it starts anyway.
 pub(super) const STORED_WITHIN: Duration = Duration::from_secs(2);
@@ -45,6 +47,8 @@ const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many entries are withdrawn at once.
 const MAX_CONCURRENT_WITHDRAWALS: usize = 16;
+/// How many rounds run in each ttl of a member while there are suspects. Otherwise there is one.
+const BUSY_ROUNDS_PER_TTL: u32 = 3;
 
 /// Returns whether a term has expired or crashed, so that its holder may have died.
 pub(super) const fn is_lost(term: &Predecessor) -> bool {
@@ -57,14 +61,16 @@ pub(super) struct SuspectExchange {
     group: LeaseName,
     member_ttl: Duration,
     health: Health,
+    /// Starts the next round early.
     wake: Notify,
     state: Mutex<State>,
 }
 
 struct State {
     trials: Trials,
+    /// The terms that run on this replica, by the hash of their shard.
     terms: BTreeMap<u64, Term>,
-    latest: Arc<Suspects>,
+    last_read: Arc<Suspects>,
     /// The workers that wait for their strikes to be stored. Each starts when its sender is dropped.
     waiting: Vec<oneshot::Sender<()>>,
 }
@@ -90,7 +96,7 @@ impl SuspectExchange {
             state: Mutex::new(State {
                 trials,
                 terms: BTreeMap::new(),
-                latest: Arc::default(),
+                last_read: Arc::default(),
                 waiting: Vec::new(),
             }),
         })
@@ -114,7 +120,7 @@ impl SuspectExchange {
         let mut state = lock(&self.state);
         state.terms.insert(shard, term.clone());
         state.trials.running.insert(shard, Trial::new(term.fence(), term.predecessor(), Instant::now()));
-        if !is_lost(term.predecessor()) && state.latest.of(shard).is_empty() {
+        if !is_lost(term.predecessor()) && state.last_read.of(shard).is_empty() {
             return None;
         }
         let (stored_tx, stored_rx) = oneshot::channel();
@@ -123,6 +129,7 @@ impl SuspectExchange {
         Some(stored_rx)
     }
 
+    /// Asks the task to start its next round without waiting for the interval.
     pub(super) fn read_now(&self) {
         self.wake.notify_one();
     }
@@ -135,35 +142,28 @@ impl SuspectExchange {
     /// failure, with the time at which the read began.
     pub(super) async fn run(self: Arc<Self>, on_read: impl Fn(Option<Arc<Suspects>>, Instant)) {
         loop {
-            let pause = self.exchange(&on_read).await.unwrap_or_else(|error| {
+            let delay = self.run_round(&on_read).await.unwrap_or_else(|error| {
                 telemetry::roster_request_failed(&stored::roster(&self.group), &error);
                 RETRY_DELAY
             });
-            let _ = tokio::join!(sleep(MIN_ROUND_INTERVAL), timeout(pause, self.wake.notified()));
+            let _ = tokio::join!(sleep(MIN_ROUND_INTERVAL), timeout(delay, self.wake.notified()));
         }
     }
 
     /// Reads the roster, and brings this replica's part of it up to date. Returns the time until the next
     /// round.
-    async fn exchange(
+    async fn run_round(
         &self,
         on_read: impl Fn(Option<Arc<Suspects>>, Instant),
     ) -> Result<Duration, StoreError> {
+        // If a request fails, these senders are dropped too, and the workers start without a stored strike.
         let waiters = std::mem::take(&mut lock(&self.state).waiting);
         let started_at = Instant::now();
         let read = Suspects::read(&self.store, &self.group).await.map(Arc::new);
         on_read(read.as_ref().ok().cloned(), started_at);
         let suspects = read?;
 
-        let changes = {
-            let State { trials, terms, latest, .. } = &mut *lock(&self.state);
-            *latest = suspects.clone();
-            terms.retain(|_, term| !term.remaining().is_zero());
-            trials.running.retain(|shard, _| terms.contains_key(shard));
-            // An unfit replica stores no pause: it hands over to standbys, which a pause would keep from
-            // campaigning.
-            trials.changes(&suspects, self.health.is_fit(), Instant::now())
-        };
+        let changes = self.plan_changes(&suspects);
 
         let roster = stored::roster(&self.group);
         let max_ttl = self.store.capabilities().max_ttl;
@@ -183,6 +183,18 @@ impl SuspectExchange {
             .try_for_each_concurrent(MAX_CONCURRENT_WITHDRAWALS, withdraw)
             .await?;
         let is_idle = entries.is_empty() && suspects.entries().next().is_none();
-        Ok(if is_idle { self.member_ttl } else { self.member_ttl / 3 })
+        Ok(if is_idle { self.member_ttl } else { self.member_ttl / BUSY_ROUNDS_PER_TTL })
+    }
+
+    /// Caches a read of the roster, forgets the terms that have ended, and returns the writes that are due.
+    fn plan_changes(&self, suspects: &Arc<Suspects>) -> Changes {
+        let State { trials, terms, last_read, .. } = &mut *lock(&self.state);
+        *last_read = suspects.clone();
+        terms.retain(|_, term| !term.remaining().is_zero());
+        trials.running.retain(|shard, _| terms.contains_key(shard));
+        // An unfit replica stores no pause: it hands over to standbys, which a pause would keep from
+        // campaigning.
+        let may_pause = self.health.is_fit();
+        trials.changes(suspects, may_pause, Instant::now())
     }
 }

@@ -6,6 +6,10 @@
 //! plan.
 //!
 //! In a large group, a replica watches only some of the shards; see `partial`.
+//!
+//! The members come from the *roster*, a list in the store whose entries expire. A member in *quarantine*
+//! keeps failing, and gets no new shards. A *strike* records that a holder of a shard may have died of it;
+//! see `pauses`.
 
 mod failed_moves;
 mod partial;
@@ -18,7 +22,7 @@ use super::{
     assignment::{self, Member, Stickiness, by_load, score},
     evidence::{Change, PROBATION, Peers, TermEnd},
     layout::hash,
-    loads::{LoadTable, PublishedLoads},
+    loads::{Balancing, LoadTable, PublishedLoads},
     membership::Membership,
     suspects::{Pause, is_lost},
 };
@@ -39,8 +43,13 @@ use warm_standbys::StandbyLosses;
 /// different times may disagree.
 const REPLAN_AFTER: Duration = Duration::from_secs(3);
 /// A group with at most this many shards is small: each replica watches all of them.
-pub(super) const SMALL: usize = 64;
+pub(super) const MAX_SMALL_GROUP_SHARDS: usize = 64;
+/// Once a shard has failed on this many replicas in a row, the shard is blamed and not the replicas.
+const FAILURES_TO_BLAME_SHARD: usize = 2;
+/// Caps how often the number of members that campaign for a vacant shard doubles, to avoid an overflow.
+const MAX_STEP_IN_DOUBLINGS: u128 = 16;
 
+/// The known state of a group, and the plan for it.
 pub(super) struct View {
     group: LeaseName,
     me: ReplicaId,
@@ -55,7 +64,7 @@ pub(super) struct View {
     takers: Vec<(ReplicaId, Member)>,
     /// When each member last acquired a vacant shard. Such a member is still claiming its share, so no other
     /// steps in for it.
-    claiming: HashMap<ReplicaId, Instant>,
+    last_claim_at: HashMap<ReplicaId, Instant>,
     /// The published loads; `None` without the setting `balance_by_load`.
     loads: Option<LoadTable>,
     /// The stored strikes and pauses; `None` without the setting `pause_after_crashes`.
@@ -66,13 +75,23 @@ pub(super) struct View {
     /// When a shard last changed, if one has since the plan was made.
     changed_at: Option<Instant>,
     /// Whether the targets are up to date. Clearing this makes the next call of `plan` recompute them.
-    has_targets: bool,
+    are_targets_current: bool,
     /// Whether the standbys are up to date.
-    has_standbys: bool,
-    /// The members that have published no digest.
+    are_standbys_current: bool,
+    /// The members that have published no *digest*, the checksum of the shards that a member holds.
     without_digest: BTreeSet<ReplicaId>,
-    /// Whether the members have changed since digests were first compared; `None` before that.
-    has_replanned: Option<bool>,
+    digest_phase: DigestPhase,
+}
+
+/// Whether the takers have changed since the published digests were first compared with the view.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DigestPhase {
+    /// No digests have been compared yet.
+    NotCompared,
+    /// The takers are the same as at the first comparison.
+    FirstPlan,
+    /// The takers have changed since the first comparison.
+    Replanned,
 }
 
 /// What this replica knows and plans for one shard.
@@ -85,7 +104,7 @@ pub(super) struct Shard {
     is_taken: bool,
     stickiness: Stickiness,
     /// The fencing token of the last term that has ended.
-    ended: Option<Fence>,
+    last_ended_fence: Option<Fence>,
     /// Whether the last term has expired or crashed, so that its holder may have died.
     follows_loss: bool,
     /// Whether the holder is gone, and has left a repeated strike. A new process with the same replica id
@@ -143,7 +162,7 @@ impl Shard {
             owner: None,
             is_taken: false,
             stickiness: Stickiness::Full,
-            ended: None,
+            last_ended_fence: None,
             follows_loss: false,
             is_abandoned: false,
             is_suspect: false,
@@ -184,6 +203,32 @@ impl Shard {
         self.is_vacant() && (self.is_taken || self.follows_loss)
     }
 
+    /// Returns the owner according to `record`. A vacant shard keeps its last owner.
+    fn owner_in(&self, record: &LeaseRecord) -> Option<ReplicaId> {
+        match &record.state {
+            LeaseState::Held { claim, .. } => Some(claim.replica.clone()),
+            LeaseState::Reserved { successor, .. } => Some(successor.clone()),
+            LeaseState::Vacant => match record.predecessor.ended() {
+                Some(ended) => Some(ended.replica.clone()),
+                None => self.owner.clone(),
+            },
+        }
+    }
+
+    /// Stores the new state of the lease, and forgets the attempts to move it in its previous state.
+    fn apply(&mut self, record: &LeaseRecord, owner: Option<ReplicaId>, now: Instant) {
+        self.owner = owner;
+        self.is_taken = record.state != LeaseState::Vacant;
+        self.last_ended_fence = record.predecessor.fence();
+        self.follows_loss = is_lost(&record.predecessor);
+        self.stickiness = stickiness_after(&record.predecessor);
+        self.since = now;
+        self.vacant_since = None;
+        self.failed_moves = 0;
+        self.tried_for = Duration::ZERO;
+        self.is_substitute = false;
+    }
+
     /// Updates `failed_on` for a term that has ended, and returns the evidence about its holder.
     fn record_end(&mut self, ended: &Ended, has_failed: bool, now: Instant) -> TermEnd {
         let lasted = if self.holder() == Some(&ended.replica) { now - self.since } else { Duration::ZERO };
@@ -191,7 +236,10 @@ impl Shard {
         if !has_failed_early {
             self.failed_on.clear();
         }
-        if has_failed && self.failed_on.len() < 2 && !self.failed_on.contains(&ended.replica) {
+        if has_failed
+            && self.failed_on.len() < FAILURES_TO_BLAME_SHARD
+            && !self.failed_on.contains(&ended.replica)
+        {
             self.failed_on.push(ended.replica.clone());
         }
         TermEnd {
@@ -206,7 +254,7 @@ impl Shard {
     /// Returns whether the shard has just failed on several replicas. Such a shard passes from member to
     /// member, so its load counts for none of them.
     const fn keeps_failing(&self) -> bool {
-        self.is_on_probation && self.failed_on.len() > 1
+        self.is_on_probation && self.failed_on.len() >= FAILURES_TO_BLAME_SHARD
     }
 
     pub(super) const fn is_vacant(&self) -> bool {
@@ -229,22 +277,27 @@ impl View {
             shards: BTreeMap::new(),
             members: BTreeMap::new(),
             takers: Vec::new(),
-            claiming: HashMap::new(),
+            last_claim_at: HashMap::new(),
             loads: None,
             suspects: None,
             is_by_load: false,
             keeps_warm: false,
             changed_at: None,
-            has_targets: false,
-            has_standbys: false,
+            are_targets_current: false,
+            are_standbys_current: false,
             without_digest: BTreeSet::new(),
-            has_replanned: None,
+            digest_phase: DigestPhase::NotCompared,
         }
     }
 
     /// Enables balancing by load. Call this before the first [`on_roster`](Self::on_roster).
     pub(super) fn balance_by_load(&mut self) {
-        self.loads = Some(LoadTable::new(self.step_in_after * 2));
+        self.loads = Some(LoadTable::new(self.member_ttl()));
+    }
+
+    /// Returns the ttl of a member's roster entry.
+    fn member_ttl(&self) -> Duration {
+        self.step_in_after * 2
     }
 
     /// Applies a read of the roster. Returns whether it differs from the known members.
@@ -260,7 +313,7 @@ impl View {
     pub(super) fn on_loads(&mut self, published: &PublishedLoads, started_at: Instant) {
         let has_changed = self.loads.as_mut().is_some_and(|loads| loads.on_read(published, started_at));
         if has_changed && self.is_by_load {
-            self.has_targets = false;
+            self.are_targets_current = false;
         }
     }
 
@@ -272,20 +325,22 @@ impl View {
         let old_count = self.shards.len();
         self.shards.retain(|name, _| leases.contains(name));
         let changed_count = old_count.max(leases.len()) - self.shards.len();
-        // Other replicas may have known a new partition for a while.
-        let outdated_since = (!self.members.is_empty()).then_some(now);
+        // A partition that is added after the start must be read, because another replica may lead it
+        // already.
+        let outdated_since = if self.members.is_empty() { None } else { Some(now) };
         for name in leases {
             self.shards
                 .entry(name)
                 .or_insert_with_key(|name| Shard { outdated_since, ..Shard::new(name, now) });
         }
         let trigger = "the partitions have changed".into();
-        if changed_count <= old_count.div_ceil(4) {
+        let quarter_of_shards = old_count.div_ceil(4);
+        if changed_count <= quarter_of_shards {
             self.membership.record_small_change(trigger, now);
         } else {
             self.membership.record_change(trigger, now);
         }
-        self.has_targets = false;
+        self.are_targets_current = false;
     }
 
     /// Applies a record from the watch. Returns the change, if the record shows one.
@@ -299,25 +354,18 @@ impl View {
         if self.shards.get(&record.name)?.has_event { None } else { self.observe(record, now) }
     }
 
+    /// Applies a lease record, and invalidates the plan if the record contradicts it. Returns `None` if the
+    /// record shows nothing new, or belongs to no shard.
     fn observe(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
         let shard = self.shards.get_mut(&record.name)?;
         shard.known_at = now;
-        let ended = record.predecessor.ended();
-        let (owner, is_taken) = match &record.state {
-            LeaseState::Held { claim, .. } => (Some(&claim.replica), true),
-            LeaseState::Reserved { successor, .. } => (Some(successor), true),
-            LeaseState::Vacant => (ended.map(|ended| &ended.replica).or(shard.owner.as_ref()), false),
-        };
-        let owner = owner.cloned();
-        let fence = record.predecessor.fence();
-        let stickiness = match &record.predecessor {
-            Predecessor::Released(ended) if ended.work == WorkEnd::Failed => Stickiness::Failed,
-            Predecessor::Released(_) => Stickiness::Released,
-            _ => Stickiness::Full,
-        };
-        if (&owner, is_taken, fence, stickiness)
-            == (&shard.owner, shard.is_taken, shard.ended, shard.stickiness)
-        {
+        let owner = shard.owner_in(record);
+        let is_taken = record.state != LeaseState::Vacant;
+        let stickiness = stickiness_after(&record.predecessor);
+        let has_term_ended = record.predecessor.fence() != shard.last_ended_fence;
+        let is_same_state =
+            owner == shard.owner && is_taken == shard.is_taken && stickiness == shard.stickiness;
+        if is_same_state && !has_term_ended {
             return None;
         }
 
@@ -330,49 +378,38 @@ impl View {
             is_current: shard.target.is_some(),
         };
         let mut crashed_member = None;
-        if let Some(ended) = ended
-            && fence != shard.ended
+        if let Some(ended) = record.predecessor.ended()
+            && has_term_ended
         {
             change.end = Some(shard.record_end(ended, stickiness == Stickiness::Failed, now));
-            // The shard may not stay where it lands, so it must not displace others yet.
+            // After an unplanned takeover, delay balancing by load. The shard may soon move again, so its
+            // load must not push other shards off its new holder yet.
             let is_handed_off = matches!(record.predecessor, Predecessor::HandedOff(_));
-            if self.is_by_load && !is_handed_off && shard.failed_on.len() < 2 {
+            if self.is_by_load && !is_handed_off && shard.failed_on.len() < FAILURES_TO_BLAME_SHARD {
                 self.membership
                     .record_small_change(format!("{} has lost {}", ended.replica, record.name), now);
             }
-            let is_recent = shard.holder() == Some(&ended.replica) || !is_taken && ended.replica != self.me;
-            if matches!(record.predecessor, Predecessor::Crashed(_)) && is_recent {
-                crashed_member = self.membership.record_crash(&ended.replica, now).then_some(&ended.replica);
+            let is_recent = shard.holder() == Some(&ended.replica) || (!is_taken && ended.replica != self.me);
+            let has_crashed = matches!(record.predecessor, Predecessor::Crashed(_));
+            if has_crashed && is_recent && self.membership.record_crash(&ended.replica, now) {
+                crashed_member = Some(&ended.replica);
             }
         }
-        if is_taken
-            && matches!(
-                record.predecessor,
-                Predecessor::None | Predecessor::Expired(_) | Predecessor::Crashed(_)
-            )
-        {
-            self.claiming.extend(owner.clone().map(|owner| (owner, now)));
+        let was_vacant = record.predecessor == Predecessor::None || is_lost(&record.predecessor);
+        if was_vacant && let Some(holder) = &change.holder {
+            self.last_claim_at.insert(holder.clone(), now);
         }
 
         // A move that follows the plan leaves the plan valid.
-        self.has_targets &= is_taken && owner == shard.target && stickiness >= shard.stickiness;
+        self.are_targets_current &= is_taken && owner == shard.target && stickiness >= shard.stickiness;
         if self.keeps_warm {
             // The standby depends on the owner, and it is the target of a lost shard only until it has taken
             // over.
-            self.has_standbys = false;
-            self.has_targets &= !is_lost(&record.predecessor);
+            self.are_standbys_current = false;
+            self.are_targets_current &= !is_lost(&record.predecessor);
         }
 
-        shard.owner = owner;
-        shard.is_taken = is_taken;
-        shard.ended = fence;
-        shard.failed_moves = 0;
-        shard.tried_for = Duration::ZERO;
-        shard.is_substitute = false;
-        shard.follows_loss = is_lost(&record.predecessor);
-        shard.stickiness = stickiness;
-        shard.since = now;
-        shard.vacant_since = None;
+        shard.apply(record, owner, now);
         self.changed_at = Some(now);
         if crashed_member.is_some() {
             self.mark_outdated(now, |shard| shard.holder() == crashed_member);
@@ -393,16 +430,20 @@ impl View {
         }
 
         self.update_pauses(now);
-        self.claiming.retain(|_, at| now < *at + self.step_in_after);
+        self.last_claim_at.retain(|_, at| now < *at + self.step_in_after);
         for shard in self.shards.values_mut() {
             let is_led =
                 !shard.is_abandoned && shard.holder().is_some_and(|holder| self.members.contains_key(holder));
-            shard.vacant_since = (!is_led).then(|| shard.vacant_since.unwrap_or(now));
+            if is_led {
+                shard.vacant_since = None;
+            } else {
+                shard.vacant_since.get_or_insert(now);
+            }
             shard.was_led |= is_led;
             let was_on_probation = shard.is_on_probation;
             shard.is_on_probation = shard.stickiness == Stickiness::Failed && now < shard.since + PROBATION;
             if self.is_by_load && shard.is_on_probation != was_on_probation {
-                self.has_targets = false;
+                self.are_targets_current = false;
             }
         }
         self.choose_plan(now);
@@ -410,52 +451,62 @@ impl View {
 
     /// Switches between planning by count and by load, and invalidates a plan by load after [`REPLAN_AFTER`].
     fn choose_plan(&mut self, now: Instant) {
-        if let Some(is_by_load) = self.loads.as_ref().and_then(LoadTable::is_in_use)
-            && is_by_load != self.is_by_load
-        {
+        let is_by_load = match self.loads.as_ref().map(LoadTable::balancing) {
+            Some(Balancing::ByLoad) => true,
+            Some(Balancing::ByCount) => false,
+            Some(Balancing::Undecided) | None => self.is_by_load,
+        };
+        if is_by_load != self.is_by_load {
             let trigger = if is_by_load { "loads count from now on" } else { "loads no longer count" };
             self.membership.record_small_change(trigger.into(), now);
             self.is_by_load = is_by_load;
-            self.has_targets = false;
+            self.are_targets_current = false;
         }
         if self.is_by_load && self.changed_at.is_some_and(|at| now >= at + REPLAN_AFTER) {
-            self.has_targets = false;
+            self.are_targets_current = false;
         }
     }
 
     /// Brings the targets up to date, and the standbys if they are asked for.
     pub(super) fn plan(&mut self, with_standbys: bool) {
-        if !self.has_targets || with_standbys && !self.has_standbys {
+        if !self.are_targets_current || (with_standbys && !self.are_standbys_current) {
             self.assign(with_standbys);
         }
     }
 
-    fn set_members(&mut self, members: BTreeMap<ReplicaId, Share>, now: Instant) {
+    /// Returns those of `members` to which the plan may assign shards.
+    fn takers_among(&self, members: &BTreeMap<ReplicaId, Share>) -> Vec<(ReplicaId, Member)> {
         // If no member is active, those in quarantine take the shards, which would otherwise stay vacant.
         let has_active = members.values().any(|share| matches!(share, Share::Active(_)));
-        let takers = members.iter().filter_map(|(replica, share)| {
+        let mut takers = Vec::new();
+        for (replica, share) in members {
             let weight = match *share {
                 Share::Active(weight) => weight,
                 Share::Quarantined(weight) if !has_active => weight,
-                Share::Quarantined(_) | Share::Draining => return None,
+                Share::Quarantined(_) | Share::Draining => continue,
             };
-            Some((
-                replica.clone(),
-                Member { hash: hash(format!("{}\n{}", self.group.as_str(), replica.as_str())), weight },
-            ))
-        });
-        let takers: Vec<_> = takers.collect();
+            let member_hash = hash(format!("{}\n{}", self.group.as_str(), replica.as_str()));
+            takers.push((replica.clone(), Member { hash: member_hash, weight }));
+        }
+        takers
+    }
+
+    /// Replaces the members, and invalidates the plan.
+    fn set_members(&mut self, members: BTreeMap<ReplicaId, Share>, now: Instant) {
+        let takers = self.takers_among(&members);
         if takers != self.takers {
             self.record_changes(&members, &takers, now);
-            self.has_replanned = self.has_replanned.map(|_| true);
-            // The old plan did not depend on which of its moves were done, but the new plan does.
+            if self.digest_phase == DigestPhase::FirstPlan {
+                self.digest_phase = DigestPhase::Replanned;
+            }
+            // Read the shards with pending moves again, because the new plan depends on which have moved.
             self.mark_outdated(now, |shard| {
                 shard.is_taken && shard.target.is_some() && shard.owner != shard.target
             });
         }
         self.members = members;
         self.takers = takers;
-        self.has_targets = false;
+        self.are_targets_current = false;
     }
 
     /// Tells `membership` how the takers have changed, so that balancing waits for the settle time.
@@ -477,8 +528,8 @@ impl View {
                 }
                 None => {
                     let trigger = format!("{replica} takes no more shards");
-                    // These two cases are no steps of a rolling restart, and a faulty replica causes them
-                    // again and again. So they must not delay all moves.
+                    // A quarantine, or a member that leaves before it had a shard, is not part of a rolling
+                    // restart. A faulty replica causes both repeatedly, so they must not delay all moves.
                     let is_quarantined = matches!(members.get(replica), Some(Share::Quarantined(_)));
                     let was_short_lived = !self.membership.has_settled(replica, now)
                         && self.shards.values().all(|shard| shard.owner.as_ref() != Some(replica));
@@ -501,7 +552,10 @@ impl View {
     fn assign(&mut self, with_standbys: bool) {
         let takers = &self.takers;
         let index = |replica: &ReplicaId| takers.binary_search_by(|(taker, _)| taker.cmp(replica)).ok();
-        let id = |index: Option<usize>| index.map(|index| takers[index].0.clone());
+        let id = |position: Option<usize>| {
+            let (replica, _) = &takers[position?];
+            Some(replica.clone())
+        };
 
         // A member in quarantine keeps the shards that work there.
         let is_quarantined = |holder: &_| {
@@ -512,7 +566,7 @@ impl View {
         let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
         let warm_standby = |shard: &Shard| assignment::warm_standby(&members, &shard.for_plan(index));
         for shard in quarantined_shards {
-            let best = (0..takers.len()).max_by_key(|&at| score(shard.hash, takers[at].1.hash));
+            let best = (0..takers.len()).max_by_key(|&at| score(shard.hash, members[at].hash));
             shard.target = shard.owner.clone();
             shard.standby = id(if self.keeps_warm { warm_standby(shard) } else { best });
         }
@@ -539,7 +593,7 @@ impl View {
         let targets = match &costs {
             // Keep the targets: unlike a plan by count, a plan by load may change when a part of it is
             // carried out.
-            Some(_) if self.has_targets => {
+            Some(_) if self.are_targets_current => {
                 planned_shards.iter().map(|shard| shard.target.as_ref().and_then(index)).collect()
             }
             Some(costs) => {
@@ -566,20 +620,10 @@ impl View {
             }
         }
 
-        // Offer other shards in place of those whose moves have failed.
-        match &costs {
-            Some(costs) => {
-                failed_moves::substitute(
-                    &mut planned_shards,
-                    &self.me,
-                    by_load::can_replace(&members, costs),
-                );
-            }
-            None => failed_moves::substitute(&mut planned_shards, &self.me, |_, _| true),
-        }
+        failed_moves::offer_substitutes(&mut planned_shards, &self.me, &members, costs.as_deref());
         self.separate_suspects();
-        self.has_targets = true;
-        self.has_standbys = with_standbys;
+        self.are_targets_current = true;
+        self.are_standbys_current = with_standbys;
     }
 
     /// Returns this replica as a member of the plan, if it takes shards.
@@ -602,8 +646,11 @@ impl View {
         }
         let me = Some(&self.me);
         let stands_by = shard.standby.as_ref() == me;
+        let is_holder = shard.holder() == me && !shard.is_abandoned;
+        if shard.target.as_ref() == me || is_holder {
+            return Role::Claim;
+        }
         match shard.vacant_since {
-            _ if shard.target.as_ref() == me || shard.holder() == me && !shard.is_abandoned => Role::Claim,
             // Until a shard has moved, its target stands by. A warm standby stays, because the target is
             // cold.
             None if stands_by && (self.keeps_warm || shard.owner == shard.target) => Role::Standby,
@@ -620,7 +667,7 @@ impl View {
     /// so on. If all did at once, they would overload a store that is only slow.
     fn should_step_in(&self, shard: &Shard, me: Member, vacant_since: Instant, now: Instant) -> bool {
         let Some(reliable_since) = self.membership.reliable_since(now) else { return false };
-        if shard.target.as_ref().is_some_and(|target| self.claiming.contains_key(target)) {
+        if shard.target.as_ref().is_some_and(|target| self.last_claim_at.contains_key(target)) {
             return false;
         }
         let known_at = if shard.is_watched { now } else { shard.known_at };
@@ -628,7 +675,8 @@ impl View {
             (known_at - vacant_since.max(reliable_since)).as_millis() / self.step_in_after.as_millis();
         let own_score = score(shard.hash, me.hash);
         let higher_ranked = self.takers.iter().filter(|(_, other)| score(shard.hash, other.hash) > own_score);
-        rounds > 0 && higher_ranked.count() < 1 << rounds.min(16)
+        let max_candidates = 1_usize << rounds.min(MAX_STEP_IN_DOUBLINGS);
+        rounds > 0 && higher_ranked.count() < max_candidates
     }
 
     /// Returns whether the takers have left this shard vacant, so that a member in quarantine should try it.
@@ -637,8 +685,8 @@ impl View {
             return false;
         }
         let has_failed = shard.stickiness == Stickiness::Failed;
-        shard.holder() == Some(&self.me)
-            || has_failed && shard.vacant_since.is_some_and(|since| now >= since + self.step_in_after)
+        let is_overdue = shard.vacant_since.is_some_and(|since| now >= since + self.step_in_after);
+        shard.holder() == Some(&self.me) || (has_failed && is_overdue)
     }
 
     pub(super) fn peers(&self) -> Peers {
@@ -682,7 +730,8 @@ impl View {
         if self.members.get(&self.me) == Some(&Share::Draining) {
             causes = vec![format!("{} has the weight 0", self.me)];
         } else if self.is_by_load
-            && let Some((own_load, their_load)) = self.load_of(&self.me).zip(self.load_of(to))
+            && let Some(own_load) = self.load_of(&self.me)
+            && let Some(their_load) = self.load_of(to)
         {
             causes.push(format!(
                 "the load is {} on {}, and {} on {to}",
@@ -696,14 +745,14 @@ impl View {
 
     /// Returns whether the plan is up to date.
     pub(super) const fn is_planned(&self) -> bool {
-        self.has_targets
+        self.are_targets_current
     }
 
     /// Returns whether a shard may move to the member `to` for balance now.
     pub(super) fn may_move(&self, shard: &Shard, to: &ReplicaId, now: Instant) -> bool {
         // A shard that has just arrived stays until both members have read the same loads.
         let are_loads_known =
-            |loads: &LoadTable| !loads.is_stale(now) && now >= shard.since + self.step_in_after * 2;
+            |loads: &LoadTable| !loads.is_stale(now) && now >= shard.since + self.member_ttl();
         shard.holder() == Some(&self.me)
             && !shard.is_on_probation
             && (!self.is_by_load || self.loads.as_ref().is_some_and(are_loads_known))
@@ -719,6 +768,15 @@ impl View {
             shard.vacant_since = Some(now);
             shard.known_at = now;
         }
+    }
+}
+
+/// Returns how strongly a shard stays with its owner after this previous term.
+fn stickiness_after(term: &Predecessor) -> Stickiness {
+    match term {
+        Predecessor::Released(ended) if ended.work == WorkEnd::Failed => Stickiness::Failed,
+        Predecessor::Released(_) => Stickiness::Released,
+        _ => Stickiness::Full,
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! This module publishes and reads *digests*, which are checksums of the shards that each member holds, and
 //! reads shards that are not watched. `view::partial` decides what needs reading.
+//!
+//! A view is *partial* in a large group, where each replica watches only some shards. The digests are stored
+//! in a *roster*, a list whose entries expire, in the `priority` field of each member's entry.
 
 use super::{layout::hash, message::GroupMsg, view::View};
 use crate::{
@@ -17,14 +20,15 @@ use tokio::{task::JoinSet, time::Instant};
 
 /// How many shards are read at once.
 const MAX_SHARDS_PER_READ: usize = 1_024;
-/// The pause after a read, for each of its shards. All members read after the same changes, and renewals must
-/// get through.
+/// The pause after a read, for each of its shards. All members read after the same changes, so without a
+/// pause they could crowd out the renewals of leases.
 const PAUSE_PER_SHARD: Duration = Duration::from_millis(1);
 /// How long after a change the digests should show it.
 const PUBLISHED_WITHIN: Duration = Duration::from_millis(750);
 /// The pause after a read that failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// The schedule of the reads, and this replica's published digest.
 pub(super) struct ViewSync {
     node: Node,
     /// This replica's digest. Digests have their own roster, because release 0.1.3 treats every entry of
@@ -35,10 +39,10 @@ pub(super) struct ViewSync {
     digest_entry: Option<RosterEntry>,
     is_reading_digests: bool,
     /// When the digests are read next.
-    digests_at: Option<Instant>,
-    /// Whether a second read of the digests follows the next. After a change of the members, the plan also
-    /// needs the moves that the digests do not show yet.
-    reads_twice: bool,
+    next_digest_read_at: Option<Instant>,
+    /// Whether the next read of the digests is repeated after [`PUBLISHED_WITHIN`]. This is set when the
+    /// members change, because the new plan also depends on recent moves that are not published yet.
+    needs_second_read: bool,
     /// When the next read of shards may begin; `None` while one is in flight.
     may_read_at: Option<Instant>,
     tasks: JoinSet<()>,
@@ -55,8 +59,8 @@ impl ViewSync {
             ttl,
             digest_entry: None,
             is_reading_digests: false,
-            digests_at: None,
-            reads_twice: false,
+            next_digest_read_at: None,
+            needs_second_read: false,
             may_read_at: Some(Instant::now()),
             tasks: JoinSet::new(),
         }
@@ -72,7 +76,7 @@ impl ViewSync {
             Some(entry) if old_digest != self.digest.priority => entry.set_priority(self.digest.priority),
             Some(_) => {}
             None => {
-                let refresh = Refresh { ttl: self.ttl, longest: self.ttl, times: 3, marker: None };
+                let refresh = Refresh::with_fixed_ttl(self.ttl);
                 let ctx = self.node.context();
                 let digest = self.digest.clone();
                 self.digest_entry = Some(RosterEntry::keep(ctx, digest, Duration::ZERO, refresh));
@@ -82,14 +86,14 @@ impl ViewSync {
 
     /// Schedules a read of the digests, which follows each read of the members.
     pub(super) const fn on_roster(&mut self, has_changed: bool, now: Instant) {
-        self.digests_at = Some(now);
-        self.reads_twice |= has_changed;
+        self.next_digest_read_at = Some(now);
+        self.needs_second_read |= has_changed;
     }
 
     /// Schedules a read of the digests after a shard has changed against the plan. Unwatched shards may have
     /// changed too, and the members must agree on the moves that restore the balance.
     pub(super) fn on_unplanned_change(&mut self, now: Instant) {
-        self.digests_at.get_or_insert(now + PUBLISHED_WITHIN);
+        self.next_digest_read_at.get_or_insert(now + PUBLISHED_WITHIN);
     }
 
     /// Starts a read of the digests if one is due. Returns when to call this again.
@@ -99,20 +103,28 @@ impl ViewSync {
         group: &ActorRef<GroupMsg>,
         now: Instant,
     ) -> Option<Instant> {
-        let is_due = self.digests_at.take_if(|at| *at <= now || !view.is_partial()).is_some();
-        if is_due && view.is_partial() && !self.is_reading_digests {
+        if !view.is_partial() {
+            self.next_digest_read_at = None;
+            return None;
+        }
+        let is_due = self.next_digest_read_at.take_if(|at| *at <= now).is_some();
+        if is_due && !self.is_reading_digests {
             self.is_reading_digests = true;
-            self.digests_at = std::mem::take(&mut self.reads_twice).then(|| now + PUBLISHED_WITHIN);
+            if self.needs_second_read {
+                self.needs_second_read = false;
+                self.next_digest_read_at = Some(now + PUBLISHED_WITHIN);
+            }
             let store = self.node.store_handle().with_min_limit(self.ttl);
             let name = self.digest.name.clone();
             self.spawn(group, async move {
                 let digests = store.candidates(&name).await;
-                GroupMsg::Digests(
-                    digests.inspect_err(|error| telemetry::roster_request_failed(&name, error)).ok(),
-                )
+                if let Err(error) = &digests {
+                    telemetry::roster_request_failed(&name, error);
+                }
+                GroupMsg::Digests(digests.ok())
             });
         }
-        self.digests_at
+        self.next_digest_read_at
     }
 
     /// Applies a read of the digests. Returns whether the group must reconcile.
@@ -151,10 +163,11 @@ impl ViewSync {
         None
     }
 
+    /// Records that a read of shards has ended, and sets when the next may begin.
     pub(super) fn on_read(&mut self, answers: &[(LeaseName, Option<LeaseRecord>)], now: Instant) {
         let has_failed = answers.iter().all(|(_, record)| record.is_none());
-        self.may_read_at =
-            Some(now + if has_failed { RETRY_DELAY } else { PAUSE_PER_SHARD * answers.len() as u32 });
+        let pause = if has_failed { RETRY_DELAY } else { PAUSE_PER_SHARD * answers.len() as u32 };
+        self.may_read_at = Some(now + pause);
     }
 
     /// Runs a request in the background, and sends its result to the group.
@@ -163,6 +176,7 @@ impl ViewSync {
         group: &ActorRef<GroupMsg>,
         request: impl Future<Output = GroupMsg> + Send + 'static,
     ) {
+        // Remove finished tasks, so that the set does not grow.
         while self.tasks.try_join_next().is_some() {}
         let group = group.clone();
         self.tasks.spawn(async move { drop(group.cast(request.await)) }.boxed());

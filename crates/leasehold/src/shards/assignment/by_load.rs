@@ -27,6 +27,10 @@ const STANDBY_SLACK: f64 = 1.1;
 /// The cost of the shard with the highest load. Costs are integers, so that their sums do not depend on the
 /// order of addition.
 const HIGHEST_COST: f64 = (1_u64 << 32) as f64;
+/// A shard costs at least the mean cost divided by this.
+const MIN_COST_DIVISOR: u64 = 8;
+/// A shard is large if it costs more than this fraction of the smallest fair share.
+const LARGE_FRACTION: f64 = 0.25;
 
 /// Converts loads to costs. A shard without a load costs the mean. Each shard costs at least an eighth of the
 /// mean, so that idle shards are spread too.
@@ -35,7 +39,7 @@ pub(in crate::shards) fn costs(loads: &[Option<f64>]) -> Vec<u64> {
     let scale = |load: f64| (load / highest * HIGHEST_COST) as u64;
     let known_costs: Vec<_> = loads.iter().flatten().copied().map(scale).collect();
     let mean = known_costs.iter().sum::<u64>() / known_costs.len().max(1) as u64;
-    loads.iter().map(|load| load.map_or(mean, scale).max(mean / 8).max(1)).collect()
+    loads.iter().map(|load| load.map_or(mean, scale).max(mean / MIN_COST_DIVISOR).max(1)).collect()
 }
 
 /// Returns the member that should lead each shard; `None` only if there are no members. A shard with the cost
@@ -59,7 +63,7 @@ pub(in crate::shards) fn targets(members: &[Member], shards: &[Shard], costs: &[
 fn largest_small_cost(members: &[Member], costs: &[u64]) -> f64 {
     let weights = members.iter().map(|member| f64::from(member.weight));
     let fair_level = costs.iter().sum::<u64>() as f64 / weights.clone().sum::<f64>();
-    fair_level * weights.fold(f64::INFINITY, f64::min) / 4.0
+    fair_level * weights.fold(f64::INFINITY, f64::min) * LARGE_FRACTION
 }
 
 /// Returns a predicate on two shard indices: whether the first shard can move in place of the second without
@@ -118,6 +122,7 @@ impl Movable {
     }
 }
 
+/// A possible move of a shard between two members.
 struct Move {
     shard: Movable,
     from: usize,
@@ -156,6 +161,7 @@ impl Plan<'_> {
         sums
     }
 
+    /// Assigns each shard that has no owner to the member whose level is then lowest.
     fn place_orphans(&mut self) {
         let orphans = (0..self.shards.len()).filter(|&index| self.targets[index].is_none()).collect();
         for (index, member) in self.place(orphans, self.sums(0..self.shards.len()), None, 0.0) {
@@ -187,34 +193,17 @@ impl Plan<'_> {
         placements
     }
 
-    /// Moves the `movable` shards until the `counted_costs` costs are even. Only members above the level
-    /// `floor` give shards away.
-    fn balance(&mut self, movable: &[usize], mut counted_costs: Vec<u64>, floor: f64) {
+    /// Moves the `movable` shards until no allowed move is left. Levels are computed from `counted_costs`,
+    /// which has one sum for each member. Only members above `min_giver_level` give shards away.
+    fn balance(&mut self, movable: &[usize], mut counted_costs: Vec<u64>, min_giver_level: f64) {
         let mut total_costs = self.sums(0..self.shards.len());
-        let mut held = vec![BTreeSet::new(); self.members.len()];
-        for &index in movable {
-            if let Some(member) = self.targets[index] {
-                held[member].insert(Movable {
-                    cost: self.costs[index],
-                    stickiness: self.shards[index].stickiness,
-                    index,
-                });
-            }
-        }
-
+        let mut held = self.movable_by_member(movable);
         let mut busiest_first: Vec<_> = (0..self.members.len()).collect();
         loop {
             let level = |member: usize| self.level(member, counted_costs[member]);
             busiest_first
                 .sort_by_key(|&member| Reverse((sort_key(level(member)), total_costs[member], member)));
-            let idlest: BTreeMap<_, _> =
-                busiest_first.iter().map(|&member| (self.members[member].weight, member)).collect();
-            let next = busiest_first.iter().take_while(|&&from| level(from) > floor).find_map(|&from| {
-                let moves =
-                    idlest.values().filter_map(|&to| self.best_move(&held[from], from, to, &counted_costs));
-                moves.min_by_key(|step| sort_key(step.peak))
-            });
-
+            let next = self.next_move(&busiest_first, &held, &counted_costs, min_giver_level);
             let Some(Move { shard, from, to, .. }) = next else { return };
             self.targets[shard.index] = Some(to);
             held[from].remove(&shard);
@@ -226,16 +215,54 @@ impl Plan<'_> {
         }
     }
 
+    /// Returns the best move of the busiest member above `min_giver_level` that has an allowed move.
+    fn next_move(
+        &self,
+        busiest_first: &[usize],
+        held: &[BTreeSet<Movable>],
+        sums: &[u64],
+        min_giver_level: f64,
+    ) -> Option<Move> {
+        // Among members of equal weight, the idlest is the best receiver. It comes last, and so
+        // overwrites the others in the map.
+        let idlest_by_weight: BTreeMap<_, _> =
+            busiest_first.iter().map(|&member| (self.members[member].weight, member)).collect();
+        let mut givers =
+            busiest_first.iter().copied().take_while(|&from| self.level(from, sums[from]) > min_giver_level);
+        givers.find_map(|from| {
+            let moves =
+                idlest_by_weight.values().filter_map(|&to| self.best_move(&held[from], from, to, sums));
+            moves.min_by_key(|step| sort_key(step.peak))
+        })
+    }
+
+    /// Groups the `movable` shards by their current targets, ordered by cost.
+    fn movable_by_member(&self, movable: &[usize]) -> Vec<BTreeSet<Movable>> {
+        let mut held = vec![BTreeSet::new(); self.members.len()];
+        for &index in movable {
+            if let Some(member) = self.targets[index] {
+                held[member].insert(Movable {
+                    cost: self.costs[index],
+                    stickiness: self.shards[index].stickiness,
+                    index,
+                });
+            }
+        }
+
+        held
+    }
+
     /// Returns the allowed move between two members that minimises the higher of their levels.
     fn best_move(&self, held: &BTreeSet<Movable>, from: usize, to: usize, sums: &[u64]) -> Option<Move> {
-        let room_below = |level: f64| ((level * self.weight(to)) as u64).saturating_sub(sums[to]);
-        let max_cost = room_below(self.level(from, sums[from]) * MAX_RECEIVER_RATIO);
+        let capacity_up_to = |level: f64| ((level * self.weight(to)) as u64).saturating_sub(sums[to]);
+        let max_cost = capacity_up_to(self.level(from, sums[from]) * MAX_RECEIVER_RATIO);
         let even_level = (sums[from] + sums[to]) as f64 / (self.weight(from) + self.weight(to));
-        let above_ideal = Movable::first_with(room_below(even_level).min(max_cost) + 1);
+        let above_ideal = Movable::first_with(capacity_up_to(even_level).min(max_cost) + 1);
 
         // The candidates are the shards whose costs are closest to the ideal, from below and from above.
-        let smaller = held.range(..above_ideal).next_back();
-        let smaller = smaller.and_then(|last| held.range(Movable::first_with(last.cost)..).next());
+        let closest_below = held.range(..above_ideal).next_back();
+        // Of several shards with that cost, take the first, which is the least sticky.
+        let smaller = closest_below.and_then(|last| held.range(Movable::first_with(last.cost)..).next());
         let larger = held.range(above_ideal..).next().filter(|shard| shard.cost <= max_cost);
         let moves = smaller.into_iter().chain(larger).map(|&shard| {
             let peak = self.level(to, sums[to] + shard.cost).max(self.level(from, sums[from] - shard.cost));

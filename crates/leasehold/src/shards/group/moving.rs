@@ -3,6 +3,9 @@
 //! [`Moves`](crate::shards::moves::Moves) decides when each move begins. When this replica leaves, each
 //! election searches for its successor and keeps its own deadlines. The group only tells it when to begin,
 //! and which members to ask.
+//!
+//! A *move* is the handoff of one shard. A *taker* is a member to which the group's plan may assign shards.
+//! The *roster* is the list of members in the store.
 
 use super::{DEBOUNCE, Group, TICK};
 use crate::{
@@ -29,21 +32,22 @@ const TARGET: &str = "leasehold::shards::group";
 /// The state of a replica that is leaving its group.
 pub(super) struct Leaving {
     departure: Departure,
+    /// Limits how often the elections ask a further successor while the first is still warming up.
     hedging: Hedging,
     /// Whether the roster shows that this replica is leaving.
     pub(super) is_announced: bool,
-    /// Whether a member may be in quarantine for its warm-ups, and so take shards again once it sees this
-    /// replica leave. The standbys then need time to change, or the old standbys would win all shards that
-    /// are released without a handoff.
-    expects_taker: bool,
+    /// Whether another member may start to take shards because this replica leaves: a departure suspends a
+    /// quarantine for failed warm-ups. The moves then wait, so that this member can become a standby first.
+    /// Otherwise the old standbys would win all shards that are released without a handoff.
+    expects_new_taker: bool,
     /// The worst result of the elections that have stopped so far.
-    pub(super) worst: Stopped,
+    pub(super) worst_result: Stopped,
 }
 
 impl Group {
     /// Returns the shards that this replica leads, each with the other member that should lead it, if any.
     fn destinations(&self) -> Vec<(LeaseName, Destination)> {
-        let led_shards = self.local.iter().filter(|(_, shard)| shard.leads());
+        let led_shards = self.local_shards.iter().filter(|(_, shard)| shard.leads());
         led_shards.map(|(name, _)| (name.clone(), self.destination(name).cloned())).collect()
     }
 
@@ -81,12 +85,12 @@ impl Group {
                 }
                 _ => true,
             };
-            is_allowed && self.local.get(name).is_some_and(LocalShard::leads)
+            is_allowed && self.local_shards.get(name).is_some_and(LocalShard::leads)
         };
         for (name, to) in self.moves.begin(purpose, now, may_begin) {
             match (purpose, to) {
                 (Purpose::Balance { .. } | Purpose::Drain, Some(to)) => self.move_to(&name, to),
-                _ => self.name_successors(&name),
+                _ => self.update_successors(&name),
             }
         }
     }
@@ -104,16 +108,20 @@ impl Group {
         }
         // Wait for the moves of an earlier plan. The current plan does not expect them, and would move too
         // many shards.
-        let follow_plan = self.moves.under_way().all(|(name, to)| self.destination(name) == to);
-        follow_plan.then_some(Purpose::Balance { members: self.view.members.len() })
+        let has_outdated_moves = self.moves.under_way().any(|(name, to)| self.destination(name) != to);
+        if has_outdated_moves {
+            return None;
+        }
+        Some(Purpose::Balance { members: self.view.members.len() })
     }
 
+    /// Starts the handoff of a shard, and invites the receiver if it might not campaign by itself.
     fn move_to(&mut self, name: &LeaseName, to: ReplicaId) {
         if self.view.needs_invitation(name) {
             self.invite(&to, name);
         }
         let reason = self.view.reason_to_move(&to);
-        self.local[name].move_to(to, self.settings.move_within, reason);
+        self.local_shards[name].move_to(to, self.settings.move_within, reason);
     }
 
     /// Queues an invitation. Those that are queued before `SendInvitations` is handled share one message to
@@ -128,9 +136,12 @@ impl Group {
     /// Tells the election of each moving shard which of its possible successors no longer take shards.
     pub(super) fn check_destinations(&self) {
         for (name, to) in self.moves.under_way() {
-            let shard = &self.local[name];
-            let candidates =
-                shard.successors.as_deref().or_else(|| to.map(std::slice::from_ref)).unwrap_or_default();
+            let shard = &self.local_shards[name];
+            let candidates = match (&shard.successors, to) {
+                (Some(successors), _) => successors.as_slice(),
+                (None, Some(to)) => std::slice::from_ref(to),
+                (None, None) => continue,
+            };
             for member in candidates.iter().filter(|member| !self.view.is_taker(member)) {
                 shard.on_member_gone(member.clone());
             }
@@ -140,25 +151,25 @@ impl Group {
     pub(super) fn on_move_ended(&mut self, name: &LeaseName, result: Result<(), MoveError>, now: Instant) {
         match result {
             Ok(()) => drop(self.moves.on_ended(name)),
-            Err(error) => {
-                let to = self.moves.on_failed(name, now);
-                // A member that is leaving is right to decline, so that does not count against it.
-                if self.leaving.is_none()
-                    && let Some(to) = to
-                    && self.view.is_taker(&to)
-                {
-                    if let MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), took, .. } = error
-                    {
-                        self.view.on_move_failed(name, took, self.retry_budget(took));
-                        self.member_health.on_move_failed(&to, now);
-                    }
-                    let why = error.to_string();
-                    let incidents = self.settings.node.store_handle().incidents();
-                    log_or_count!(warn, target: TARGET, incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
-                }
-            }
+            Err(error) => self.on_move_failed(name, &error, now),
         }
         self.begin_moves(now);
+    }
+
+    /// Backs off after a failed move. An unexpected failure is also logged, and may change the plan.
+    fn on_move_failed(&mut self, name: &LeaseName, error: &MoveError, now: Instant) {
+        let Some(to) = self.moves.on_failed(name, now) else { return };
+        // A member that is leaving is right to decline, so that does not count against it.
+        if self.leaving.is_some() || !self.view.is_taker(&to) {
+            return;
+        }
+        if let MoveError::Failed { ending: Ending::Aborted(Kept::NobodyReady), took, .. } = *error {
+            self.view.on_move_failed(name, took, self.retry_budget(took));
+            self.member_health.on_move_failed(&to, now);
+        }
+        let why = error.to_string();
+        let incidents = self.settings.node.store_handle().incidents();
+        log_or_count!(warn, target: TARGET, incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
     }
 
     /// Returns for how long a move is retried before it counts as failed, if one attempt `took` this long. A
@@ -175,10 +186,11 @@ impl Group {
     pub(super) fn on_election_ended(&mut self, name: &LeaseName, stopped: Stopped, now: Instant) {
         self.moves.on_ended(name);
         let Some(leaving) = &mut self.leaving else { return };
-        leaving.worst = leaving.worst.max(stopped);
-        if self.local.is_empty() { self.continue_leaving(now) } else { self.begin_moves(now) }
+        leaving.worst_result = leaving.worst_result.max(stopped);
+        if self.local_shards.is_empty() { self.continue_leaving(now) } else { self.begin_moves(now) }
     }
 
+    /// Creates a request to give up a shard because of `trigger`. It names no successors yet.
     pub(super) fn departure(&self, trigger: &str, plan: StopPlan) -> Departure {
         let reason = format!("this replica gives the shard up: {trigger}");
         Departure::new(plan, Successors::Undecided, self.settings.node.replica().as_str(), &reason)
@@ -190,7 +202,7 @@ impl Group {
             crash_history.end();
         }
         let departure = self.departure(trigger, plan);
-        for shard in self.local.values() {
+        for shard in self.local_shards.values() {
             shard.leave(departure.clone());
         }
 
@@ -199,8 +211,8 @@ impl Group {
             departure,
             hedging: late_after.map(Hedging::with_fixed_delay).unwrap_or_default(),
             is_announced: false,
-            expects_taker: self.settings.warms_up && self.view.peers().quarantined > 0,
-            worst: Stopped::Clean,
+            expects_new_taker: self.settings.warms_up && self.view.peers().quarantined > 0,
+            worst_result: Stopped::Clean,
         });
         leaving.departure.plan = leaving.departure.plan.min(plan);
         self.moves.set_due([]);
@@ -211,28 +223,33 @@ impl Group {
     /// election is left.
     pub(super) fn continue_leaving(&mut self, now: Instant) {
         let Some(leaving) = &self.leaving else { return };
-        if self.local.is_empty() {
+        if self.local_shards.is_empty() {
             if let Some(group_hold) = &mut self.group_hold {
                 return group_hold.leave();
             }
-            self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
+            self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst_result));
+            // Dropping the sender withdraws this replica from the roster, and then stops the actor.
             self.share = None;
             return;
         }
 
         let plan = leaving.departure.plan;
         // Wait until the roster shows the departure. That read also shows members that have only just joined.
-        if (!leaving.is_announced || leaving.expects_taker) && now < plan.announce_until {
+        let awaits_roster = !leaving.is_announced || leaving.expects_new_taker;
+        if awaits_roster && now < plan.announce_until {
             return self.reconcile_at(plan.announce_until);
         }
 
-        // An election that is ready to take over must learn that nobody could follow it.
-        let affected_shards = self
-            .local
-            .iter()
-            .filter(|(name, shard)| self.moves.is_moving(name) || !shard.leads() && !self.view.has_takers());
-        for name in affected_shards.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
-            self.name_successors(&name);
+        // Keep the successors of running moves current. If no taker is left, also tell the elections that do
+        // not lead: one may be about to take over, and must know that it would have no successor.
+        let mut affected_shards = Vec::new();
+        for (name, shard) in &self.local_shards {
+            if self.moves.is_moving(name) || (!shard.leads() && !self.view.has_takers()) {
+                affected_shards.push(name.clone());
+            }
+        }
+        for name in affected_shards {
+            self.update_successors(&name);
         }
 
         self.moves.set_due(self.destinations());
@@ -243,8 +260,8 @@ impl Group {
     }
 
     /// Tells the election of a shard which members to ask, if they have changed.
-    fn name_successors(&mut self, name: &LeaseName) {
-        let (Some(leaving), Some(shard)) = (&self.leaving, self.local.get_mut(name)) else { return };
+    fn update_successors(&mut self, name: &LeaseName) {
+        let (Some(leaving), Some(shard)) = (&self.leaving, self.local_shards.get_mut(name)) else { return };
         let members = self.view.successors(name);
         if shard.successors.as_ref() == Some(&members) {
             return;

@@ -1,8 +1,10 @@
 //! Turns the samples of this replica's shards into loads that seldom change, because each change may move
 //! shards.
 //!
-//! While the whole group is quiet, samples are set aside, and the loads stay. The plan knows only ratios, and
-//! those of loads near zero are noise. Once enough was measured, all members replace their loads together.
+//! A member is *quiet* while its workers report far less than their published loads. While the whole group is
+//! quiet, samples are set aside and the published loads stay, because balancing compares loads, and the
+//! ratios of loads near zero are noise. If the low traffic lasts, all members *reset* together: they replace
+//! their loads by the means of the samples that were set aside.
 
 use super::published::{PublishedLoads, ShardKey, Traffic};
 use std::{
@@ -26,27 +28,34 @@ const KEPT_AFTER_END: usize = 6;
 const TOLERANCE: f64 = 0.2;
 /// A member is quiet while its reports add up to at most this fraction of its published loads.
 const QUIET_BELOW: f64 = 0.25;
-/// A quiet time ends when a shard has reported more than zero in this many rounds.
-const LOW_SAMPLES: u32 = 180;
-/// A burst of at most this many rounds does not restart the count towards [`LOW_SAMPLES`]. Otherwise regular
-/// bursts would keep old loads for hours.
+/// A quiet member asks for a reset once a shard has reported more than zero in this many rounds.
+const SAMPLES_BEFORE_RESET: u32 = 180;
+/// A burst of at most this many rounds does not restart the count towards [`SAMPLES_BEFORE_RESET`]. Otherwise
+/// regular bursts would keep old loads for hours.
 const MAX_BURST_ROUNDS: u32 = 12;
+/// An idle shard counts as this fraction of the mean load, as it does when shards are assigned.
+const IDLE_FRACTION: f64 = 1.0 / 8.0;
 
 /// The moving averages of the shards that this replica leads, or has just led.
 #[derive(Default)]
 pub(super) struct Averages {
     shards: BTreeMap<ShardKey, Average>,
-    /// Whether the last round has seen a reset, which is carried out once.
+    /// Whether the store announced a reset in the previous round. It does so for several rounds, and only the
+    /// first must take effect.
     was_resetting: bool,
     rounds_since_quiet: u32,
 }
 
+/// The moving average of one shard.
 #[derive(Default)]
 struct Average {
+    /// The rounds since the term began, without those whose samples were set aside.
     rounds: usize,
     rounds_since_end: usize,
-    /// The latest samples. With an exponential average, one absurd report would count for hours.
+    /// The latest [`WINDOW`] samples. A window is used because an outlier would distort an exponential
+    /// average for hours.
     samples: VecDeque<f32>,
+    /// The load to publish; `None` until one is inherited or enough samples are taken.
     published: Option<f64>,
     quiet: QuietSamples,
 }
@@ -72,7 +81,8 @@ impl Averages {
         self.shards.insert(shard, Average::default());
     }
 
-    /// Takes one round of samples: each running term, with its report if it has made one.
+    /// Takes one round of samples: each running term, with its report if it has made one. Returns the state
+    /// of the traffic that this member should announce.
     pub(super) fn add(
         &mut self,
         samples: &BTreeMap<ShardKey, Option<f64>>,
@@ -104,10 +114,11 @@ impl Averages {
 
         if !is_quiet {
             Traffic::Usual
-        } else if self.shards.values().any(|average| average.quiet.above_zero >= LOW_SAMPLES) {
+        } else if self.shards.values().any(|average| average.quiet.above_zero >= SAMPLES_BEFORE_RESET) {
             Traffic::Reset
         } else {
-            Traffic::Quiet(self.loads().filter(|(shard, _)| samples.contains_key(shard)).count() as u16)
+            let running_with_load = self.loads().filter(|(shard, _)| samples.contains_key(shard)).count();
+            Traffic::Quiet(running_with_load as u16)
         }
     }
 
@@ -119,8 +130,7 @@ impl Averages {
         for (shard, average) in self.shards.iter().filter(|(_, average)| average.is_established()) {
             if let Some(Some(sample)) = samples.get(shard) {
                 reported_load += sample;
-                // As in the plan, an idle shard counts as an eighth of the mean.
-                usual_load += average.published.unwrap_or(0.0).max(mean / 8.0);
+                usual_load += average.published.unwrap_or(0.0).max(mean * IDLE_FRACTION);
             }
         }
         reported_load <= usual_load * QUIET_BELOW
@@ -132,6 +142,7 @@ impl Averages {
 }
 
 impl Average {
+    /// Returns whether the worker is past its start, and has a load to compare its reports with.
     const fn is_established(&self) -> bool {
         self.rounds >= IGNORED_AT_START && self.published.is_some()
     }
@@ -160,6 +171,7 @@ impl Average {
 
         let Some(sample) = sample else {
             if self.rounds > WINDOW {
+                // The worker reports no load, so stop publishing the old one.
                 *self = Self { rounds: self.rounds, ..Self::default() };
             }
             return;
@@ -170,8 +182,8 @@ impl Average {
         }
         self.samples.push_back(sample as f32);
         let value = self.samples.iter().copied().map(f64::from).sum::<f64>() / self.samples.len() as f64;
-        let is_off = |published: f64| (value - published).abs() > TOLERANCE * published.max(mean);
-        if self.samples.len() >= MIN_SAMPLES && self.published.is_none_or(is_off) {
+        let has_drifted = |published: f64| (value - published).abs() > TOLERANCE * published.max(mean);
+        if self.samples.len() >= MIN_SAMPLES && self.published.is_none_or(has_drifted) {
             self.published = Some(value);
         }
     }

@@ -1,5 +1,7 @@
 //! The encoding of loads in the roster `loads~HASH`. This is a stored format, and never changes.
 //!
+//! A *roster* is a list in the store whose entries expire. This one reuses their fields as follows:
+//!
 //! | entry | id | `replica` | `priority` |
 //! |---|---|---|---|
 //! | a flag: the member balances by load | that of its entry in `GROUP/members` | the member | 0 |
@@ -15,15 +17,21 @@ use crate::{client::handle::StoreHandle, shards::layout::hash};
 use leasehold_core::{AttemptId, Candidacy, LeaseName, ReplicaId, StoreError};
 use std::collections::{BTreeMap, HashSet};
 
+/// The prefix of a page in this format. Pages with another prefix are skipped.
 const VERSION: &str = "1.";
 const QUIET: &str = "quiet";
 const RESET: &str = "reset";
+/// As many items as fit into the 200 bytes of the `replica` field.
 const ITEMS_PER_PAGE: usize = 22;
 const ITEM_DIGITS: usize = 9;
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 const KEY_BITS: u32 = 36;
 const LOAD_BITS: u32 = 18;
-const DROPPED_BITS: u32 = 31 - LOAD_BITS;
+/// The low bits of an `f32` that are not stored. The sign bit is not stored either.
+const DROPPED_BITS: u32 = u32::BITS - 1 - LOAD_BITS;
+const BITS_PER_DIGIT: usize = 6;
+const FLAG_PRIORITY: i32 = 0;
+const RESET_PRIORITY: i32 = -1;
 
 /// Identifies a shard in a page: the top bits of the hash of its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +53,9 @@ pub struct PublishedLoads {
     pub(super) loads: BTreeMap<ShardKey, f32>,
     /// The members that balance by load, by the ids of their entries.
     flags: HashSet<AttemptId>,
+    /// The highest priority of any page.
     highest_priority: i32,
+    /// How many shards are on members whose traffic is [quiet](Traffic::Quiet).
     quiet_shards: usize,
     /// Whether the members are replacing the loads from before a quiet time.
     pub(super) is_resetting: bool,
@@ -61,10 +71,11 @@ impl PublishedLoads {
     }
 
     fn decode(mut entries: Vec<Candidacy>) -> Self {
+        // Apply the pages in ascending order, so that the winner of a conflict overwrites the others.
         entries.sort_by(|a, b| (a.priority, a.id.as_bytes()).cmp(&(b.priority, b.id.as_bytes())));
         let mut published = Self::default();
         for entry in entries {
-            if entry.priority == 0 {
+            if entry.priority == FLAG_PRIORITY {
                 published.flags.insert(entry.id);
             } else if entry.replica.as_str() == QUIET {
                 published.quiet_shards =
@@ -119,7 +130,7 @@ pub(super) fn roster(group: &LeaseName) -> LeaseName {
 
 /// Returns the entry that says that a member balances by load.
 pub(super) const fn flag(roster: LeaseName, replica: ReplicaId, member: AttemptId) -> Candidacy {
-    Candidacy { name: roster, replica, id: member, priority: 0 }
+    Candidacy { name: roster, replica, id: member, priority: FLAG_PRIORITY }
 }
 
 /// How a member's current traffic compares with its published loads.
@@ -134,11 +145,12 @@ pub(super) enum Traffic {
 }
 
 impl Traffic {
+    /// Returns the entry that announces this state, or `None` if there is nothing to announce.
     pub(super) fn entry(self, roster: &LeaseName) -> Option<Candidacy> {
         let (text, priority) = match self {
             Self::Usual | Self::Quiet(0) => return None,
             Self::Quiet(shards) => (QUIET, -i32::from(shards)),
-            Self::Reset => (RESET, -1),
+            Self::Reset => (RESET, RESET_PRIORITY),
         };
         let replica = ReplicaId::new(text).expect("a plain word");
         Some(Candidacy { name: roster.clone(), replica, id: AttemptId::random(), priority })
@@ -153,15 +165,21 @@ pub(super) fn pages(loads: impl Iterator<Item = (ShardKey, f64)>) -> Vec<Replica
 }
 
 fn encode_item(shard: ShardKey, load: f64) -> String {
-    let rounded = ((load as f32).abs().to_bits() + (1 << (DROPPED_BITS - 1))) >> DROPPED_BITS;
+    // Adding half of the last stored bit rounds to the nearest value.
+    let half_step = 1_u32 << (DROPPED_BITS - 1);
+    let rounded = ((load as f32).abs().to_bits() + half_step) >> DROPPED_BITS;
     let item = (shard.0 << LOAD_BITS) | u64::from(rounded);
-    (0..ITEM_DIGITS).rev().map(|place| char::from(DIGITS[(item >> (6 * place)) as usize % 64])).collect()
+    (0..ITEM_DIGITS)
+        .rev()
+        .map(|place| char::from(DIGITS[(item >> (BITS_PER_DIGIT * place)) as usize % DIGITS.len()]))
+        .collect()
 }
 
+/// Decodes one item. Returns `None` if a digit is invalid, or the load is not finite.
 fn decode_item(digits: &[u8]) -> Option<(ShardKey, f32)> {
     let mut item = 0;
     for digit in digits {
-        item = (item << 6) | DIGITS.iter().position(|symbol| symbol == digit)? as u64;
+        item = (item << BITS_PER_DIGIT) | DIGITS.iter().position(|symbol| symbol == digit)? as u64;
     }
     let load = f32::from_bits(((item % (1 << LOAD_BITS)) as u32) << DROPPED_BITS);
     load.is_finite().then_some((ShardKey(item >> LOAD_BITS), load))

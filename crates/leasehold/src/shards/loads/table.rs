@@ -1,4 +1,7 @@
 //! The view's cache of the published loads, and of which members balance by load. It does no I/O.
+//!
+//! A member that has the setting `balance_by_load` stores a *flag* beside the loads. The group balances by
+//! load only if all members have one.
 
 use super::published::{PublishedLoads, ShardKey};
 use leasehold_core::AttemptId;
@@ -8,23 +11,39 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A load stays for this many reads after it was last published. After an outage or a loss of data, members
-/// publish one by one.
+/// For how many reads a load is kept after it has vanished from the store. After an outage or a loss of data,
+/// the members publish their loads again one by one, so a read may be incomplete.
 const MAX_MISSED_READS: u32 = 6;
 /// How many processes with the setting are remembered after they leave the roster. A process that was cut off
 /// may return before its flag does.
 const MAX_REMEMBERED: usize = 1_024;
 
+/// What a group balances.
+#[derive(Clone, Copy)]
+pub(in crate::shards) enum Balancing {
+    /// All members have the setting, and some shard has a load.
+    ByLoad,
+    /// A member lacks the setting, or no shard has a load.
+    ByCount,
+    /// The setting of a new member has not been read yet.
+    Undecided,
+}
+
+/// The loads and settings from the latest reads.
 pub(in crate::shards) struct LoadTable {
     loads: BTreeMap<ShardKey, KnownLoad>,
+    /// The setting of each process, by the id of its membership entry.
     settings: HashMap<AttemptId, Setting>,
+    /// When the last successful read began.
     read_at: Option<Instant>,
     stale_after: Duration,
+    /// Whether the members are replacing all loads after a long period of low traffic.
     is_resetting: bool,
 }
 
 struct KnownLoad {
     load: f32,
+    /// How many reads in a row have not contained this load.
     missed_reads: u32,
 }
 
@@ -52,6 +71,7 @@ impl LoadTable {
         }
     }
 
+    /// Replaces the members. The setting of a new one is unknown until the next read.
     pub(in crate::shards) fn set_members(&mut self, members: impl Iterator<Item = AttemptId>, now: Instant) {
         let unknown = Setting::Unknown { seen_at: now };
         let old_settings = std::mem::take(&mut self.settings);
@@ -73,7 +93,9 @@ impl LoadTable {
             }
         }
 
-        self.loads.values_mut().for_each(|entry| entry.missed_reads += 1);
+        for entry in self.loads.values_mut() {
+            entry.missed_reads += 1;
+        }
         let mut has_changed = false;
         for (&shard, &load) in &published.loads {
             let old_entry = self.loads.insert(shard, KnownLoad { load, missed_reads: 0 });
@@ -84,13 +106,16 @@ impl LoadTable {
         has_changed || self.loads.len() < count
     }
 
-    /// Returns whether the group balances by load; `None` while that depends on a new member.
-    pub(in crate::shards) fn is_in_use(&self) -> Option<bool> {
+    /// Returns whether the group balances the loads of its shards, or their number.
+    pub(in crate::shards) fn balancing(&self) -> Balancing {
         let has_load = self.loads.values().any(|entry| entry.load > 0.0);
         if !has_load || self.settings.values().any(|setting| *setting == Setting::Off) {
-            return Some(false);
+            Balancing::ByCount
+        } else if self.settings.values().all(|setting| *setting == Setting::On) {
+            Balancing::ByLoad
+        } else {
+            Balancing::Undecided
         }
-        self.settings.values().all(|setting| *setting == Setting::On).then_some(true)
     }
 
     /// Returns whether the loads are unreliable: they have not been read for long, or the members are

@@ -9,14 +9,16 @@ use tokio::time::Instant;
 
 /// Expiries on two members within this time suggest an outage.
 const SHARED_WITHIN: Duration = Duration::from_secs(30);
-/// How long after a loss the verdict is made. After an outage, the records of the shards arrive in any order.
+/// How long to wait after a loss before judging it. After an outage, the records of the shards arrive in any
+/// order, so the expiries of other members may show up later.
 const JUDGED_AFTER: Duration = Duration::from_secs(1);
 
 /// The recent expiries of terms in the group.
 pub(super) struct Expiries {
+    /// Losses within this time count as one stall.
     ttl: Duration,
     /// When a term of each replica was last seen to have expired.
-    last: HashMap<ReplicaId, Instant>,
+    last_expiry_at: HashMap<ReplicaId, Instant>,
     /// When this replica last lost shards. One stall loses many shards, but counts once.
     lost_at: Option<Instant>,
     /// The member that took the first of the lost shards, until the loss is judged.
@@ -25,11 +27,12 @@ pub(super) struct Expiries {
 
 impl Expiries {
     pub(super) fn new(ttl: Duration) -> Self {
-        Self { ttl, last: HashMap::new(), lost_at: None, taken_by: None }
+        Self { ttl, last_expiry_at: HashMap::new(), lost_at: None, taken_by: None }
     }
 
+    /// Records that a lease of `holder`, which may be any member, has expired.
     pub(super) fn on_expiry(&mut self, holder: &ReplicaId, now: Instant) {
-        self.last.insert(holder.clone(), now);
+        self.last_expiry_at.insert(holder.clone(), now);
     }
 
     /// Records that the member `to` has taken a shard whose term had expired on this replica.
@@ -42,10 +45,10 @@ impl Expiries {
 
     /// Returns whether this replica alone has stalled since the last call.
     pub(super) fn take_stall(&mut self, now: Instant) -> bool {
-        self.last.retain(|_, at| now < *at + SHARED_WITHIN);
+        self.last_expiry_at.retain(|_, at| now < *at + SHARED_WITHIN);
         if self.lost_at.is_none_or(|at| now < at + JUDGED_AFTER) {
             return false;
         }
-        self.taken_by.take().is_some_and(|other| !self.last.contains_key(&other))
+        self.taken_by.take().is_some_and(|successor| !self.last_expiry_at.contains_key(&successor))
     }
 }

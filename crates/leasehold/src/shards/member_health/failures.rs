@@ -14,10 +14,11 @@ use tokio::time::Instant;
 /// long, plus this margin.
 const COMPARISON_MARGIN: Duration = Duration::from_secs(2);
 
+/// The recent failures of workers in the group.
 #[derive(Default)]
 pub(super) struct Failures {
     /// When each member last had a failure of a shard that had not failed elsewhere.
-    last: HashMap<ReplicaId, Instant>,
+    last_failure_at: HashMap<ReplicaId, Instant>,
     /// The shards that last failed on this replica alone.
     comparisons: BTreeMap<LeaseName, Comparison>,
 }
@@ -25,29 +26,34 @@ pub(super) struct Failures {
 /// Follows how a shard that failed on this replica does on its next holder.
 struct Comparison {
     /// How long the shard must run elsewhere to show that this replica is the cause.
-    length: Duration,
+    required_run_time: Duration,
     /// The other member that now holds the shard.
     holder: Option<ReplicaId>,
-    since: Instant,
+    /// When the lease last changed, which restarts the comparison.
+    held_since: Instant,
 }
 
 impl Failures {
+    /// Starts a comparison if the shard has failed early on this replica alone, and tracks who holds it next.
     pub(super) fn on_change(&mut self, change: &Change, me: &ReplicaId, now: Instant) {
         if let Some(end) = &change.end {
             self.forget(&change.shard);
             // A shard that fails on several replicas says nothing about any of them.
             if end.has_failed_alone {
-                self.last.insert(end.replica.clone(), now);
+                self.last_failure_at.insert(end.replica.clone(), now);
                 if end.has_failed_early && end.replica == *me && change.is_current {
-                    let comparison =
-                        Comparison { length: end.lasted * 2 + COMPARISON_MARGIN, holder: None, since: now };
+                    let comparison = Comparison {
+                        required_run_time: end.lasted * 2 + COMPARISON_MARGIN,
+                        holder: None,
+                        held_since: now,
+                    };
                     self.comparisons.insert(change.shard.clone(), comparison);
                 }
             }
         }
         if let Some(comparison) = self.comparisons.get_mut(&change.shard) {
             comparison.holder = change.holder.clone().filter(|holder| holder != me);
-            comparison.since = now;
+            comparison.held_since = now;
         }
     }
 
@@ -60,15 +66,15 @@ impl Failures {
         self.comparisons.contains_key(shard)
     }
 
-    /// Counts the shards that failed on this replica, and have worked since the last call on a member without
-    /// failures.
+    /// Ends the comparisons whose shards have run for long enough elsewhere, and returns how many of them
+    /// count against this replica. One does not count if the new holder has had a recent failure itself.
     pub(super) fn take_proven(&mut self, now: Instant) -> usize {
-        self.last.retain(|_, at| now < *at + PROBATION);
+        self.last_failure_at.retain(|_, at| now < *at + PROBATION);
         let mut count = 0;
         self.comparisons.retain(|_, comparison| {
             let Some(holder) = &comparison.holder else { return true };
-            let has_worked = now >= comparison.since + comparison.length;
-            if has_worked && !self.last.contains_key(holder) {
+            let has_worked = now >= comparison.held_since + comparison.required_run_time;
+            if has_worked && !self.last_failure_at.contains_key(holder) {
                 count += 1;
             }
             !has_worked

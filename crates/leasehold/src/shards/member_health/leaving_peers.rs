@@ -1,8 +1,9 @@
 //! Tracks whether another member is leaving the group, or has just left it.
 //!
-//! A quarantine for failed warm-ups is suspended during that time. The quarantine protects moves for balance,
-//! which have only one destination. A leaving member does not need it: it skips a failing member by itself,
-//! may have time for a slow one, and must spread its shards even if all warm-ups fail.
+//! A replica whose warm-ups keep failing is in *quarantine*, and is offered no shards. That keeps it from
+//! blocking moves for balance, which have only one destination. The quarantine is suspended during a
+//! departure, because a leaving member tries other successors by itself, may have time for a slow warm-up,
+//! and must hand its shards over even if all warm-ups fail.
 
 use crate::presence::Share;
 use leasehold_core::{AttemptId, Candidacy};
@@ -11,10 +12,11 @@ use tokio::time::Instant;
 
 /// How long a departure counts as under way.
 const MIN_DEPARTURE_TIME: Duration = Duration::from_secs(30);
-/// How long a departure counts at most while warm-ups run on this replica. It needs a limit, because a member
-/// with the weight 0 looks as if it were leaving, but stays, and asks only the target of the plan.
+/// How long a departure counts at most while warm-ups run on this replica. A member with the weight 0 looks
+/// like one that leaves, but stays, so without a limit it could suspend the quarantine forever.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_mins(5);
 
+/// The departures of other members.
 #[derive(Default)]
 pub(super) struct LeavingPeers {
     /// The roster entries of the other members that are draining.
@@ -24,6 +26,7 @@ pub(super) struct LeavingPeers {
 }
 
 impl LeavingPeers {
+    /// Applies a read of the member list. A departure begins when another member starts to drain.
     pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: AttemptId, now: Instant) {
         let draining =
             roster.iter().filter(|entry| entry.id != me && Share::of(entry) == Some(Share::Draining));
@@ -39,9 +42,12 @@ impl LeavingPeers {
     pub(super) fn update(&mut self, is_warming_up: bool, now: Instant) {
         let length =
             if is_warming_up && !self.draining.is_empty() { MAX_DEPARTURE_TIME } else { MIN_DEPARTURE_TIME };
-        self.begun_at.take_if(|at| now >= *at + length);
+        if self.begun_at.is_some_and(|at| now >= at + length) {
+            self.begun_at = None;
+        }
     }
 
+    /// Returns whether a departure is under way.
     pub(super) const fn is_under_way(&self) -> bool {
         self.begun_at.is_some()
     }

@@ -1,5 +1,8 @@
 //! Decides for how long a replica takes no new shards after it has crashed or stalled, or its workers have
 //! failed.
+//!
+//! That time is its *quarantine*. It doubles with each repetition, and is cut short if other members are in
+//! quarantine too, because the cause is then probably not this replica.
 
 use crate::shards::evidence::Peers;
 use std::time::Duration;
@@ -9,9 +12,9 @@ use tokio::time::Instant;
 const FAULT_THRESHOLD: u32 = 3;
 /// The number of crashes in a row that begins a quarantine. A single crash may be bad luck.
 const CRASH_THRESHOLD: usize = 2;
-/// The length of the first quarantine. Each further one is twice as long, up to [`LONGEST`].
-pub(super) const SHORTEST: Duration = Duration::from_secs(60);
-const LONGEST: Duration = Duration::from_secs(16 * 60);
+/// The length of the first quarantine. Each further one is twice as long, up to [`MAX_LENGTH`].
+pub(super) const MIN_LENGTH: Duration = Duration::from_secs(60);
+const MAX_LENGTH: Duration = Duration::from_secs(16 * 60);
 /// After this long without a fault or a quarantine, the earlier ones no longer count.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10 * 60);
 /// Members that are in quarantine together for this long are assumed to have a common cause.
@@ -41,29 +44,40 @@ pub(super) struct Quarantine {
     last_fault: Option<Instant>,
     /// What began the last quarantine.
     begun_by: Cause,
+    /// The end of the current or last quarantine; `None` if there was none.
     until: Option<Instant>,
+    /// The full length of that quarantine, from which the next is derived.
     length: Duration,
+    /// Since when enough other members have been in quarantine too to suggest a common cause.
     shared_since: Option<Instant>,
 }
 
 impl Quarantine {
     /// Creates the state of a process that starts after `crashes` crashes in a row. The quarantine doubles
     /// with each crash.
-    pub(super) fn after(crashes: usize, now: Instant) -> Self {
-        let length = (CRASH_THRESHOLD..=crashes).fold(Duration::ZERO, |length, _| Self::double(length));
-        Self { until: (!length.is_zero()).then(|| now + length), length, ..Self::default() }
+    pub(super) fn after_crashes(crashes: usize, now: Instant) -> Self {
+        let mut length = Duration::ZERO;
+        for _ in CRASH_THRESHOLD..=crashes {
+            length = Self::next_length(length);
+        }
+        let until = if length.is_zero() { None } else { Some(now + length) };
+        Self { until, length, ..Self::default() }
     }
 
-    fn double(length: Duration) -> Duration {
-        (length * 2).clamp(SHORTEST, LONGEST)
+    fn next_length(length: Duration) -> Duration {
+        (length * 2).clamp(MIN_LENGTH, MAX_LENGTH)
     }
 
-    pub(super) fn is_on(&self, now: Instant) -> bool {
+    pub(super) fn is_active(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now < until)
     }
 
+    /// Describes the current quarantine for operators. Returns `None` if there is none.
     pub(super) fn cause(&self, now: Instant) -> Option<&str> {
-        self.is_on(now).then_some(match &self.begun_by {
+        if !self.is_active(now) {
+            return None;
+        }
+        Some(match &self.begun_by {
             Cause::Crashes => "it has crashed several times in a row",
             Cause::Faults(Fault::Failure) => "shards fail here that work on other replicas",
             Cause::Faults(Fault::Stall) => "its leases keep expiring, while those of other replicas do not",
@@ -76,13 +90,18 @@ impl Quarantine {
     /// then the best choice.
     ///
     /// Unlike faults, crashes are not compared with other members. If half of the members are in quarantine,
-    /// the cause is probably a release or a shard, so a quarantine for crashes is cut to [`SHORTEST`].
+    /// the cause is probably a release or a shard, so a quarantine for crashes is cut to [`MIN_LENGTH`].
     pub(super) fn on_peers(&mut self, peers: Peers, now: Instant) {
-        let is_widespread = matches!(self.begun_by, Cause::Crashes) && peers.quarantined + 1 >= peers.active;
+        let quarantined_with_self = peers.quarantined + 1;
+        let is_widespread = matches!(self.begun_by, Cause::Crashes) && quarantined_with_self >= peers.active;
         let is_shared = peers.quarantined > 0 && (peers.active == 0 || is_widespread);
-        self.shared_since = (is_shared && self.is_on(now)).then(|| self.shared_since.unwrap_or(now));
-        if self.shared_since.is_some_and(|since| now >= since + SHARED_FOR) {
-            let end = if peers.active == 0 { now } else { now + SHORTEST };
+        if !is_shared || !self.is_active(now) {
+            self.shared_since = None;
+            return;
+        }
+        let shared_since = *self.shared_since.get_or_insert(now);
+        if now >= shared_since + SHARED_FOR {
+            let end = if peers.active == 0 { now } else { now + MIN_LENGTH };
             self.until = self.until.min(Some(end));
         }
     }
@@ -94,11 +113,11 @@ impl Quarantine {
         }
         self.last_fault = Some(now);
         self.faults = self.faults.saturating_add(1);
-        if self.faults < FAULT_THRESHOLD || self.is_on(now) {
+        if self.faults < FAULT_THRESHOLD || self.is_active(now) {
             return None;
         }
         self.begun_by = Cause::Faults(fault);
-        self.length = Self::double(self.length);
+        self.length = Self::next_length(self.length);
         self.until = Some(now + self.length);
         Some(self.length)
     }

@@ -1,4 +1,8 @@
 //! Distinguishes a replica that cannot warm up from a shard for which no replica can warm up.
+//!
+//! A *warm-up* is the user's code that prepares a replica to lead a shard. The replica is blamed if the
+//! warm-ups of several different shards fail with no success in between. A success shifts the blame to the
+//! shards that have failed, and their further failures no longer count.
 
 use crate::election::WarmUpProgress;
 use leasehold_core::LeaseName;
@@ -13,8 +17,9 @@ const FORGOTTEN_AFTER: Duration = Duration::from_mins(30);
 /// The latest outcomes of the warm-ups on this replica.
 #[derive(Default)]
 pub(super) struct WarmUps {
-    failing: BTreeMap<LeaseName, FailingShard>,
-    running: usize,
+    failing_shards: BTreeMap<LeaseName, FailingShard>,
+    running_count: usize,
+    /// The streak that has not been taken yet. A success clears it.
     streak: Option<FailureStreak>,
 }
 
@@ -23,23 +28,26 @@ struct FailingShard {
     failed_at: Instant,
     /// Whether another shard has warmed up since this one began to fail, which shows that the replica is not
     /// at fault.
-    is_the_cause: bool,
+    is_shard_at_fault: bool,
 }
 
 /// Enough failed warm-ups in a row to show that this replica is the cause.
 pub(super) struct FailureStreak {
+    /// When the streak became long enough.
     since: Instant,
+    /// The error of the warm-up that completed the streak.
     pub(super) error: Arc<str>,
     /// Whether the last of the warm-ups has only run out of time.
     pub(super) is_slow: bool,
 }
 
 impl WarmUps {
+    /// Records that a warm-up for `shard` has begun or ended.
     pub(super) fn on_progress(&mut self, shard: &LeaseName, progress: WarmUpProgress, now: Instant) {
         let is_slow = matches!(progress, WarmUpProgress::Overdue(_));
         match progress {
             WarmUpProgress::Begun => {
-                self.running += 1;
+                self.running_count += 1;
                 return;
             }
             WarmUpProgress::Succeeded => self.on_success(shard),
@@ -50,32 +58,33 @@ impl WarmUps {
             }
             WarmUpProgress::Cancelled => {}
         }
-        self.running = self.running.saturating_sub(1);
+        self.running_count = self.running_count.saturating_sub(1);
     }
 
     pub(super) const fn is_running(&self) -> bool {
-        self.running > 0
+        self.running_count > 0
     }
 
     /// Takes the streak of failures, if there is one. Failures are often quicker than successes, so running
     /// warm-ups first get `grace` to succeed.
     pub(super) fn take_streak(&mut self, grace: Duration, now: Instant) -> Option<FailureStreak> {
-        self.streak.take_if(|streak| self.running == 0 || now >= streak.since + grace)
+        self.streak.take_if(|streak| self.running_count == 0 || now >= streak.since + grace)
     }
 
     fn on_success(&mut self, shard: &LeaseName) {
         self.streak = None;
-        self.failing.remove(shard);
-        for other in self.failing.values_mut() {
-            other.is_the_cause = true;
+        self.failing_shards.remove(shard);
+        for other in self.failing_shards.values_mut() {
+            other.is_shard_at_fault = true;
         }
     }
 
     /// Records a failure. Returns whether enough different shards have failed to blame this replica.
     fn on_failure(&mut self, shard: &LeaseName, now: Instant) -> bool {
-        self.failing.retain(|_, other| now < other.failed_at + FORGOTTEN_AFTER);
-        let is_the_cause = self.failing.get(shard).is_some_and(|entry| entry.is_the_cause);
-        self.failing.insert(shard.clone(), FailingShard { failed_at: now, is_the_cause });
-        !is_the_cause && self.failing.values().filter(|other| !other.is_the_cause).count() >= STREAK_LENGTH
+        self.failing_shards.retain(|_, other| now < other.failed_at + FORGOTTEN_AFTER);
+        let is_shard_at_fault = self.failing_shards.get(shard).is_some_and(|entry| entry.is_shard_at_fault);
+        self.failing_shards.insert(shard.clone(), FailingShard { failed_at: now, is_shard_at_fault });
+        !is_shard_at_fault
+            && self.failing_shards.values().filter(|other| !other.is_shard_at_fault).count() >= STREAK_LENGTH
     }
 }

@@ -1,6 +1,9 @@
 //! The encoding of strikes and pauses in the roster `suspects~HASH`. This is a stored format, and never
 //! changes.
 //!
+//! A *roster* is a list in the store whose entries expire. A *strike* records that the holder of a shard may
+//! have died of it, and a *pause* keeps the shard vacant after repeated strikes.
+//!
 //! An entry has a random id. Its `replica` is `1.SHARD.FENCE.MEMBER`: the hash of the shard's lease in 16
 //! hexadecimal digits, the fencing token of a term, and the id of its holder's entry in `GROUP/members`.
 //!
@@ -23,8 +26,11 @@ pub(super) const PAUSED_FROM: u16 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shards) struct Entry {
     pub(super) id: AttemptId,
+    /// The hash of the shard's lease.
     pub(super) shard: u64,
+    /// The fencing token of the term in which the entry was written.
     pub(in crate::shards) fence: Fence,
+    /// The process that wrote the entry.
     pub(in crate::shards) member: AttemptId,
     pub(super) kind: Kind,
 }
@@ -50,6 +56,7 @@ impl Entry {
         }
     }
 
+    /// Decodes an entry. Returns `None` if it is malformed, or has another format version.
     fn decode(entry: &Candidacy) -> Option<Self> {
         let ["1", shard, fence, member] = entry.replica.as_str().split('.').collect::<Vec<_>>()[..] else {
             return None;
@@ -68,6 +75,7 @@ impl Entry {
         })
     }
 
+    /// Returns the count of a strike, or `None` for a pause.
     pub(super) const fn strikes(&self) -> Option<u16> {
         if let Kind::Strike { count } = self.kind { Some(count) } else { None }
     }
@@ -77,6 +85,7 @@ impl Entry {
         matches!(self.kind, Kind::Strike { count: PAUSED_FROM.. })
     }
 
+    /// Returns the length of a pause, or `None` for a strike.
     pub(in crate::shards) const fn pause(&self) -> Option<Duration> {
         if let Kind::Pause { seconds } = self.kind { Some(Duration::from_secs(seconds as u64)) } else { None }
     }
@@ -154,19 +163,22 @@ impl Suspects {
         self.0.values().flatten()
     }
 
+    /// Returns how many strikes the shard with this hash has.
     fn strikes(&self, shard: u64) -> u16 {
         self.of(shard).iter().filter_map(Entry::strikes).max().unwrap_or(0)
     }
 
-    /// Returns the highest number of strikes that more than half of all shards have reached, and at least two
-    /// shards.
+    /// Returns the highest number of strikes that a majority of the shards has reached. A single shard never
+    /// counts as a majority.
     pub(super) fn shared_strikes(&self, shard_count: usize) -> u16 {
         let mut strikes: Vec<_> = self.0.keys().map(|shard| self.strikes(*shard)).collect();
         strikes.sort_unstable();
-        strikes.into_iter().nth_back((shard_count / 2).max(1)).unwrap_or(0)
+        let majority = (shard_count / 2 + 1).max(2);
+        strikes.into_iter().nth_back(majority - 1).unwrap_or(0)
     }
 }
 
+/// Returns the name of the roster that holds the strikes and pauses of `group`.
 pub(super) fn roster(group: &LeaseName) -> LeaseName {
     LeaseName::new(format!("suspects~{:016x}", hash(group.as_str()))).expect("a short name")
 }

@@ -1,5 +1,9 @@
 //! Decides which strikes and pauses this replica stores and withdraws for the shards that it holds.
 //!
+//! A *suspect* is a shard that may crash its holders. Its holder stores a *strike* in advance, which stays if
+//! it dies. From the second strike on, it also stores a *pause*, which then keeps the shard vacant for a
+//! while.
+//!
 //! Each term is a *trial* of its shard: if the worker runs for [`PROVEN_AFTER`], the shard is no longer a
 //! suspect. This module does no I/O.
 
@@ -16,6 +20,7 @@ use tokio::time::Instant;
 const PROVEN_AFTER: Duration = Duration::from_mins(2);
 /// How long a strike is stored. It must outlast the longest pause, and the restart of all members.
 const STRIKE_TTL: Duration = Duration::from_hours(1);
+/// The upper bound of the first pause.
 const FIRST_PAUSE_SECONDS: u16 = 30;
 /// How often a pause can double, which makes the longest 16 minutes.
 const MAX_DOUBLINGS: u16 = 5;
@@ -28,9 +33,9 @@ pub(super) struct Trial {
     fence: Fence,
     /// Whether the previous term has expired or crashed.
     follows_loss: bool,
-    /// The fencing token of the previous term, if its holder released it. Its strike does not count, but that
-    /// process may have ended before it could withdraw it.
-    survived: Option<Fence>,
+    /// The fencing token of the previous term, if its holder released it. That holder has survived the shard,
+    /// so its strike is ignored, even if it exited before it could withdraw the strike.
+    released_fence: Option<Fence>,
     started_at: Instant,
     strike_id: AttemptId,
     pause_id: AttemptId,
@@ -42,7 +47,7 @@ impl Trial {
         Self {
             fence,
             follows_loss: is_lost(predecessor),
-            survived: if is_released { predecessor.fence() } else { None },
+            released_fence: if is_released { predecessor.fence() } else { None },
             started_at: now,
             strike_id: AttemptId::random(),
             pause_id: AttemptId::random(),
@@ -51,13 +56,14 @@ impl Trial {
 
     /// Returns the length of the pause for a shard with this number of `strikes`.
     ///
-    /// The length is random, which separates the fatal shard from those that only ran on the same replica.
-    /// The `shared` strikes, which most shards have, point to a fault of the program, and so make no pause
-    /// longer.
-    fn pause_seconds(&self, strikes: u16, shared: u16) -> u16 {
-        let max_seconds =
-            FIRST_PAUSE_SECONDS << strikes.saturating_sub(shared.max(PAUSED_FROM)).min(MAX_DOUBLINGS);
-        max_seconds - (seed::of(self.pause_id) % u64::from(max_seconds / 2 + 1)) as u16
+    /// The length is random, between half of the maximum and all of it. That separates the fatal shard from
+    /// those that only ran on the same replica. The `shared_strikes`, which most shards have, point to a
+    /// fault of the program, and so make no pause longer.
+    fn pause_seconds(&self, strikes: u16, shared_strikes: u16) -> u16 {
+        let doublings = strikes.saturating_sub(shared_strikes.max(PAUSED_FROM)).min(MAX_DOUBLINGS);
+        let max_seconds = FIRST_PAUSE_SECONDS << doublings;
+        let jitter = (seed::of(self.pause_id) % u64::from(max_seconds / 2 + 1)) as u16;
+        max_seconds - jitter
     }
 }
 
@@ -87,18 +93,19 @@ impl Trials {
     /// Returns what must change in the roster. The result depends on no earlier call, so it also repairs
     /// requests that were lost or late.
     pub(super) fn changes(&self, stored: &Suspects, may_pause: bool, now: Instant) -> Changes {
-        let shared = stored.shared_strikes(self.shard_count);
-        let is_outlived =
+        let shared_strikes = stored.shared_strikes(self.shard_count);
+        let is_from_ended_term =
             |entry: &&Entry| entry.member == self.member && !self.running.contains_key(&entry.shard);
         let mut changes = Changes::default();
-        changes.withdraw.extend(stored.entries().filter(is_outlived));
+        changes.withdraw.extend(stored.entries().filter(is_from_ended_term));
 
         for (&shard, trial) in &self.running {
             let entries = stored.of(shard);
             let is_unproven = now < trial.started_at + PROVEN_AFTER;
             let mut valid_entries =
                 if is_unproven { self.earlier_strikes(trial, entries) } else { Vec::new() };
-            if is_unproven && (trial.follows_loss || !valid_entries.is_empty()) {
+            let is_suspect = is_unproven && (trial.follows_loss || !valid_entries.is_empty());
+            if is_suspect {
                 let entry = |id, kind| Entry { id, shard, fence: trial.fence, member: self.member, kind };
                 let count = valid_entries.first().and_then(Entry::strikes).unwrap_or(0).saturating_add(1);
                 let strike = entry(trial.strike_id, Kind::Strike { count });
@@ -107,13 +114,16 @@ impl Trials {
                     changes.store.push((strike, STRIKE_TTL));
                 }
                 if count >= PAUSED_FROM && may_pause {
-                    let seconds = trial.pause_seconds(count, shared);
+                    let seconds = trial.pause_seconds(count, shared_strikes);
                     let pause = entry(trial.pause_id, Kind::Pause { seconds });
                     valid_entries.push(pause);
+                    // Unlike the strike, the pause is stored again in each round, so that it runs from the
+                    // death of this process.
                     changes.store.push((pause, self.ttl + Duration::from_secs(seconds.into())));
                 }
             }
 
+            // Withdraw all other entries, except those of a later term, which belong to a new holder.
             let is_outdated = |entry: &&Entry| {
                 entry.fence <= trial.fence && valid_entries.iter().all(|valid| valid.id != entry.id)
             };
@@ -124,7 +134,8 @@ impl Trials {
 
     /// Returns the strikes that dead holders have left before this trial, with the highest count first.
     fn earlier_strikes(&self, trial: &Trial, entries: &[Entry]) -> Vec<Entry> {
-        let has_died = |entry: &Entry| entry.member != self.member && Some(entry.fence) != trial.survived;
+        let has_died =
+            |entry: &Entry| entry.member != self.member && Some(entry.fence) != trial.released_fence;
         let mut strikes = entries.to_vec();
         strikes.retain(|entry| entry.strikes().is_some() && entry.fence < trial.fence && has_died(entry));
         strikes.sort_by_key(|entry| Reverse(entry.strikes()));

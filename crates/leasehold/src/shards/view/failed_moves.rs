@@ -1,30 +1,42 @@
 //! Keeps a shard that cannot move, or a member that cannot receive, from holding up the rest of the plan.
 //!
-//! Only the holder knows of a failed move. So it departs from the common plan, and invites the receiver.
+//! All members compute the same *plan*, which gives each shard a *target*: the member that should lead it.
+//! But only the holder knows that a move has failed. So it departs from the plan, and offers another shard or
+//! asks another member. The receiver does not expect that shard, so the holder *invites* it to campaign.
 
 use super::{Shard, View, costs_of};
 use crate::{
     presence::Share,
-    shards::assignment::{self, by_load},
+    shards::assignment::{self, Member, by_load},
 };
 use leasehold_core::{LeaseName, ReplicaId};
 use std::{collections::BTreeSet, time::Duration};
 
 impl Shard {
-    /// Returns a sort key: shards with the lowest penalty move first. A suspect should stay, because a
-    /// handoff clears the suspicion.
+    /// Returns a sort key: shards with the lowest penalty move first. A shard that is suspected of crashing
+    /// its holders should stay, because a handoff would clear the suspicion.
     const fn move_penalty(&self) -> u32 {
         self.failed_moves + self.is_suspect as u32
     }
 }
 
-/// Changes the plan so that the member `me` gives away the shards with the lowest move penalty. `can_replace`
-/// gets the indices of a substitute and of the planned shard.
-pub(super) fn substitute(
+/// Offers other shards in place of those whose moves have failed. `costs` is set if the group balances by
+/// load, where a substitute must have a similar cost. Otherwise any shard will do.
+pub(super) fn offer_substitutes(
     shards: &mut [&mut Shard],
     me: &ReplicaId,
-    can_replace: impl Fn(usize, usize) -> bool,
+    members: &[Member],
+    costs: Option<&[u64]>,
 ) {
+    match costs {
+        Some(costs) => substitute(shards, me, by_load::can_replace(members, costs)),
+        None => substitute(shards, me, |_, _| true),
+    }
+}
+
+/// Changes the plan so that the member `me` gives away the shards with the lowest move penalty. `can_replace`
+/// gets the indices of a substitute and of the planned shard.
+fn substitute(shards: &mut [&mut Shard], me: &ReplicaId, can_replace: impl Fn(usize, usize) -> bool) {
     let held_shards = (0..shards.len())
         .filter(|&index| shards[index].holder() == Some(me) && !shards[index].is_on_probation);
     let (mut staying, leaving): (Vec<_>, Vec<_>) =
@@ -35,9 +47,10 @@ pub(super) fn substitute(
         let move_penalty = shards[planned].move_penalty();
         let mut candidates = staying.iter().take_while(|&&index| shards[index].move_penalty() < move_penalty);
         if let Some(position) = candidates.position(|&index| can_replace(index, planned)) {
-            let substitute = staying.remove(position);
-            shards[substitute].target = shards[planned].target.replace(me.clone());
-            shards[substitute].is_substitute = true;
+            // Swap the targets, so that the planned shard stays and its replacement moves.
+            let replacement = staying.remove(position);
+            shards[replacement].target = shards[planned].target.replace(me.clone());
+            shards[replacement].is_substitute = true;
         }
     }
 }
@@ -56,7 +69,7 @@ impl View {
         if shard.tried_for >= retry_budget {
             shard.tried_for = Duration::ZERO;
             shard.failed_moves += 1;
-            self.has_targets = false;
+            self.are_targets_current = false;
         }
     }
 
@@ -86,12 +99,13 @@ impl View {
         let (ids, members): (Vec<_>, Vec<_>) =
             self.takers.iter().filter(|(taker, _)| !excluded_members.contains(taker)).cloned().unzip();
 
-        let index = |replica: &ReplicaId| ids.binary_search(replica).ok();
+        // Make a trial plan for the remaining members, and see whether it moves any shard.
+        let index_of = |replica: &ReplicaId| ids.binary_search(replica).ok();
         let takes_part = |holder: &ReplicaId| {
-            index(holder).is_some() || self.members.get(holder) == Some(&Share::Draining)
+            index_of(holder).is_some() || self.members.get(holder) == Some(&Share::Draining)
         };
         let held_shards = self.shards.values().filter(|shard| shard.holder().is_some_and(takes_part));
-        let shards: Vec<_> = held_shards.clone().map(|shard| shard.for_plan(index)).collect();
+        let shards: Vec<_> = held_shards.clone().map(|shard| shard.for_plan(index_of)).collect();
         let targets = match &self.loads {
             Some(loads) if self.is_by_load => {
                 by_load::targets(&members, &shards, &costs_of(held_shards, loads))

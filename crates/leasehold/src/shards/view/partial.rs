@@ -1,18 +1,18 @@
 //! Decides which shards a replica watches, and when it reads the others.
 //!
-//! The plan needs the owner of every shard, but a replica of a large group must not hear of every move. So
-//! its view is *partial*:
+//! The *plan* gives each shard a *target*, the member that should lead it. Planning needs the owner of every
+//! shard, but notifying each replica of each move is too costly in a large group. So the view is *partial*:
 //!
-//! * It watches the shards that it leads, should lead or stands by for, and one shard of each other member,
+//! * A replica watches the shards that it leads, should lead or stands by for, and one of each other member,
 //!   which shows a crash.
-//! * Each member publishes a digest of the shards that it holds. A digest that matches the plan proves that
-//!   the member's moves are done. Only one that matches neither the view nor the plan makes this replica read
-//!   that member's shards.
-//! * It reads the shards of a member that has crashed, and those that stay vacant.
+//! * Each member publishes a *digest*, a checksum of the shards that it holds. A digest that matches the plan
+//!   proves that the member's moves are done. Only one that matches neither the view nor the plan makes this
+//!   replica read that member's shards.
+//! * A replica reads the shards of a member that has crashed, and those that stay vacant.
 //!
 //! Releases up to 0.1.3 publish no digest, so all their shards are watched.
 
-use super::{SMALL, Shard, View};
+use super::{DigestPhase, MAX_SMALL_GROUP_SHARDS, Shard, View};
 use crate::{
     presence::Share,
     shards::{
@@ -32,6 +32,24 @@ use tokio::time::Instant;
 const FEW_MEMBERS: usize = 4;
 /// How soon a shard that is not watched is read again after it has lost its holder. The pause doubles.
 const FIRST_POLL: Duration = Duration::from_millis(20);
+
+/// The assignment of shards from which digests are computed.
+#[derive(Clone, Copy)]
+enum Holdings {
+    /// The holders that the view shows now.
+    Current,
+    /// The holders once all planned moves are done.
+    Planned,
+}
+
+/// Ranks the shards of one member as candidates for watching. Fields compare in order, and the greatest wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Sample {
+    is_taken: bool,
+    is_watched_anyway: bool,
+    score: u64,
+    index: usize,
+}
 
 impl Shard {
     /// Returns the stickiness that the shard will have once its target holds it.
@@ -60,7 +78,7 @@ impl Shard {
 impl View {
     /// Returns whether only some of the shards are watched.
     pub(in crate::shards) fn is_partial(&self) -> bool {
-        self.shards.len() > SMALL && self.members.len() > FEW_MEMBERS
+        self.shards.len() > MAX_SMALL_GROUP_SHARDS && self.members.len() > FEW_MEMBERS
     }
 
     /// Chooses the shards to watch, and updates `watched`.
@@ -71,41 +89,51 @@ impl View {
         now: Instant,
     ) {
         let is_partial = self.is_partial();
-        let me = Some(&self.me);
-        let salt = hash(self.me.as_str());
-        let mut should_watch = Vec::with_capacity(self.shards.len());
-        // Watch one shard of each member, to notice its crash. Prefer a shard that is watched anyway.
-        // Otherwise, the salt makes each replica choose a different one.
-        let mut samples = HashMap::new();
-        for (at, (name, shard)) in self.shards.iter().enumerate() {
-            should_watch.push(
-                !is_partial
-                    || [shard.holder(), shard.target.as_ref(), shard.standby.as_ref()].contains(&me)
-                    || shard.holder().is_some_and(|holder| self.without_digest.contains(holder))
-                    || is_needed(name),
-            );
-            if let Some(member) = shard.holder().or(shard.target.as_ref()) {
-                let sample = (shard.is_taken, should_watch[at], score(shard.hash, salt), at);
-                samples.entry(member).and_modify(|best| *best = sample.max(*best)).or_insert(sample);
+        let selection = self.select_watched(is_needed);
+        for ((name, shard), should_watch) in self.shards.iter_mut().zip(selection) {
+            if should_watch && !shard.is_watched {
+                let _ = watched.insert(name.clone());
+            } else if !should_watch && shard.is_watched {
+                watched.remove(name);
+                shard.known_at = now;
             }
-        }
-        for (.., at) in samples.into_values() {
-            should_watch[at] = true;
-        }
-
-        for ((name, shard), is_wanted) in self.shards.iter_mut().zip(should_watch) {
-            match (std::mem::replace(&mut shard.is_watched, is_wanted), is_wanted) {
-                (false, true) => _ = watched.insert(name.clone()),
-                (true, false) => {
-                    watched.remove(name);
-                    shard.known_at = now;
-                }
-                _ => {}
-            }
+            shard.is_watched = should_watch;
             if !is_partial {
                 shard.outdated_since = None;
             }
         }
+    }
+
+    /// Returns for each shard, in order, whether it should be watched.
+    fn select_watched(&self, is_needed: impl Fn(&LeaseName) -> bool) -> Vec<bool> {
+        let is_partial = self.is_partial();
+        let me = Some(&self.me);
+        let salt = hash(self.me.as_str());
+        let mut selection = Vec::with_capacity(self.shards.len());
+        // Watch one shard of each member, to notice its crash. Prefer a shard that is watched anyway.
+        // Otherwise, the salt makes each replica choose a different one.
+        let mut samples: HashMap<&ReplicaId, Sample> = HashMap::new();
+        for (index, (name, shard)) in self.shards.iter().enumerate() {
+            let is_watched_anyway = !is_partial
+                || [shard.holder(), shard.target.as_ref(), shard.standby.as_ref()].contains(&me)
+                || shard.holder().is_some_and(|holder| self.without_digest.contains(holder))
+                || is_needed(name);
+            selection.push(is_watched_anyway);
+            if let Some(member) = shard.holder().or(shard.target.as_ref()) {
+                let sample = Sample {
+                    is_taken: shard.is_taken,
+                    is_watched_anyway,
+                    score: score(shard.hash, salt),
+                    index,
+                };
+                let best = samples.entry(member).or_insert(sample);
+                *best = sample.max(*best);
+            }
+        }
+        for sample in samples.into_values() {
+            selection[sample.index] = true;
+        }
+        selection
     }
 
     /// Returns the digest of the shards that this replica holds.
@@ -116,6 +144,7 @@ impl View {
 
     /// Compares the published digests with the view. Returns whether the group must reconcile.
     pub(in crate::shards) fn on_digests(&mut self, entries: &[Candidacy], now: Instant) -> bool {
+        // A digest is stored in the `priority` field of an entry.
         let by_process: HashMap<_, _> = entries.iter().map(|entry| (entry.id, entry.priority)).collect();
         let mut published_digests = Vec::new();
         let mut without_digest = BTreeSet::new();
@@ -126,22 +155,15 @@ impl View {
             }
         }
 
-        // Finds the members whose published digest differs from the plan, or from the current view.
-        let mismatches = |view: &Self, is_planned| {
-            let digests = view.digests(is_planned);
-            let differs =
-                |(replica, digest): &&(ReplicaId, i32)| digests.get(replica).unwrap_or(&0) != digest;
-            published_digests
-                .iter()
-                .filter(differs)
-                .map(|(replica, _)| replica.clone())
-                .collect::<BTreeSet<_>>()
-        };
-        let changed_members = mismatches(self, false);
-        let has_replanned = *self.has_replanned.get_or_insert(false);
+        if self.digest_phase == DigestPhase::NotCompared {
+            self.digest_phase = DigestPhase::FirstPlan;
+        }
+        let changed_members = self.mismatches(&published_digests, Holdings::Current);
         if !changed_members.is_empty() {
-            self.complete_moves(&(&changed_members - &mismatches(self, true)), now);
-            let unexplained_members = mismatches(self, false);
+            let off_plan_members = self.mismatches(&published_digests, Holdings::Planned);
+            self.complete_moves(&(&changed_members - &off_plan_members), now);
+            let unexplained_members = self.mismatches(&published_digests, Holdings::Current);
+            let has_replanned = self.digest_phase == DigestPhase::Replanned;
             // While a new group carries out its first plan, shards are read only if they stay vacant.
             self.mark_outdated(now, |shard| {
                 let mut members = [&shard.owner, &shard.target].into_iter().flatten();
@@ -154,17 +176,26 @@ impl View {
         must_reconcile
     }
 
-    /// Computes each member's digest: for the completed plan if `is_planned` is set, and otherwise for the
-    /// current holders.
-    fn digests(&self, is_planned: bool) -> HashMap<&ReplicaId, i32> {
+    /// Returns the members whose published digest differs from the digest of their `holdings`.
+    fn mismatches(&self, published: &[(ReplicaId, i32)], holdings: Holdings) -> BTreeSet<ReplicaId> {
+        let expected = self.digests(holdings);
+        published
+            .iter()
+            .filter(|(replica, digest)| expected.get(replica).unwrap_or(&0) != digest)
+            .map(|(replica, _)| replica.clone())
+            .collect()
+    }
+
+    /// Computes each member's digest. Members without shards, whose digest is 0, are left out.
+    fn digests(&self, holdings: Holdings) -> HashMap<&ReplicaId, i32> {
         let mut digests = HashMap::<_, i32>::new();
         for shard in self.shards.values() {
-            let (member, stickiness) = if is_planned {
-                (shard.target.as_ref(), shard.planned_stickiness(&self.members))
-            } else {
-                (shard.holder(), shard.stickiness)
+            let (member, stickiness) = match holdings {
+                Holdings::Current => (shard.holder(), shard.stickiness),
+                Holdings::Planned => (shard.target.as_ref(), shard.planned_stickiness(&self.members)),
             };
-            if let Some(digest) = member.map(|member| digests.entry(member).or_default()) {
+            if let Some(member) = member {
+                let digest = digests.entry(member).or_default();
                 *digest = digest.wrapping_add(assignment::digest(shard.hash, stickiness));
             }
         }
@@ -183,7 +214,7 @@ impl View {
                 shard.since = now;
                 shard.known_at = now;
                 shard.vacant_since = None;
-                self.has_targets = false;
+                self.are_targets_current = false;
             }
         }
     }
@@ -202,19 +233,27 @@ impl View {
 
     /// Takes at most `limit` shards to read now, beginning with those that have waited longest.
     pub(in crate::shards) fn take_reads(&mut self, limit: usize, now: Instant) -> Vec<LeaseName> {
-        let due = self.shards.iter_mut().filter_map(|(name, shard)| {
-            shard.read_due(self.step_in_after).filter(|at| *at <= now).map(|at| (at, name, shard))
-        });
-        let mut due: Vec<_> = due.collect();
-        due.sort_by_key(|(at, ..)| *at);
-        let names = due.into_iter().take(limit).map(|(_, name, shard)| {
+        let mut due = Vec::new();
+        for (name, shard) in &mut self.shards {
+            if let Some(due_at) = shard.read_due(self.step_in_after)
+                && due_at <= now
+            {
+                due.push((due_at, name, shard));
+            }
+        }
+        due.sort_by_key(|(due_at, ..)| *due_at);
+        due.truncate(limit);
+
+        let mut names = Vec::with_capacity(due.len());
+        for (_, name, shard) in due {
             shard.outdated_since = None;
             shard.has_event = false;
-            name.clone()
-        });
-        names.collect()
+            names.push(name.clone());
+        }
+        names
     }
 
+    /// Schedules another read of a shard whose read has failed.
     pub(in crate::shards) fn on_read_failed(&mut self, name: &LeaseName, now: Instant) {
         if let Some(shard) = self.shards.get_mut(name) {
             shard.outdated_since.get_or_insert(now);

@@ -2,6 +2,10 @@
 //!
 //! This replica does not campaign for a shard that is paused, or would be if its holder died now. After its
 //! pause, a shard is placed apart from other suspects.
+//!
+//! A *suspect* is a shard that may kill its holders. Its holder stores a *strike* before the worker starts,
+//! and from the second strike on also a *pause*. Both stay in the store if the holder dies. The shard is then
+//! *abandoned*, and stays vacant until the pause expires.
 
 use super::{Role, Shard, View, score};
 use crate::{
@@ -15,32 +19,38 @@ use tokio::time::Instant;
 /// The last successful read of the roster of suspects.
 pub(super) struct KnownSuspects {
     suspects: Arc<Suspects>,
+    /// When the last successful read began.
     read_at: Instant,
-    /// When the last read began, even if it has failed. A roster that cannot be read must stop no shard.
+    /// When the last read began, even if it has failed. Campaigns wait only for an attempt, so that failing
+    /// reads cannot keep a shard vacant.
     tried_at: Instant,
 }
 
 impl KnownSuspects {
     /// Returns the entries of the shard's current term, or of its last term if that was lost.
-    fn latest(&self, shard: &Shard) -> impl Iterator<Item = Entry> {
+    fn latest_entries(&self, shard: &Shard) -> impl Iterator<Item = Entry> {
         self.suspects.of(shard.hash).iter().copied().filter(|entry| {
-            let is_lost = Some(entry.fence) == shard.ended && shard.follows_loss && !shard.is_taken;
-            is_lost || Some(entry.fence) > shard.ended
+            let is_lost =
+                Some(entry.fence) == shard.last_ended_fence && shard.follows_loss && !shard.is_taken;
+            is_lost || Some(entry.fence) > shard.last_ended_fence
         })
     }
 
     /// Returns the stored pause of a shard. While reads fail, the pause is assumed to end after its length.
     fn pause(&self, shard: &Shard, now: Instant) -> Option<Entry> {
         let is_known = |length| self.tried_at == self.read_at || now < self.read_at + length;
-        self.latest(shard).find(|entry| entry.pause().is_some_and(is_known))
+        self.latest_entries(shard).find(|entry| entry.pause().is_some_and(is_known))
     }
 
     /// Returns when to read the roster, if the shard may have a pause that no read has shown yet.
     fn read_due(&self, shard: &Shard) -> Option<Instant> {
+        // A new holder needs time to store its entries.
         let at = if shard.is_taken { shard.since + STORED_WITHIN } else { shard.since };
-        (self.tried_at < at && (shard.follows_loss || self.has_entries(shard))).then_some(at)
+        let needs_read = self.tried_at < at && (shard.follows_loss || self.has_entries(shard));
+        if needs_read { Some(at) } else { None }
     }
 
+    /// Returns whether the shard has a strike, or a pending read may still show one.
     pub(super) fn may_have_strike(&self, shard: &Shard) -> bool {
         self.has_entries(shard) || self.read_due(shard).is_some()
     }
@@ -95,11 +105,16 @@ impl View {
                 shard.vacant_since = None;
             }
 
-            let is_abandoned = snapshot.latest(shard).filter(is_gone).any(|entry| entry.is_repeated_strike());
-            self.has_targets &=
-                is_abandoned == shard.is_abandoned && pause.is_some() == shard.pause.is_some();
-            self.has_targets &= shard.is_suspect == snapshot.has_entries(shard);
-            shard.is_suspect = snapshot.has_entries(shard);
+            let is_abandoned =
+                snapshot.latest_entries(shard).filter(is_gone).any(|entry| entry.is_repeated_strike());
+            let is_suspect = snapshot.has_entries(shard);
+            let has_changed = is_abandoned != shard.is_abandoned
+                || is_suspect != shard.is_suspect
+                || pause.is_some() != shard.pause.is_some();
+            if has_changed {
+                self.are_targets_current = false;
+            }
+            shard.is_suspect = is_suspect;
             shard.is_abandoned = is_abandoned;
             shard.pause = pause;
         }
@@ -112,9 +127,9 @@ impl View {
         let mut counts: BTreeMap<_, _> =
             self.takers.iter().map(|(taker, _)| (taker.clone(), HeldCounts::default())).collect();
         for shard in self.shards.values().filter(|shard| !shard.is_vacant()) {
-            if let Some(counts) = shard.holder().and_then(|holder| counts.get_mut(holder)) {
-                counts.suspects += snapshot.latest(shard).filter(Entry::is_repeated_strike).count();
-                counts.shards += 1;
+            if let Some(held) = shard.holder().and_then(|holder| counts.get_mut(holder)) {
+                held.suspects += snapshot.latest_entries(shard).filter(Entry::is_repeated_strike).count();
+                held.shards += 1;
             }
         }
         for shard in self.shards.values_mut().filter(|shard| shard.is_abandoned && shard.pause.is_none()) {
@@ -153,17 +168,23 @@ impl View {
     /// Returns the role that a known or possible pause imposes, or `None` if the plan decides.
     pub(super) fn role_for_suspect(&self, shard: &Shard, now: Instant) -> Option<Role> {
         let snapshot = self.suspects.as_ref()?;
-        let is_offered = shard.holder().and_then(|holder| self.members.get(holder)) == Some(&Share::Draining);
-        if is_offered && shard.pause.is_none() {
+        // A draining holder needs a successor, so only a pause that is in effect prevents campaigns.
+        let is_holder_draining =
+            shard.holder().and_then(|holder| self.members.get(holder)) == Some(&Share::Draining);
+        if is_holder_draining && shard.pause.is_none() {
             return None;
         }
         if snapshot.pause(shard, now).is_some() {
             return Some(Role::None);
         }
+
+        // No pause is known, so the plan decides unless a read is pending. Until that read, start no
+        // election. After an earlier strike, end a running one too, because the holder may have stored a
+        // pause.
         snapshot.read_due(shard)?;
-        let has_strike =
-            snapshot.suspects.of(shard.hash).iter().any(|entry| Some(entry.fence) <= shard.ended);
+        let has_earlier_strike =
+            snapshot.suspects.of(shard.hash).iter().any(|entry| Some(entry.fence) <= shard.last_ended_fence);
         let is_held_elsewhere = shard.holder().is_some_and(|holder| *holder != self.me);
-        Some(if has_strike && is_held_elsewhere { Role::None } else { Role::Stay })
+        Some(if has_earlier_strike && is_held_elsewhere { Role::None } else { Role::Stay })
     }
 }

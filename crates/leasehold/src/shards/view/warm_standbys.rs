@@ -1,5 +1,9 @@
 //! Decides for which shards this replica keeps a *copy*, the result of a warm-up, in a group with
 //! `keep_warm`.
+//!
+//! The *standby* of a shard is the member that takes it over after a crash, and normally keeps a copy. But a
+//! warm-up may itself crash the process. So warm-ups are suspended for a shard whose standbys keep dying, or
+//! which has a *strike*: a stored record that its holder may have died of it.
 
 use super::{Shard, View};
 use crate::{election::StandbyMode, presence::Share};
@@ -21,8 +25,9 @@ const COLD_FOR: Duration = Duration::from_mins(16);
 pub(super) struct StandbyLosses {
     /// The present standby, and since when this replica knows of it.
     standby: Option<(ReplicaId, Instant)>,
-    count: u32,
-    last: Option<Instant>,
+    /// How many standbys in a row were lost within [`EARLY_LOSS_WITHIN`].
+    early_losses: u32,
+    last_loss_at: Option<Instant>,
 }
 
 impl View {
@@ -44,8 +49,9 @@ impl View {
                 losses.standby = shard.standby.clone().map(|standby| (standby, now));
             }
             if let Some((_, since)) = losses.standby.take_if(|(standby, _)| is_lost(standby)) {
-                losses.count = if now < since + EARLY_LOSS_WITHIN { losses.count + 1 } else { 0 };
-                losses.last = Some(now);
+                losses.early_losses =
+                    if now < since + EARLY_LOSS_WITHIN { losses.early_losses + 1 } else { 0 };
+                losses.last_loss_at = Some(now);
             }
         }
     }
@@ -54,19 +60,19 @@ impl View {
     /// `crashes` counts the processes with its id that have recently crashed in a row.
     pub(in crate::shards) fn standby_mode(&self, shard: &Shard, crashes: usize, now: Instant) -> StandbyMode {
         let me = Some(&self.me);
-        // An owner that campaigns has lost its term, and gets the shard back sooner or later.
+        // A former holder warms up like a standby, because it gets the shard back sooner or later.
         let is_former_holder = shard.owner.as_ref() == me && (shard.target.as_ref() == me || !shard.is_taken);
         if shard.standby.as_ref() != me && !is_former_holder {
             return StandbyMode::Off;
         }
 
         let losses = &shard.standby_losses;
-        let kills_standbys =
-            losses.count >= MAX_EARLY_LOSSES && losses.last.is_some_and(|at| now < at + COLD_FOR);
+        let kills_standbys = losses.early_losses >= MAX_EARLY_LOSSES
+            && losses.last_loss_at.is_some_and(|at| now < at + COLD_FOR);
         let may_have_strike = self.suspects.as_ref().is_some_and(|snapshot| snapshot.may_have_strike(shard));
         // This process cannot know which shards its crashed predecessors were loading, so it loads none.
-        let may_be_victim = self.suspects.is_some() && crashes >= MAX_EARLY_LOSSES as usize;
-        if kills_standbys || may_be_victim || may_have_strike {
+        let is_crash_looping = self.suspects.is_some() && crashes >= MAX_EARLY_LOSSES as usize;
+        if kills_standbys || is_crash_looping || may_have_strike {
             StandbyMode::Suspended
         } else {
             StandbyMode::Warm
@@ -74,14 +80,15 @@ impl View {
     }
 
     /// Returns whether a copy of this shard comes on top of this replica's share.
-    pub(in crate::shards) fn is_extra(&self, shard: &Shard) -> bool {
+    pub(in crate::shards) fn is_extra_copy(&self, shard: &Shard) -> bool {
         shard.target.as_ref() != Some(&self.me)
     }
 
-    /// Returns how many [extra](Self::is_extra) copies this replica may keep.
+    /// Returns how many [extra](Self::is_extra_copy) copies this replica may keep.
     pub(in crate::shards) fn max_copies(&self) -> usize {
         let Some(me) = self.taker() else { return 0 };
-        let total: usize = self.takers.iter().map(|(_, member)| usize::from(member.weight)).sum();
-        (self.shards.len() * usize::from(me.weight)).div_ceil(total) * COPIES_PER_SHARD
+        let total_weight: usize = self.takers.iter().map(|(_, member)| usize::from(member.weight)).sum();
+        let fair_share = (self.shards.len() * usize::from(me.weight)).div_ceil(total_weight);
+        fair_share * COPIES_PER_SHARD
     }
 }
