@@ -7,6 +7,10 @@
 //! This file has the actor and that cycle. `candidate` runs one campaign, `handoffs` decides when a leader
 //! hands over, `succession` is the receiving side of a handoff, and `lifecycle` decides when the election
 //! ends.
+//!
+//! Each term is run by a child actor, the *holder*, which starts the worker and releases the lease. The
+//! *roster* is the store's list of the candidates for a lease. A replica is *warm* if it has the result of
+//! the user's warm-up, and *unfit* if it fails a health check.
 
 mod builder;
 mod candidate;
@@ -47,7 +51,7 @@ use crate::{
     },
     stopped::{Stopped, WorstEnd},
     support::{alarm::Alarm, reply::Callback, seed, supervision::ended_child},
-    term::{ElectedWorker, Leadership, Term, WorkState},
+    term::{ClaimState, ElectedWorker, Leadership, Term, WorkState},
     worker::WorkerFactory,
 };
 use candidate::{CampaignMsg, Candidate, Fitness};
@@ -56,6 +60,7 @@ use handoffs::PreferenceCheck;
 use leasehold_core::{
     Candidacy, EndReason, Fence, LeaseRecord, Message, ReplicaId,
     backoff::Backoff,
+    campaign::Defeat,
     driver::link::backoff,
     handoff::{Ask, Ending, Preference, successor::Readiness},
     sync::{AbortOnDrop, spawn_on},
@@ -71,37 +76,31 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 pub(crate) enum ElectionMsg {
     /// Start campaigning, unless the replica already campaigns or leads.
     Begin,
+    /// An event for the current campaign, or a change of the lease that was observed while resting.
     Campaign(Box<CampaignMsg>),
     /// An event of the current term.
     Term(TermEvent),
     /// A holder has ended, and all messages that it sent before have been handled.
     HolderEnded(ActorId),
-    HandOff {
-        ask: Box<Ask>,
-        requester: Requester,
-    },
+    /// A request from this process to hand the lease over.
+    HandOff { ask: Box<Ask>, requester: Requester },
     /// A message about this lease from another replica.
     Message(Box<Message>),
+    /// An event for the receiving side of a handoff.
     Succession(SuccessionMsg),
     /// Check whether another candidate is preferred.
     ReadRoster,
     /// The candidates in order of rank; `None` if they could not be read.
     Roster(Option<Vec<Candidacy>>),
     /// A handoff should stop waiting for this candidate.
-    CandidateGone {
-        candidate: ReplicaId,
-        why: Arc<str>,
-    },
+    CandidateGone { candidate: ReplicaId, why: Arc<str> },
     /// End the present term, and campaign again.
     StepDown(Box<Departure>),
     /// End the present term, and then the election.
     Leave(Box<Departure>),
     /// End the election now, unless this replica's involvement is at least `unless`. The actor decides,
     /// because only it knows whether a leader relies on this replica.
-    Withdraw {
-        unless: Involvement,
-        why: &'static str,
-    },
+    Withdraw { unless: Involvement, why: &'static str },
     /// A deadline of the lifecycle may have passed.
     Wake,
 }
@@ -137,6 +136,7 @@ pub(crate) struct ElectionArgs {
     pub(crate) warm_up_pool: Option<WarmUpPool>,
     pub(crate) preference: Option<Preference>,
     pub(crate) health: Health,
+    /// How the latest term ended, which the handle returns as the result of a stop.
     pub(crate) last_end: WorstEnd,
 }
 
@@ -182,6 +182,7 @@ pub(crate) struct ElectionState {
 enum Phase {
     Campaigning(Box<Candidate>),
     Leading(ActorRef<HolderMsg>),
+    /// The election has not begun yet, pauses between two terms, or is stopping.
     Resting,
 }
 
@@ -194,6 +195,8 @@ const MAX_REST: Duration = Duration::from_secs(60);
 /// The longest pause after a shard's worker has failed. It is shorter, because the shard can stay vacant this
 /// long after the cause is gone.
 const MAX_SHARD_REST: Duration = Duration::from_secs(20);
+/// A term that lasts longer than this, and longer than a ttl, resets the pause between terms.
+const MIN_STABLE_TERM: Duration = Duration::from_secs(10);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for ElectionActor {
@@ -208,8 +211,8 @@ impl Actor for ElectionActor {
     ) -> Result<ElectionState, ActorProcessingErr> {
         // The backoff has jitter, so that replicas do not campaign in lockstep.
         let rest = backoff(MIN_REST, MAX_REST);
-        let rest_alarm = alarm(&me, || ElectionMsg::Begin);
-        let lifecycle_alarm = alarm(&me, || ElectionMsg::Wake);
+        let rest_alarm = message_alarm(&me, || ElectionMsg::Begin);
+        let lifecycle_alarm = message_alarm(&me, || ElectionMsg::Wake);
         let succession = Box::new(Succession::new(&args, me));
         Ok(ElectionState {
             _ring: handoffs::spawn_ring_updates(&args),
@@ -259,39 +262,29 @@ impl Actor for ElectionActor {
             ElectionMsg::Campaign(msg) => {
                 // Accept an invitation first, so that the acquire request that follows belongs to the
                 // handoff.
-                if election.observe(&msg) {
+                let is_invited = election.observe(&msg);
+                if is_invited {
                     election.accept_invitation(&me).await?;
                 }
                 election.on_campaign_msg(&me, *msg).await?;
             }
-            ElectionMsg::Term(TermEvent::Started(fence)) => {
-                election.succession.on_started(fence);
-                election.apply_stay();
-            }
-            ElectionMsg::Term(TermEvent::NotStarted(why)) => election.succession.on_not_started(why),
-            ElectionMsg::Term(TermEvent::Ending(fence)) => election.on_term_ending(fence),
-            ElectionMsg::Term(TermEvent::Ended(report)) => election.on_term_ended(&me, Some(report)),
+            ElectionMsg::Term(event) => election.on_term_event(&me, event),
             ElectionMsg::ReadRoster => election.read_roster(&me),
             ElectionMsg::Roster(roster) => election.on_roster(roster),
             ElectionMsg::Message(message) => {
-                if election.on_message(*message) {
+                let is_invited = election.on_message(*message);
+                if is_invited {
                     election.accept_invitation(&me).await?;
                 }
             }
             ElectionMsg::Succession(msg) => {
-                if election.succession.on(msg) {
+                let is_invited = election.succession.on(msg);
+                if is_invited {
                     election.accept_invitation(&me).await?;
                 }
             }
             ElectionMsg::HandOff { ask, requester } => election.on_local_request(*ask, requester),
-            ElectionMsg::HolderEnded(holder_id) => {
-                // A holder reports before it ends. If it did not, it was killed or panicked, and its worker
-                // was killed too but not joined. The lease expires, and this replica must not campaign before
-                // that.
-                if matches!(&election.phase, Phase::Leading(holder) if holder.get_id() == holder_id) {
-                    election.on_term_ended(&me, None);
-                }
-            }
+            ElectionMsg::HolderEnded(holder_id) => election.on_holder_ended(&me, holder_id),
             ElectionMsg::CandidateGone { candidate, why } => {
                 election.tell_holder(HolderMsg::CandidateGone { candidate, why });
             }
@@ -323,8 +316,8 @@ impl Actor for ElectionActor {
         _: &mut ElectionState,
     ) -> Result<(), ActorProcessingErr> {
         if let Some(holder) = ended_child(event) {
-            // Supervision events overtake messages. Without this detour, the holder's end would be handled
-            // before its report.
+            // Supervision events overtake messages. Send the event through the mailbox, so that it is handled
+            // after the holder's report.
             me.cast(ElectionMsg::HolderEnded(holder))?;
         }
         Ok(())
@@ -350,6 +343,7 @@ impl Actor for ElectionActor {
 }
 
 impl ElectionState {
+    /// Returns how far this replica is on the way to leading, which decides whether it may stop now.
     fn involvement(&self) -> Involvement {
         match (&self.phase, self.succession.readiness()) {
             (Phase::Leading(_), _) => Involvement::Leading,
@@ -414,7 +408,8 @@ impl ElectionState {
         if matches!(successors, Some(Successors::Candidates)) && !self.succession.is_requested() {
             let until_last_candidate = self.succession.until_last_candidate();
             let me = me.clone();
-            let check = spawn_on(&self.args.ctx.own, async move {
+            let runtime = &self.args.ctx.own;
+            let check = spawn_on(runtime, async move {
                 until_last_candidate.await;
                 let _ = me.cast(ElectionMsg::Withdraw { unless: Involvement::Leading, why: SHUTTING_DOWN });
             });
@@ -422,12 +417,14 @@ impl ElectionState {
         }
     }
 
+    /// Passes a pending request to leave on to the holder, if this replica leads.
     fn forward_departure(&self) {
         if let Some(departure) = self.lifecycle.departure() {
             self.tell_holder(HolderMsg::Leave(Box::new(departure.clone())));
         }
     }
 
+    /// Sends `msg` to the holder. The message is dropped if this replica does not lead.
     fn tell_holder(&self, msg: HolderMsg) {
         if let Phase::Leading(holder) = &self.phase {
             let _ = holder.cast(msg);
@@ -451,12 +448,12 @@ impl ElectionState {
         let trace = std::mem::take(&mut self.args.options.trace);
         let options = AcquireOptions { trace, begun: self.args.ctx.now(), ..self.args.options.clone() };
         self.args.ctx.events.emit(&options.name, None, Happening::Campaigning);
-        let me = me.clone();
-        let me = Callback::new(move |msg: CampaignMsg| drop(me.cast(msg.into())));
+        let election = me.clone();
+        let mailbox = Callback::new(move |msg: CampaignMsg| drop(election.cast(msg.into())));
 
         let ElectionArgs { ctx, priority, health, pacer, .. } = &self.args;
         let fitness = Fitness { health: health.clone(), is_warm: self.is_warm(), has_led: self.has_led };
-        let candidate = Candidate::begin(ctx.clone(), me, options, *priority, fitness, pacer.clone());
+        let candidate = Candidate::begin(ctx.clone(), mailbox, options, *priority, fitness, pacer.clone());
         self.phase = Phase::Campaigning(Box::new(candidate));
 
         // The new campaign has its own subscription.
@@ -472,18 +469,19 @@ impl ElectionState {
         self.publish_leader_of(record);
         if let Some(claim) = record.claim() {
             self.record_change(claim.fence, record.predecessor.end_reason());
-            let is_own = match &self.phase {
+            let is_our_claim = match &self.phase {
                 Phase::Campaigning(candidate) => candidate.has_made(claim.attempt),
                 Phase::Leading(_) => true,
                 Phase::Resting => false,
             };
-            if !is_own {
+            if !is_our_claim {
                 self.succession.on_superseded(claim.fence);
             }
         }
         self.succession.on_record(record.clone())
     }
 
+    /// Passes `msg` to the candidate, and begins a term or fails the election if that ends the campaign.
     async fn on_campaign_msg(
         &mut self,
         me: &ActorRef<ElectionMsg>,
@@ -497,19 +495,22 @@ impl ElectionState {
             None => {}
             // Boxed, because an actor's task reserves memory for its largest future as long as it lives.
             Some(Ok(win)) => Box::pin(self.lead(me, win)).await?,
-            Some(Err(defeat)) => {
-                let lease = &self.args.options.name;
-                tracing::error!(%lease, cause = %defeat, "this replica has stopped campaigning for the lease, because a retry cannot succeed");
-                if !self.args.position.is_closed() {
-                    let why =
-                        format!("the election for lease {} has failed: {defeat}", self.args.options.name);
-                    self.args.ctx.failures.send_modify(|failures| failures.push((me.get_id(), why)));
-                }
-                self.args.position.send_replace(Position::Failed(defeat));
-                me.stop(None);
-            }
+            Some(Err(defeat)) => self.fail(me, defeat),
         }
         Ok(())
+    }
+
+    /// Stops the election after an error that no retry can fix.
+    fn fail(&self, me: &ActorRef<ElectionMsg>, defeat: Defeat) {
+        let lease = &self.args.options.name;
+        tracing::error!(%lease, cause = %defeat, "this replica has stopped campaigning for the lease, because a retry cannot succeed");
+        // The handle removes the entry from `failures` when it is dropped, so add none if it is already gone.
+        if !self.args.position.is_closed() {
+            let why = format!("the election for lease {lease} has failed: {defeat}");
+            self.args.ctx.failures.send_modify(|failures| failures.push((me.get_id(), why)));
+        }
+        self.args.position.send_replace(Position::Failed(defeat));
+        me.stop(None);
     }
 
     /// Requests the lease at once, because it is probably reserved for this replica.
@@ -533,18 +534,7 @@ impl ElectionState {
         let fence = win.claim.grant.fence();
         self.record_change(fence, win.claim.predecessor.end_reason());
 
-        let ctx = &self.args.ctx;
-        let warmth = self.succession.take_warmed();
-        let takeover_trace = self.succession.on_acquired(&win.claim, &warmth);
-        let owner = me.clone();
-        let on_started =
-            Callback::new(move |()| drop(owner.cast(ElectionMsg::Term(TermEvent::Started(fence)))));
-        let health = self.args.health.clone();
-        let on_need = Callback::new(move |check| health.need(check));
-        let leadership = Leadership::new(on_need, warmth, takeover_trace, on_started);
-        let worker = ElectedWorker::new(ctx.root.get_id());
-        let work = WorkState::elected(ctx.clock.clone(), ctx.app.clone(), worker, leadership);
-        let term = Term::new(win.claim, Arc::new(work));
+        let term = self.new_term(me, win.claim);
         let owner = me.clone();
         let args = HolderArgs {
             ctx: self.args.ctx.clone(),
@@ -561,9 +551,9 @@ impl ElectionState {
             health: self.args.health.clone(),
             has_warm_up: self.args.warm_up.is_some(),
         };
-        let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
+        let (holder_ref, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
 
-        self.phase = Phase::Leading(holder);
+        self.phase = Phase::Leading(holder_ref);
         self.has_led = true;
         self.roster_check = None;
         self.start_preference_checks(me);
@@ -578,6 +568,46 @@ impl ElectionState {
         Ok(())
     }
 
+    /// Creates the term for `claim`, and moves the result of the warm-up into it.
+    fn new_term(&mut self, me: &ActorRef<ElectionMsg>, claim: ClaimState) -> Term {
+        let fence = claim.grant.fence();
+        let warmth = self.succession.take_warmed();
+        let takeover_trace = self.succession.on_acquired(&claim, &warmth);
+
+        let election = me.clone();
+        let on_started =
+            Callback::new(move |()| drop(election.cast(ElectionMsg::Term(TermEvent::Started(fence)))));
+        let health = self.args.health.clone();
+        let on_need = Callback::new(move |check| health.need(check));
+        let leadership = Leadership::new(on_need, warmth, takeover_trace, on_started);
+
+        let ctx = &self.args.ctx;
+        let worker = ElectedWorker::new(ctx.root.get_id());
+        let work = WorkState::elected(ctx.clock.clone(), ctx.app.clone(), worker, leadership);
+        Term::new(claim, Arc::new(work))
+    }
+
+    fn on_term_event(&mut self, me: &ActorRef<ElectionMsg>, event: TermEvent) {
+        match event {
+            TermEvent::Started(fence) => {
+                self.succession.on_started(fence);
+                self.apply_stay();
+            }
+            TermEvent::NotStarted(why) => self.succession.on_not_started(why),
+            TermEvent::Ending(fence) => self.on_term_ending(fence),
+            TermEvent::Ended(report) => self.on_term_ended(me, Some(report)),
+        }
+    }
+
+    /// Ends the current term if its holder has ended without a report, which means that it was killed or
+    /// panicked. Its worker was then killed but not joined, so the lease is left to expire.
+    fn on_holder_ended(&mut self, me: &ActorRef<ElectionMsg>, holder_id: ActorId) {
+        if matches!(&self.phase, Phase::Leading(holder) if holder.get_id() == holder_id) {
+            self.on_term_ended(me, None);
+        }
+    }
+
+    /// Publishes that this replica no longer leads, without waiting for its worker to end.
     fn on_term_ending(&mut self, fence: Fence) {
         self.succession.on_term_ending();
         self.publish_leader(None, Some(fence));
@@ -587,6 +617,8 @@ impl ElectionState {
         }
     }
 
+    /// Schedules the next campaign, unless the election is leaving. `report` is `None` if the holder was
+    /// killed or panicked.
     fn on_term_ended(&mut self, me: &ActorRef<ElectionMsg>, report: Option<Box<TermReport>>) {
         if !matches!(self.phase, Phase::Leading(_)) {
             return;
@@ -608,7 +640,8 @@ impl ElectionState {
         let outcome = report.map(|report| report.worker.clone());
         self.args.position.send_replace(Position::Resting { last: outcome });
         let rest = self.rest_after(report);
-        // After a shorter rest, the next campaign learns of the leader soon enough.
+        // Keep the published leader up to date during a long rest. After a short one, the next campaign
+        // learns of the leader soon enough.
         if rest > MIN_REST {
             let me = me.clone();
             let observe = move |record| drop(me.cast(CampaignMsg::Observed(record).into()));
@@ -627,21 +660,27 @@ impl ElectionState {
 
         // Without a report, the worker was not joined, so wait for the lease to expire.
         let Some(report) = report else { return ttl };
-        if report.lasted > ttl.max(Duration::from_secs(10)) {
+        if report.lasted > ttl.max(MIN_STABLE_TERM) {
             self.rest.reset();
         }
 
-        match &report.worker {
+        if matches!(report.handoff_ending, Some(Ending::Done { .. })) {
             // The successor leads. Campaign again at once, because the lease may be handed back.
-            _ if matches!(report.handoff_ending, Some(Ending::Done { .. })) => Duration::ZERO,
-            // The handoff failed after the worker had ended. Campaign again at once, because there may be no
-            // other candidate.
-            _ if report.handoff_ending.is_some() && !has_stepped_down => self.rest.jitter(max_jitter),
-            // Give the others time to lead.
-            _ if has_stepped_down => ttl,
-            // The lease was lost. Campaign again at once, with some jitter, even if the worker noticed the
-            // loss first and gave up.
-            _ if !report.cause.is_voluntary() => self.rest.jitter(max_jitter),
+            return Duration::ZERO;
+        }
+        if has_stepped_down {
+            // Give the other replicas time to take the lease.
+            return ttl;
+        }
+        let has_handoff_failed = report.handoff_ending.is_some();
+        let was_lease_lost = !report.cause.is_voluntary();
+        if has_handoff_failed || was_lease_lost {
+            // There may be no other candidate, so campaign again without a backoff. The worker's outcome is
+            // ignored, because a worker may fail only because it has noticed the loss.
+            return self.rest.jitter(max_jitter);
+        }
+
+        match &report.worker {
             WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) if self.args.is_shard() => {
                 self.rest.next_delay().min(MAX_SHARD_REST)
             }
@@ -660,8 +699,8 @@ impl ElectionState {
         let is_planned = self.args.is_shard() && previous_end == EndReason::HandedOff;
         if !is_planned && let Some(flapping) = self.changes.record(self.args.ctx.now(), fence, previous_end) {
             let Flapping { changes, within, cause } = flapping;
-            let what = Happening::Flapping { changes, within, cause };
-            self.args.ctx.events.emit(&self.args.options.name, Some(fence), what);
+            let event = Happening::Flapping { changes, within, cause };
+            self.args.ctx.events.emit(&self.args.options.name, Some(fence), event);
         }
     }
 
@@ -698,7 +737,7 @@ impl Drop for ElectionState {
 }
 
 /// Creates an alarm that sends `msg()` to the election when it fires.
-fn alarm<T: Copy + Ord>(election: &ActorRef<ElectionMsg>, msg: fn() -> ElectionMsg) -> Alarm<T> {
+fn message_alarm<T: Copy + Ord>(election: &ActorRef<ElectionMsg>, msg: fn() -> ElectionMsg) -> Alarm<T> {
     let election = election.clone();
     Alarm::calling(move || drop(election.cast(msg())))
 }

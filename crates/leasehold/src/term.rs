@@ -8,6 +8,10 @@
 //!
 //! `elected` ties holds to the elected worker that takes them, `forest` tracks the linked descendants of the
 //! term's actors, and `pacer` makes busy work yield.
+//!
+//! A *hold* is a single use of a lease, whereas an election campaigns again after each term. A lease is
+//! *trusted* until its ttl, less a safety margin, has passed since the last successful renewal was sent.
+//! Labels such as I6 refer to `docs/invariants.md`.
 
 mod child_end;
 mod children;
@@ -43,6 +47,9 @@ use leasehold_core::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};
+
+/// The cap on the load of one shard, which keeps sums of loads finite.
+const MAX_LOAD: f64 = 1e30;
 
 /// The time during which this replica holds a lease without a break, under one fencing token. Each worker is
 /// given its term.
@@ -137,6 +144,7 @@ impl Term {
         if index == 0 {
             return Some(self.clone());
         }
+        // `of_claims` makes the first claim the term's own.
         claims.swap(0, index);
         Some(Self::of_claims(claims, self.work.clone()))
     }
@@ -309,10 +317,11 @@ impl Term {
             && load.is_finite()
             && load >= 0.0
         {
-            *lock(&leadership.load) = Some(load.min(1e30));
+            *lock(&leadership.load) = Some(load.min(MAX_LOAD));
         }
     }
 
+    /// Returns the last load that [`Self::set_load`] has accepted, if any.
     pub(crate) fn load(&self) -> Option<f64> {
         *lock(&self.work.leadership()?.load)
     }

@@ -1,8 +1,9 @@
 //! Workers: the code that runs while a lease is held.
 //!
-//! A worker is the renewer's child in the supervision tree. If the renewer ends for any reason, ractor ends
-//! the worker inside its lifecycle guard, with no mailbox in between (I5). A worker with linked children is
-//! ended by the renewer's own guard instead, which walks its tree first.
+//! A worker is a child of the *renewer*, the actor that keeps its lease alive. If the renewer ends for any
+//! reason, ractor kills the worker directly, without a message that could wait in a mailbox (invariant I5). A
+//! worker with linked children is killed by a drop guard of the renewer instead, which first records its
+//! descendants so that they can be awaited.
 
 mod before_work;
 mod dependent;

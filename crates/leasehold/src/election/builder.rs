@@ -20,7 +20,7 @@ use crate::{
     },
 };
 use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
-use ractor::{Actor, ActorCell};
+use ractor::{Actor, ActorCell, ActorRef};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
@@ -51,11 +51,13 @@ pub struct ElectionBuilder {
     name: Result<LeaseName, NameError>,
     options: LeaseOptions,
     warm_up: Option<WarmUp>,
+    /// Set only if `keep_warm` is on.
     warm_up_pool: Option<WarmUpPool>,
     preference: Option<Preference>,
     health: Option<Health>,
     /// For the election of a shard, the group's actor and its limit on acquire requests.
     group: Option<(ActorCell, Pacer)>,
+    /// Another term on which each term of this election depends.
     parent: Option<Term>,
     before_work: BeforeWork,
 }
@@ -220,7 +222,9 @@ impl ElectionBuilder {
     ///   this replica. If the term is asked to stop during the wait, the future of [`lead`](Self::lead) never
     ///   runs, whereas an actor starts cold.
     pub fn keep_warm(self, enabled: bool) -> Self {
-        self.with_warm_up_pool(enabled.then(|| WarmUpPool::new(Duration::ZERO)))
+        // An election has no setting for the duration of a warm-up, so the pool's own minimum applies.
+        let expected_duration = Duration::ZERO;
+        self.with_warm_up_pool(enabled.then(|| WarmUpPool::new(expected_duration)))
     }
 
     /// Campaigns from now on, and runs `work` whenever this replica leads.
@@ -257,11 +261,11 @@ impl ElectionBuilder {
         F: Fn(Term) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let work = move |term| {
-            let work = work(term);
-            Box::pin(async move { work.await.into_result() }) as _
+        let boxed_work = move |term| {
+            let future = work(term);
+            Box::pin(async move { future.await.into_result() }) as _
         };
-        let factory = TaskFactory::new(work).preceded_by(self.before_work.clone());
+        let factory = TaskFactory::new(boxed_work).preceded_by(self.before_work.clone());
         self.start(Arc::new(factory))
     }
 
@@ -379,13 +383,17 @@ impl ElectionBuilder {
         let (standings_tx, standings_rx) = Standings::open();
         let (position_tx, position_rx) = watch::channel(Position::Campaigning);
         let (leader_tx, leader_rx) = watch::channel(None);
-        let longest_end = settings.join_within + settings.release_within + settings.takeover_timeout();
+        let max_teardown_time = settings.join_within + settings.release_within + settings.takeover_timeout();
         let last_end = WorstEnd::default();
         let ctx = ctx.clone();
 
         // The elections of a group share one health state. Any other election gets its own.
-        let health = self.health.map(|health| if self.group.is_some() { health } else { health.fork() });
-        let health = health.unwrap_or_default();
+        let is_shard = self.group.is_some();
+        let health = match self.health {
+            Some(health) if is_shard => health,
+            Some(health) => health.fork(),
+            None => Health::default(),
+        };
 
         let worker = factory.local_worker();
         let factory: Arc<dyn WorkerFactory> = match self.parent {
@@ -410,37 +418,43 @@ impl ElectionBuilder {
             last_end: last_end.clone(),
         };
 
-        // A shard's election is supervised by its group, and any other election by the node.
-        let is_shard = self.group.is_some();
         let actor = match self.group {
-            Some((group, _)) => {
-                let spawn_result = Box::pin(Actor::spawn_linked(None, ElectionActor, args, group)).await;
-                let (actor, _) = spawn_result.map_err(|_| StartError::Stopped)?;
-                actor
-            }
-            None => {
-                let ctx = args.ctx.clone();
-                self.node
-                    .spawn_child(ElectionActor, args, move |actor, plan| {
-                        let departure =
-                            Departure::new(plan, Successors::Candidates, "its node", &ctx.shutdown_reason());
-                        let _ = actor.cast(ElectionMsg::Leave(Box::new(departure)));
-                    })
-                    .await?
-            }
+            Some((group, _)) => spawn_under_group(group, args).await?,
+            None => spawn_under_node(&self.node, args).await?,
         };
 
         // The election begins only after its handle exists, so that it can always be stopped.
         let observations = Observations { standings: standings_rx, position: position_rx, leader: leader_rx };
         let mut election =
-            Election::new(&self.node, name, actor.clone(), observations, longest_end, last_end);
+            Election::new(&self.node, name, actor.clone(), observations, max_teardown_time, last_end);
         election.worker = worker;
         if !is_shard {
+            // Warn if the user drops the handle right away, which stops the election.
             election.early_drop = EarlyDrop::from_now();
         }
         let _ = actor.cast(ElectionMsg::Begin);
         Ok(election)
     }
+}
+
+/// Spawns the election of a shard as a child of its group's actor.
+async fn spawn_under_group(
+    group: ActorCell,
+    args: ElectionArgs,
+) -> Result<ActorRef<ElectionMsg>, StartError> {
+    let spawn_result = Box::pin(Actor::spawn_linked(None, ElectionActor, args, group)).await;
+    let (actor, _) = spawn_result.map_err(|_| StartError::Stopped)?;
+    Ok(actor)
+}
+
+/// Spawns an election as a child of `node`, which asks it to leave when the node shuts down.
+async fn spawn_under_node(node: &Node, args: ElectionArgs) -> Result<ActorRef<ElectionMsg>, StartError> {
+    let ctx = args.ctx.clone();
+    node.spawn_child(ElectionActor, args, move |actor, plan| {
+        let departure = Departure::new(plan, Successors::Candidates, "its node", &ctx.shutdown_reason());
+        let _ = actor.cast(ElectionMsg::Leave(Box::new(departure)));
+    })
+    .await
 }
 
 impl Node {

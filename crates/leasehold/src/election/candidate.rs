@@ -1,7 +1,8 @@
-//! One campaign of an election: the candidate waits in the roster, and requests the lease when it is vacant.
+//! One campaign of an election. The candidate waits in the *roster*, the store's ordered list of candidates,
+//! and requests the lease when it is vacant.
 //!
-//! A replica that is unfit, or *cold* (it should keep warm, but has no warm-up result yet), delays its
-//! request to give the other candidates a head start.
+//! Two kinds of replica delay their request to give the other candidates a head start: an *unfit* one, which
+//! fails a health check, and a *cold* one, which uses `keep_warm` but has no warm-up result yet.
 
 use super::pacer::Pacer;
 use crate::{
@@ -25,20 +26,30 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The shortest head start that an unfit or cold replica gives the others.
-const HEAD_START: Duration = Duration::from_secs(2);
+const MIN_HEAD_START: Duration = Duration::from_secs(2);
+/// The head start in *strides*, the time that one candidate needs to notice a release and acquire the lease.
+/// Candidates go in roster order, so those ranked behind this replica need several strides for their turn.
+const HEAD_START_STRIDES: u32 = 4;
 /// The extra head start after an outage, when a warm candidate may still be in a hung read or the backoff
 /// after it.
 const OUTAGE_HEAD_START: Duration = Duration::from_secs(10);
 /// If an outage lasts this long, a cold candidate sends its request anyway, so that its campaign reports the
 /// error.
 const READ_RETRY_LIMIT: Duration = Duration::from_secs(30);
+/// The shortest timeout for reading the lease, however short its ttl is.
+const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) enum CampaignMsg {
+    /// A deadline of the campaign may have passed.
     Wake,
+    /// The store's answer to an acquire request.
     Answered(Acquired),
+    /// The watch has reported a state of the lease.
     Observed(LeaseRecord),
+    /// The result of a read that the campaign has requested.
     Inspected(Result<LeaseRecord, StoreError>),
+    /// This candidate's position in the roster.
     Ranked(Rank),
     /// The holder has released the lease in favour of this replica. The next request belongs to that handoff.
     Invited(TraceContext),
@@ -55,12 +66,14 @@ pub(super) struct Fitness {
     pub(super) has_led: bool,
 }
 
+/// Drives the state machine of one campaign, and does its I/O.
 pub(super) struct Candidate {
     acquisition: Acquisition,
+    /// Sends a message through the election's mailbox to [`Self::on`].
     me: Callback<CampaignMsg>,
     priority: i32,
     fitness: Fitness,
-    /// Set for the shards of a group.
+    /// The group's limit on concurrent acquire requests. Set only for a shard.
     pacer: Option<Pacer>,
     /// Whether the last request is the first of its attempt.
     is_fresh: bool,
@@ -141,6 +154,8 @@ impl Candidate {
         self.lease_watch.is_some() || self.fitness.has_led
     }
 
+    /// Records whether a warm-up result is available. A fit replica that has just become warm has no more
+    /// reason to wait, and sends its delayed request.
     pub(super) fn set_warm(&mut self, is_warm: bool) {
         let was_warm = self.fitness.is_warm.replace(is_warm);
         if is_warm && was_warm == Some(false) && !self.is_unfit() {
@@ -180,7 +195,8 @@ impl Candidate {
             CampaignMsg::Inspected(Err(error)) => self.acquisition.step(Event::ReadFailed(error)),
             CampaignMsg::Ranked(rank) => {
                 self.rank = rank;
-                // A holder that was cut off just after its grant has not withdrawn its entry.
+                // A holder that was disconnected just after its grant is still in the roster. Do not count it
+                // as a candidate ahead of this one.
                 if let Some(Obstacle::Held(held)) = self.acquisition.campaign.obstacle()
                     && !held.reserved
                 {
@@ -216,43 +232,55 @@ impl Candidate {
     /// Sends an acquire request, or holds it back while other candidates have their head start.
     fn request(&mut self, is_fresh: bool, floor: Option<Fence>) {
         self.is_fresh = is_fresh;
-        // A plain request is always answered.
+        // The answer is never `None` with `AcquireMode::Plain`, so `Wake` is only a harmless fallback.
         let done = self.me.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
         let request = self.acquisition.request(is_fresh, floor, AcquireMode::Plain, done);
 
         let is_unfit = self.is_unfit();
-        if !is_fresh || (!is_unfit && !self.may_have_warmer_rival()) {
-            return self.send(request);
+        let gives_head_start = is_fresh && (is_unfit || self.may_have_warmer_rival());
+        if gives_head_start {
+            let alarm = self.head_start_alarm(is_unfit);
+            self.delayed_request = Some(Box::new(DelayedRequest { request, _alarm: alarm }));
+        } else {
+            self.send(request);
         }
+    }
 
-        // Hold the request back until the alarm ends the head start.
-        let ctx = &self.acquisition.ctx;
+    /// Returns an alarm that sends [`CampaignMsg::HeadStartOver`]. The delay is fixed, unless another
+    /// candidate may be warm, in which case it follows the rules of [`HeadStart`].
+    fn head_start_alarm(&self, is_unfit: bool) -> Alarm {
+        let Acquisition { ctx, options, .. } = &self.acquisition;
         let me = self.me.clone();
         let mut alarm = Alarm::calling(move || me.call(CampaignMsg::HeadStartOver));
-        // Candidates request the lease in roster order, so those ranked behind this replica need time for
-        // their turn.
-        let head_start = HEAD_START.max(ctx.stride() * 4);
-        if self.fitness.is_warm.is_some() && self.fitness.health.has_successor() {
-            let options = &self.acquisition.options;
-            let wait = HeadStart {
-                length: head_start,
-                recovery: OUTAGE_HEAD_START.min(options.timing.ttl()),
-                // A group reports an outage itself.
-                read_retry_limit: if self.pacer.is_some() { Duration::MAX } else { READ_RETRY_LIMIT },
-                is_standing_by: self.is_standing_by(),
-            };
-            let wait = wait.wait_until_over(ctx.clone(), options.name.clone());
-            alarm.ring_after(&ctx.own, async move {
-                wait.await;
-                // A cold replica can do the work, and so goes before an unfit one.
-                if is_unfit {
-                    sleep(head_start * 2).await;
-                }
-            });
-        } else {
-            ctx.set_alarm(&mut alarm, ctx.now().after(head_start));
+        let length = MIN_HEAD_START.max(ctx.stride() * HEAD_START_STRIDES);
+
+        let keeps_warm = self.fitness.is_warm.is_some();
+        if !keeps_warm || !self.fitness.health.has_successor() {
+            ctx.set_alarm(&mut alarm, ctx.now().after(length));
+            return alarm;
         }
-        self.delayed_request = Some(Box::new(DelayedRequest { request, _alarm: alarm }));
+
+        let head_start = HeadStart {
+            length,
+            recovery: OUTAGE_HEAD_START.min(options.timing.ttl()),
+            // A group reports an outage itself, so its shards need not send a request to surface the error.
+            read_retry_limit: if self.is_shard() { Duration::MAX } else { READ_RETRY_LIMIT },
+            is_standing_by: self.is_standing_by(),
+        };
+        let wait = head_start.wait_until_over(ctx.clone(), options.name.clone());
+        let runtime = &ctx.own;
+        alarm.ring_after(runtime, async move {
+            wait.await;
+            // An unfit replica waits longer, so that a cold one, which can do the work, goes first.
+            if is_unfit {
+                sleep(length * 2).await;
+            }
+        });
+        alarm
+    }
+
+    const fn is_shard(&self) -> bool {
+        self.pacer.is_some()
     }
 
     /// Returns whether this replica should let others go first. A replica that has just joined its peers
@@ -261,8 +289,10 @@ impl Candidate {
         let Acquisition { ctx, options, .. } = &self.acquisition;
         let health = &self.fitness.health;
         let is_new = self.lease_watch.is_some() && ctx.now().since(options.begun) < NEW_FOR;
-        !health.is_fit()
-            || (is_new && health.is_unproven() && health.witnesses().is_some_and(Witnesses::has_peers))
+        if !health.is_fit() {
+            return true;
+        }
+        is_new && health.is_unproven() && health.witnesses().is_some_and(Witnesses::has_peers)
     }
 
     /// Returns whether this replica is cold and another candidate may be warm. For a shard, this applies even
@@ -270,7 +300,7 @@ impl Candidate {
     fn may_have_warmer_rival(&self) -> bool {
         self.fitness.is_warm == Some(false)
             && self.fitness.health.has_successor()
-            && (self.is_standing_by() || self.pacer.is_some())
+            && (self.is_standing_by() || self.is_shard())
     }
 
     fn send_delayed(&mut self) {
@@ -288,7 +318,7 @@ impl Candidate {
 
     fn read_record(&self) {
         let Acquisition { ctx, options, .. } = &self.acquisition;
-        let within = READ_WITHIN.min(options.timing.ttl().max(Duration::from_secs(1)));
+        let within = READ_WITHIN.min(options.timing.ttl().max(MIN_READ_TIMEOUT));
         let done = self.me.reply(CampaignMsg::Inspected);
         let _ = ctx.store_client.cast(StoreClientMsg::Inspect { name: options.name.clone(), within, done });
     }
@@ -304,9 +334,11 @@ impl Candidate {
         };
         let me = self.me.clone();
         let on_rank = Callback::new(move |rank| me.call(CampaignMsg::Ranked(rank)));
-        let is_shard = self.pacer.is_some();
-        let announced =
-            if is_shard { AfterAnnounce::RankUntilFirst(on_rank) } else { AfterAnnounce::Rank(on_rank) };
+        let announced = if self.is_shard() {
+            AfterAnnounce::RankUntilFirst(on_rank)
+        } else {
+            AfterAnnounce::Rank(on_rank)
+        };
         let ttl = options.timing.ttl();
         let _ =
             ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, life: EntryLife::FourTtls, announced });
@@ -360,7 +392,9 @@ impl Drop for Candidate {
     fn drop(&mut self) {
         let id = self.acquisition.id;
         let was_queued = self.pacer.as_ref().is_some_and(|pacer| pacer.cancel(id));
-        if self.is_fresh && (was_queued || self.delayed_request.is_some()) {
+        let is_unsent = was_queued || self.delayed_request.is_some();
+        if self.is_fresh && is_unsent {
+            // The store has never seen this attempt, so there is nothing to undo.
             self.acquisition.forget_attempt();
         }
         if self.lease_watch.is_some() {

@@ -39,6 +39,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 #[must_use = "dropping it stops the election, and so does `let _ =`; give it a name"]
 pub struct LeaderElector {
     election: Election,
+    /// The term for which guards can be taken. `None` while this replica does not lead, or is asked to stop.
     offer: watch::Receiver<Option<Arc<GuardedTerm>>>,
 }
 
@@ -111,7 +112,7 @@ impl ElectionBuilder {
     /// Like [`ElectionBuilder::lead`].
     pub async fn campaign(self) -> Result<LeaderElector, ElectError> {
         let (offer_tx, offer_rx) = watch::channel(None);
-        let election = self.lead(move |term| offer_guards(Offer(offer_tx.clone()), term)).await?;
+        let election = self.lead(move |term| offer_guards(Offer { term_tx: offer_tx.clone() }, term)).await?;
         Ok(LeaderElector { election, offer: offer_rx })
     }
 }
@@ -195,26 +196,42 @@ impl fmt::Debug for LeaderGuard {
 }
 
 /// Publishes the term for which guards can be taken. Dropping it withdraws the term, however the worker ends.
-struct Offer(watch::Sender<Option<Arc<GuardedTerm>>>);
+struct Offer {
+    term_tx: watch::Sender<Option<Arc<GuardedTerm>>>,
+}
+
+impl Offer {
+    fn publish(&self, term: GuardedTerm) {
+        self.term_tx.send_replace(Some(Arc::new(term)));
+    }
+
+    /// Prevents new guards. Existing guards keep their reference to the term.
+    fn withdraw(&self) {
+        self.term_tx.send_replace(None);
+    }
+}
 
 impl Drop for Offer {
     fn drop(&mut self) {
-        self.0.send_replace(None);
+        self.withdraw();
     }
 }
 
 /// Runs as the elector's worker: offers guards until it is asked to stop, and returns when all of them are
 /// dropped. If the request to stop is withdrawn, it offers guards again.
 async fn offer_guards(offer: Offer, term: Term) {
+    // A kill cannot drop the code that holds a guard, so let that code see it as a request to stop.
     term.work.quiesce.set_survives_kill();
     // A dropped guard does not show whether its round finished, was cancelled or returned early.
     term.work.mark_end_unknown();
 
+    // No value is ever sent. Each `GuardedTerm` has a receiver, so the channel closes once the offer is
+    // withdrawn and the last guard is dropped.
     let guards_tx = watch::Sender::new(());
     loop {
         let change = term.work.quiesce.next_change();
         if term.is_quiescing() {
-            offer.0.send_replace(None);
+            offer.withdraw();
         } else {
             let Ok(dependent) = term.work.children.add_dependent() else { return };
             let guarded_term = GuardedTerm {
@@ -222,7 +239,7 @@ async fn offer_guards(offer: Offer, term: Term) {
                 _delays_worker: guards_tx.subscribe(),
                 _delays_release: dependent,
             };
-            offer.0.send_replace(Some(Arc::new(guarded_term)));
+            offer.publish(guarded_term);
         }
         tokio::select! {
             biased;

@@ -10,8 +10,17 @@ const WINDOW: Duration = Duration::from_mins(10);
 /// The recent changes of leadership that a candidate has observed, including its own terms.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    last: Option<Fence>,
-    history: VecDeque<(Moment, EndReason)>,
+    /// The fencing token of the latest observed term.
+    last_fence: Option<Fence>,
+    /// The changes within [`WINDOW`] that have not been reported yet, the oldest first.
+    history: VecDeque<Change>,
+}
+
+#[derive(Debug)]
+struct Change {
+    at: Moment,
+    /// How the term before this change ended.
+    reason: EndReason,
 }
 
 /// Leadership changes too often.
@@ -27,25 +36,29 @@ impl Changes {
     /// Records an observed term, and how the previous one ended. Reports flapping once, and then starts
     /// counting again.
     pub(super) fn record(&mut self, now: Moment, fence: Fence, previous_end: EndReason) -> Option<Flapping> {
-        let is_known_term = self.last.is_some_and(|last| fence <= last);
-        // The first observed term is not a change.
-        if is_known_term || self.last.replace(fence).is_none() {
+        if self.last_fence.is_some_and(|last_fence| fence <= last_fence) {
+            return None;
+        }
+        let is_first_term = self.last_fence.is_none();
+        self.last_fence = Some(fence);
+        if is_first_term {
+            // There is no earlier leader to compare with, so this is not a change.
             return None;
         }
 
-        while self.history.front().is_some_and(|(at, _)| now.since(*at) > WINDOW) {
+        while self.history.front().is_some_and(|change| now.since(change.at) > WINDOW) {
             self.history.pop_front();
         }
-        self.history.push_back((now, previous_end));
+        self.history.push_back(Change { at: now, reason: previous_end });
         if self.history.len() <= MAX_CHANGES {
             return None;
         }
 
         let history = std::mem::take(&mut self.history);
-        let count = |reason: EndReason| history.iter().filter(|(_, other)| *other == reason).count();
-        let (first, _) = history.front()?;
-        let (_, cause) = *history.iter().max_by_key(|(_, reason)| count(*reason))?;
-        Some(Flapping { changes: history.len(), within: now.since(*first), cause })
+        let count = |reason: EndReason| history.iter().filter(|change| change.reason == reason).count();
+        let oldest = history.front()?;
+        let cause = history.iter().max_by_key(|change| count(change.reason))?.reason;
+        Some(Flapping { changes: history.len(), within: now.since(oldest.at), cause })
     }
 }
 

@@ -78,9 +78,13 @@ pub struct Election {
     /// The longest time that a stop can take after the worker's deadline: to join it, release, and await the
     /// takeover.
     longest_end: Duration,
+    /// How the latest term ended. The actor writes it, and `stop` returns it.
     last_end: WorstEnd,
+    /// Whether `stop` was called, so that the drop need not stop the election.
     is_stopping: bool,
+    /// Warns if the handle is dropped right after its creation, which is probably a mistake.
     pub(super) early_drop: EarlyDrop,
+    /// Looks up the current worker. `None` unless the worker is an actor.
     pub(super) worker: Option<LocalWorker>,
 }
 
@@ -239,9 +243,8 @@ impl Election {
         let (progress_tx, mut progress_rx) = mpsc::unbounded_channel();
         let progress = Callback::new(move |progress| drop(progress_tx.send(progress)));
         let ask = Box::new(self.new_ask(to, within, reason));
-        let _ = self
-            .actor
-            .cast(ElectionMsg::HandOff { ask, requester: Requester { id: HandoffId::random(), progress } });
+        let requester = Requester { id: HandoffId::random(), progress };
+        let _ = self.actor.cast(ElectionMsg::HandOff { ask, requester });
 
         loop {
             match progress_rx.recv().await {
@@ -267,7 +270,7 @@ impl Election {
     fn new_ask(&self, to: To, within: Duration, reason: &str) -> Ask {
         let trace = self.node.context().traces.here();
         let by = self.node.replica().as_str().into();
-        // The election itself decides on `stay`.
+        // `stay`, the time for which the successor ignores priorities, is overwritten by the election actor.
         Ask {
             to,
             within,
@@ -340,18 +343,18 @@ impl Election {
 
 impl Drop for Election {
     fn drop(&mut self) {
-        self.node
-            .context()
-            .failures
-            .send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
+        // The node reports a failed election only as long as its handle exists.
+        let ctx = self.node.context();
+        ctx.failures.send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
 
-        if !self.is_stopping && !self.node.is_shutting_down() {
-            if !matches!(*self.seen.position.borrow(), Position::Failed(_)) {
-                self.early_drop.warn_if_early("election", &self.name);
-            }
-            let _ = self
-                .actor
-                .cast(ElectionMsg::Leave(self.new_departure(DEFAULT_STOP_TIMEOUT, "its handle was dropped")));
+        if self.is_stopping || self.node.is_shutting_down() {
+            return;
         }
+        let has_failed = matches!(*self.seen.position.borrow(), Position::Failed(_));
+        if !has_failed {
+            self.early_drop.warn_if_early("election", &self.name);
+        }
+        let departure = self.new_departure(DEFAULT_STOP_TIMEOUT, "its handle was dropped");
+        let _ = self.actor.cast(ElectionMsg::Leave(departure));
     }
 }

@@ -1,7 +1,11 @@
 //! The triggers of a handoff: a request from this process or another, a candidate of higher priority, or a
-//! failed health check. The holder carries the handoff out.
+//! failed health check. The *holder*, the actor that runs the current term, carries the handoff out.
+//!
+//! This module also routes the messages of other processes. A *follower* is a process that wants progress
+//! reports on all handoffs of a term. A *stay* is the time after a requested handoff in which priorities are
+//! ignored, so that they do not undo it. The *roster* is the store's list of candidates.
 
-use super::{ElectionArgs, ElectionMsg, ElectionState, Phase, alarm};
+use super::{ElectionArgs, ElectionMsg, ElectionState, Phase, message_alarm};
 use crate::{
     client::messenger::MessengerMsg,
     handoff::{Handover, Progress, Requester},
@@ -32,10 +36,14 @@ const MAX_EARLY_FOLLOWERS: usize = 16;
 const PREFERRED_HANDOFF_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a service reads the roster to update its ring of peers.
 const RING_UPDATE_INTERVAL: Duration = Duration::from_secs(4);
+/// On a store that is slow to report changes, the interval is this many times the store's `wake_up` delay.
+const RING_UPDATE_WAKE_UPS: u32 = 4;
 
 /// The search for a preferred candidate, during one term.
 pub(super) struct PreferenceCheck {
+    /// Decides from successive reads of the roster when a candidate should take over.
     preferring: Preferring,
+    /// The time between two reads of the roster.
     interval: Duration,
     alarm: Alarm,
 }
@@ -46,6 +54,7 @@ impl ElectionState {
         self.hand_off(Ask { stay: self.stay_after_handoff(), ..ask }, requester);
     }
 
+    /// Passes the request to the holder, or refuses it if this replica does not lead.
     fn hand_off(&self, ask: Ask, requester: Requester) {
         let Phase::Leading(holder) = &self.phase else {
             return requester.progress.call(Progress::Refused(Refusal::Over));
@@ -53,7 +62,8 @@ impl ElectionState {
         let _ = holder.cast(HolderMsg::HandOff { ask: Box::new(ask), requester });
     }
 
-    /// Handles a message. Returns whether to ask for the lease at once.
+    /// Handles a message from another process. Returns whether to request the lease at once, because it is
+    /// probably reserved for this replica.
     pub(super) fn on_message(&mut self, message: Message) -> bool {
         let result = match &*message.kind {
             request::ASK => {
@@ -68,6 +78,8 @@ impl ElectionState {
         false
     }
 
+    /// Decodes and handles a message between a leader and a candidate. Returns whether to request the lease
+    /// at once.
     fn decode_handoff_message(&mut self, message: Message) -> bool {
         match wire::decode(&message) {
             Ok(handoff_message) => self.on_handoff_message(message.from, handoff_message),
@@ -82,6 +94,8 @@ impl ElectionState {
         }
     }
 
+    /// Routes a leader's message to the succession, and a candidate's answer to the holder. Returns whether
+    /// to request the lease at once.
     fn on_handoff_message(&mut self, from: ReplicaId, message: HandoffMessage) -> bool {
         match message.kind {
             MessageKind::Propose { .. } | MessageKind::Yours | MessageKind::Abort => match self.phase {
@@ -113,14 +127,14 @@ impl ElectionState {
     /// Subscribes another process to the handoffs of this term. The request is queued if this replica does
     /// not lead yet, because the sender may learn of the term before this actor does.
     fn on_follow_request(&mut self, message: &Message) {
-        if !matches!(self.phase, Phase::Leading(_)) && self.early_followers.len() < MAX_EARLY_FOLLOWERS {
-            self.early_followers.push(message.clone());
-        } else if let Phase::Leading(holder) = &self.phase {
+        if let Phase::Leading(holder) = &self.phase {
             let reply = self.reply_to(message);
             let progress = Callback::new(move |progress| reply(progress_report(None, progress)));
             let requester = Requester { id: HandoffId::random(), progress };
             let who = message.from.clone();
             let _ = holder.cast(HolderMsg::Followed { who, requester });
+        } else if self.early_followers.len() < MAX_EARLY_FOLLOWERS {
+            self.early_followers.push(message.clone());
         }
     }
 
@@ -138,16 +152,17 @@ impl ElectionState {
         let lease = message.lease.clone();
         let trace = message.trace.clone();
         move |news| {
-            let message = request::encode_news(&news, &lease, &ctx.replica, &trace);
-            let _ = ctx.messenger.cast(MessengerMsg::Send { to: to.clone(), message });
+            let reply = request::encode_news(&news, &lease, &ctx.replica, &trace);
+            let _ = ctx.messenger.cast(MessengerMsg::Send { to: to.clone(), message: reply });
         }
     }
 
+    /// Schedules the first read of the roster in a new term, if the election hands over by priority.
     pub(super) fn start_preference_checks(&mut self, me: &ActorRef<ElectionMsg>) {
         let now = self.args.ctx.now();
         self.preference_check = self.args.preference.map(|preference| {
             let interval = preference.read_every();
-            let mut alarm = alarm(me, || ElectionMsg::ReadRoster);
+            let mut alarm = message_alarm(me, || ElectionMsg::ReadRoster);
             let preferring = Preferring::begin(preference, self.args.priority, now);
             self.args.ctx.set_alarm(&mut alarm, now.after(interval));
             PreferenceCheck { preferring, interval, alarm }
@@ -172,6 +187,8 @@ impl ElectionState {
         }
     }
 
+    /// Schedules the next read, and hands over if a candidate is preferred. `roster` is `None` if the read
+    /// failed.
     pub(super) fn on_roster(&mut self, roster: Option<Vec<Candidacy>>) {
         let Some(preference_check) = &mut self.preference_check else { return };
         let next_read = self.args.ctx.now().after(preference_check.interval);
@@ -198,6 +215,7 @@ impl ElectionState {
         self.args.preference.unwrap_or_default().stay
     }
 
+    /// Spawns a task that requests a handoff whenever this replica fails its health checks.
     pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>, claim: Arc<ClaimState>) {
         let me = me.clone();
         let hand_off = move |ask, requester| drop(me.cast(ElectionMsg::HandOff { ask, requester }));
@@ -216,24 +234,25 @@ pub(super) fn spawn_ring_updates(args: &ElectionArgs) -> Option<JoinSet<()>> {
     let ring = args.health.witnesses()?.ring();
     let ctx = args.ctx.clone();
     let name = args.options.name.clone();
-    let leader = args.leader.subscribe();
+    let leader_rx = args.leader.subscribe();
     let mut task = JoinSet::new();
     task.spawn(async move {
         loop {
             if let Ok(roster) = ctx.store.candidates(&name).await {
-                let leader = leader.borrow();
+                let leader = leader_rx.borrow();
+                // Hints are roster entries that do not stand for a candidate.
                 let replicas =
                     roster.iter().filter(|entry| !entry.is_hint()).map(|candidate| &candidate.replica);
                 ring.set(&ctx.replica, replicas.chain(leader.as_ref().map(|leader| &leader.replica)));
             }
-            sleep(RING_UPDATE_INTERVAL.max(ctx.store.capabilities().wake_up * 4)).await;
+            sleep(RING_UPDATE_INTERVAL.max(ctx.store.capabilities().wake_up * RING_UPDATE_WAKE_UPS)).await;
         }
     });
     Some(task)
 }
 
 /// Converts progress to a message. A requester gets the id of its own request, even if it joined an existing
-/// handoff.
+/// handoff. A follower has no `request_id`, and gets the id of the handoff.
 fn progress_report(request_id: Option<HandoffId>, progress: Progress) -> News {
     match progress {
         Progress::Refused(why) => {

@@ -41,14 +41,20 @@ impl Node {
         let lease_watch = LeaseWatch::begin(&ctx.watcher, &name, move |record| {
             let leader =
                 record.claim().map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
-            update_tx.send_if_modified(|current| std::mem::replace(current, leader) != *current);
+            update_tx.send_if_modified(|current| {
+                let has_changed = *current != leader;
+                *current = leader;
+                has_changed
+            });
         });
 
-        let stopped = self.stopped();
-        spawn_on(&ctx.own, async move {
+        // Keep the watch alive until the last receiver is dropped or the node stops.
+        let node_stopped = self.stopped();
+        let runtime = &ctx.own;
+        spawn_on(runtime, async move {
             tokio::select! {
                 () = leader_tx.closed() => {}
-                () = stopped => {}
+                () = node_stopped => {}
             }
             drop(lease_watch);
         });

@@ -3,6 +3,9 @@
 //! ```text
 //! Running ── leave ──► Leaving ── nobody relies on it ──► Stopped
 //! ```
+//!
+//! An election that is asked to leave cannot always stop at once. A leader must end its term first, and a
+//! candidate that has agreed to take over may have a leader waiting for it.
 
 use crate::departure::{Departure, Successors};
 use tokio::time::Instant;
@@ -11,6 +14,7 @@ use tokio::time::Instant;
 /// ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Involvement {
+    /// The replica only campaigns or rests.
     None,
     /// The replica keeps warm, and has loaded its state or is loading it. No leader waits for it.
     Warm,
@@ -24,6 +28,7 @@ pub(crate) enum Involvement {
 #[derive(Debug)]
 pub(super) enum Lifecycle {
     Running,
+    /// The election was asked to leave, with these deadlines and possible successors.
     Leaving(Box<Departure>),
     Stopped,
 }
@@ -60,6 +65,7 @@ impl Lifecycle {
         }
     }
 
+    /// Stops an election that is leaving, so that it does not campaign again.
     pub(super) fn on_term_ended(&mut self) {
         if matches!(self, Self::Leaving(_)) {
             *self = Self::Stopped;
@@ -82,7 +88,7 @@ impl Lifecycle {
             matches!(&departure.successors, Successors::Named(replicas, _) if replicas.is_empty());
         let search_until = departure.plan.search_until;
         match involvement {
-            // The holder enforces the deadlines.
+            // The actor that runs the term enforces the deadlines, so no timer is needed here.
             Involvement::Leading => Next::Continue,
             // A ready successor still takes over and then hands the lease on, because the next term would
             // otherwise begin cold (I31).

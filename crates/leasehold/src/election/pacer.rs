@@ -29,12 +29,14 @@ pub(crate) struct Pacer(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     store_client: ActorRef<StoreClientMsg>,
+    /// How many requests may be in flight.
     window: usize,
     /// The lowest latency of the current burst. A burst begins when no request is in flight.
     min_latency: Duration,
     /// The candidates in the order of their requests. Those no longer in `queued_requests` are skipped.
     order: VecDeque<AttemptId>,
     queued_requests: HashMap<AttemptId, StoreClientMsg>,
+    /// When each unanswered request was sent.
     in_flight: HashMap<AttemptId, Instant>,
 }
 
@@ -68,12 +70,12 @@ impl Pacer {
         lock(&self.0).dispatch(candidate);
     }
 
-    /// Adjusts the window by the latency of an answer, and sends the next requests.
+    /// Adjusts the window by the latency of an answer, and sends the next requests. A failed request counts
+    /// as late.
     pub(super) fn on_answer(&self, candidate: AttemptId, has_failed: bool) {
         let mut state = lock(&self.0);
-        let Some(latency) = state.in_flight.remove(&candidate).map(|sent_at| sent_at.elapsed()) else {
-            return;
-        };
+        let Some(sent_at) = state.in_flight.remove(&candidate) else { return };
+        let latency = sent_at.elapsed();
         if !has_failed {
             state.min_latency = state.min_latency.min(latency);
         }
@@ -95,6 +97,7 @@ impl Pacer {
 }
 
 impl State {
+    /// Sends queued requests, the oldest first, until the window is full.
     fn fill_window(&mut self) {
         while self.in_flight.len() < self.window
             && let Some(candidate) = self.order.pop_front()

@@ -1,13 +1,23 @@
 //! The successor's side of a handoff: runs the state machine [`Successor`].
+//!
+//! A leader *proposes* a handoff to this replica, which runs its warm-up and answers that it is ready. The
+//! leader then releases the lease with a reservation for this replica, whose campaign acquires it. Once the
+//! worker has started, this replica confirms the takeover. The state machine decides on these steps, and this
+//! module sends the messages, starts the warm-up and records the spans.
 
 use super::{
-    ElectionArgs, ElectionMsg, Health, alarm,
-    warmer::{StandbyMode, Warmer, WarmerMsg},
+    ElectionArgs, ElectionMsg, Health, message_alarm,
+    warmer::{ProposalOutcome, StandbyMode, Warmer, WarmerMsg},
 };
 use crate::{
     client::messenger::MessengerMsg,
     context::Context,
-    observe::{event::Happening, failure::Failure, spans::PendingSpan, spans::integer, telemetry},
+    observe::{
+        event::Happening,
+        failure::Failure,
+        spans::{PendingSpan, integer},
+        telemetry,
+    },
     support::{alarm::Alarm, reply::Callback},
     term::{ClaimState, Warmth},
 };
@@ -28,9 +38,12 @@ const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(crate) enum SuccessionMsg {
+    /// A deadline of the state machine may have passed.
     Wake,
     Warmer(WarmerMsg),
+    /// Accept proposals again.
     Willing,
+    /// Decline proposals from now on, with this reason.
     Unwilling(Arc<str>),
 }
 
@@ -40,6 +53,7 @@ struct Proposer {
     asked_at: Moment,
 }
 
+/// The state of one election as a possible successor. It outlives individual handoffs.
 pub(super) struct Succession {
     ctx: Context,
     name: LeaseName,
@@ -51,6 +65,7 @@ pub(super) struct Succession {
     has_start: bool,
     alarm: Alarm,
     proposer: Option<Proposer>,
+    /// How long this replica should lead after the takeover before it yields to a higher priority.
     stay: Duration,
     /// The span of the worker's start, from the grant until the worker has started.
     start_span: Option<PendingSpan>,
@@ -73,15 +88,22 @@ impl Succession {
         let ctx = args.ctx.clone();
         let name = args.options.name.clone();
         let warmer = args.warm_up.clone().map(|warm_up| {
-            let me = me.clone();
-            let me = Callback::new(move |msg: WarmerMsg| drop(me.cast(msg.into())));
-            // A group tells its elections which of them stand by.
+            let election = me.clone();
+            let mailbox = Callback::new(move |msg: WarmerMsg| drop(election.cast(msg.into())));
+            // A shard does not warm up in advance until its group makes this replica its standby.
             let mode = if args.is_shard() { StandbyMode::Off } else { StandbyMode::Warm };
-            Box::new(Warmer::new(ctx.clone(), name.clone(), me, warm_up, args.warm_up_pool.clone(), mode))
+            Box::new(Warmer::new(
+                ctx.clone(),
+                name.clone(),
+                mailbox,
+                warm_up,
+                args.warm_up_pool.clone(),
+                mode,
+            ))
         });
         Self {
             machine: Successor::new(ctx.replica.clone(), name.clone()),
-            alarm: alarm(&me, || ElectionMsg::Succession(SuccessionMsg::Wake)),
+            alarm: message_alarm(&me, || ElectionMsg::Succession(SuccessionMsg::Wake)),
             ctx,
             name,
             warmer,
@@ -111,12 +133,12 @@ impl Succession {
         let Some(warmer) = &mut self.warmer else { return false };
         // A leader may rely on its successor's warm-up result, so the result is kept during a handoff.
         if matches!(msg, WarmerMsg::Mode(StandbyMode::Cold)) && self.machine.handoff().is_none() {
-            warmer.free_copy();
+            warmer.discard_if_standing_by();
         }
-        match warmer.on(msg) {
-            Some((handoff, Ok(()))) => self.step(Event::WarmedUp(handoff)),
-            Some((handoff, Err(why))) => self.step(Event::Unfit { handoff, why }),
-            None => false,
+        let Some(ProposalOutcome { handoff, result }) = warmer.on(msg) else { return false };
+        match result {
+            Ok(()) => self.step(Event::WarmedUp(handoff)),
+            Err(why) => self.step(Event::Unfit { handoff, why }),
         }
     }
 
@@ -182,6 +204,7 @@ impl Succession {
             || traces.term_start(claim.grant.claim(), &claim.predecessor, &claim.acquired_in);
         let start_span = self.takeover_span.take().unwrap_or_else(new_start_span);
 
+        // An election without a warm-up has nothing to prepare, so each of its handoffs counts as warm.
         let is_warm =
             matches!(warmth, Warmth::Warm(_)) || (self.warmer.is_none() && self.machine.handoff().is_some());
         start_span.record("fence", integer(fence.get())).record("warm", is_warm);
@@ -243,6 +266,7 @@ impl Succession {
         self.perform(actions)
     }
 
+    /// Carries out `actions`, and then any further actions that they cause.
     fn perform(&mut self, mut actions: Vec<Action>) -> ShouldAcquire {
         let mut should_acquire = false;
         while !actions.is_empty() {
@@ -250,29 +274,9 @@ impl Succession {
             for action in actions {
                 match action {
                     Action::WarmUp { handoff, trace, .. } => {
-                        // Keep the trace only of a proposal that the state machine has accepted. An ignored
-                        // proposal has no end that would close its spans.
-                        self.trace = trace;
-                        self.is_acquiring = false;
-                        if let Some(why) = self.health.refusal() {
-                            next_actions
-                                .extend(self.machine.step(self.ctx.now(), Event::Unfit { handoff, why }));
-                            continue;
-                        }
-                        self.emit(handoff, Step::WarmingUp);
-                        if self.warmer.as_mut().is_none_or(|warmer| warmer.on_proposal(handoff, &self.trace))
-                        {
-                            next_actions.extend(self.machine.step(self.ctx.now(), Event::WarmedUp(handoff)));
-                        }
+                        next_actions.extend(self.begin_warm_up(handoff, trace));
                     }
-                    Action::StandDown { handoff } => {
-                        if let Some(warmer) = &mut self.warmer {
-                            warmer.stand_down();
-                        }
-                        self.trace = TraceContext::NONE;
-                        self.is_trace_outdated |= self.takeover_span.take().is_some();
-                        self.emit(handoff, Step::StoodDown);
-                    }
+                    Action::StandDown { handoff } => self.stand_down(handoff),
                     Action::Acquire => {
                         self.is_acquiring = true;
                         should_acquire = true;
@@ -287,6 +291,38 @@ impl Succession {
         should_acquire
     }
 
+    /// Prepares for an accepted proposal. Returns the state machine's next actions if the outcome is known at
+    /// once, because this replica is unhealthy or needs no warm-up.
+    fn begin_warm_up(&mut self, handoff: HandoffId, trace: TraceContext) -> Vec<Action> {
+        // The trace is stored here and not when the proposal arrives, because nothing would close the spans
+        // of a proposal that the state machine ignores.
+        self.trace = trace;
+        self.is_acquiring = false;
+        if let Some(why) = self.health.refusal() {
+            return self.machine.step(self.ctx.now(), Event::Unfit { handoff, why });
+        }
+
+        self.emit(handoff, Step::WarmingUp);
+        let is_ready = match &mut self.warmer {
+            Some(warmer) => warmer.on_proposal(handoff, &self.trace),
+            None => true,
+        };
+        if is_ready { self.machine.step(self.ctx.now(), Event::WarmedUp(handoff)) } else { Vec::new() }
+    }
+
+    /// Cleans up after a handoff in which this replica does not take over after all.
+    fn stand_down(&mut self, handoff: HandoffId) {
+        if let Some(warmer) = &mut self.warmer {
+            warmer.stand_down();
+        }
+        self.trace = TraceContext::NONE;
+        if self.takeover_span.take().is_some() {
+            self.is_trace_outdated = true;
+        }
+        self.emit(handoff, Step::StoodDown);
+    }
+
+    /// Sends an answer to the leader, and emits the matching event.
     fn send(&mut self, to: ReplicaId, mut message: HandoffMessage) {
         match &message.kind {
             MessageKind::Ready => self.emit(message.handoff, Step::WarmedUp),
@@ -298,6 +334,7 @@ impl Succession {
             _ => {}
         }
 
+        // Let the leader know that this worker has a startup phase.
         if self.has_start && message.kind == MessageKind::Ready {
             message.kind = MessageKind::ReadyToStart;
         }
@@ -307,10 +344,11 @@ impl Succession {
         }
     }
 
+    /// Emits an event for a step of the handoff. `step` is given the leader that proposed it.
     fn emit(&self, id: HandoffId, step: impl FnOnce(ReplicaId) -> Step) {
         let Some(proposer) = &self.proposer else { return };
         let elapsed = self.ctx.now().since(proposer.asked_at);
-        let what = Happening::Handoff { id, step: step(proposer.replica.clone()), elapsed, gap: None };
-        self.ctx.events.emit(&self.name, None, what);
+        let event = Happening::Handoff { id, step: step(proposer.replica.clone()), elapsed, gap: None };
+        self.ctx.events.emit(&self.name, None, event);
     }
 }

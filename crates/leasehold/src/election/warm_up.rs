@@ -56,14 +56,17 @@ pub(crate) enum WarmUpProgress {
     Failed(Arc<str>),
     /// The warm-up was cancelled after it had used most of the time that a rebalancing move allows.
     Overdue(Arc<str>),
+    /// The leader stopped waiting, for a reason that does not count against this member.
     Cancelled,
 }
 
 impl WarmUpProgress {
+    /// Creates `Failed`, with any secrets in `error` masked.
     pub(super) fn failed(error: &str) -> Self {
         Self::Failed(masked(error).into())
     }
 
+    /// Returns the error if this report counts as a failure.
     pub(crate) const fn error(&self) -> Option<&Arc<str>> {
         if let Self::Failed(error) | Self::Overdue(error) = self { Some(error) } else { None }
     }
@@ -77,18 +80,21 @@ pub(crate) struct WarmUpObserver {
 }
 
 impl WarmUpObserver {
+    /// Creates an observer. `move_within` is the group's timeout for moving one shard.
     pub(crate) fn new(move_within: Duration, report: Callback<WarmUpProgress>) -> Self {
         Self { report, overdue_after: Self::overdue_after(move_within) }
     }
 
     /// Returns the age from which a cancelled warm-up counts as overdue.
     ///
-    /// A warm-up is also cancelled if another member is quicker, or if a shutdown is short. So it is overdue
-    /// only after most of the time that it gets in a rebalancing move, which is half of `move_within`.
+    /// A cancellation alone proves nothing: another member may have been quicker, or a shutdown short. A
+    /// rebalancing move gives a warm-up half of `move_within`, and the warm-up is overdue once it has used
+    /// 80% of that half.
     pub(crate) fn overdue_after(move_within: Duration) -> Duration {
         move_within / 5 * 2
     }
 
+    /// Reports that a warm-up has begun, and returns the guard that reports its end.
     pub(super) fn begin(&self) -> Observation {
         self.report.call(WarmUpProgress::Begun);
         Observation { observer: self.clone(), started_at: Instant::now(), outcome: None }
@@ -104,6 +110,7 @@ pub(super) struct Observation {
 }
 
 impl Observation {
+    /// Reports `outcome`, by storing it and dropping the guard.
     pub(super) fn end(mut self, outcome: WarmUpProgress) {
         self.outcome = Some(outcome);
     }

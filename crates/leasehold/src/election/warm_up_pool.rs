@@ -1,5 +1,8 @@
 //! Limits how many standby warm-ups run at once, and learns how long they usually take. The elections of a
 //! group share one pool, and any other election has its own.
+//!
+//! A *standby* is a candidate that runs the user's warm-up in advance, before any leader asks it to take
+//! over.
 
 use leasehold_core::sync::lock;
 use std::{
@@ -36,10 +39,12 @@ impl WarmUpPool {
         }
     }
 
+    /// Waits until another warm-up may start. Keep the permit for as long as it runs.
     pub(super) async fn acquire(self) -> OwnedSemaphorePermit {
         self.permits.acquire_owned().await.expect("the semaphore is never closed")
     }
 
+    /// Records how long a successful warm-up took.
     pub(super) fn on_success(&self, duration: Duration) {
         let mut times = lock(&self.times);
         times.push_front(duration);
@@ -50,12 +55,14 @@ impl WarmUpPool {
         lock(&self.times).iter().max().copied()
     }
 
-    /// Returns the age from which a warm-up is clearly slower than the recent ones of this replica.
+    /// Returns the age from which a warm-up is late: 25% more than the slowest recent one, or the minimum
+    /// hang timeout if none has succeeded yet.
     pub(crate) fn late_after(&self) -> Duration {
         self.max_recent_duration().map_or(self.shortest_patience, |duration| duration + duration / 4)
     }
 
-    /// Returns the age from which a warm-up is considered hung, so that no term waits for it.
+    /// Returns the age from which a warm-up is considered hung, so that no term waits for it. This is twice
+    /// the duration of the slowest recent one, but no less than the lower bound.
     pub(crate) fn hang_timeout(&self) -> Duration {
         (self.max_recent_duration().unwrap_or_default() * 2).max(self.shortest_patience)
     }

@@ -6,7 +6,12 @@
 //!      Cold ── stands by ──► Queued ── permit ──► Running ──► Warm ── a term ──► Cold
 //! ```
 //!
-//! Without `keep_warm`, only a proposal begins a warm-up, and the end of that handoff discards it.
+//! A *warm-up* is user code that prepares a replica to lead. A *proposal* is a leader's request to take over.
+//!
+//! Without `keep_warm`, only a proposal starts a warm-up, and the end of that handoff discards it. With
+//! `keep_warm`, a *standby*, which is a candidate that waits for the lease, also warms up in advance, once it
+//! has a permit from the pool. A term that begins during a warm-up *adopts* it: the worker waits for the
+//! result instead of starting cold.
 
 use super::{
     warm_up::{Observation, WarmUp, WarmUpObserver, WarmUpProgress},
@@ -56,19 +61,22 @@ pub(crate) enum StandbyMode {
 
 #[derive(Debug)]
 pub(crate) enum WarmerMsg {
+    /// The group has changed this candidate's role.
     Mode(StandbyMode),
+    /// The pool allows the queued warm-up to start.
     Permit(OwnedSemaphorePermit),
-    Ended {
-        number: u64,
-        result: Box<Result<WarmUpOutput, Arc<str>>>,
-    },
-    /// A term has waited long enough for the warm-up with this number.
+    /// A warm-up has returned, panicked or timed out.
+    Ended { run_id: u64, result: Box<Result<WarmUpOutput, Arc<str>>> },
+    /// A term has waited long enough for the warm-up with this id.
     Overdue(u64),
 }
 
 enum State {
     Cold,
-    Queued { _task: AbortOnDrop },
+    /// A task waits for the retry delay, if any, and then for a permit.
+    Queued {
+        _task: AbortOnDrop,
+    },
     Running(Box<Run>),
     Warm(WarmUpOutput),
 }
@@ -92,7 +100,14 @@ struct Adoption {
 /// A handoff whose leader is waiting for the warm-up.
 struct Proposal {
     handoff: HandoffId,
+    /// Reports the outcome to the group. Set only for a shard.
     observation: Option<Observation>,
+}
+
+/// The result of a warm-up that a leader is waiting for.
+pub(super) struct ProposalOutcome {
+    pub(super) handoff: HandoffId,
+    pub(super) result: Result<(), Arc<str>>,
 }
 
 pub(super) struct Warmer {
@@ -105,12 +120,13 @@ pub(super) struct Warmer {
     mode: StandbyMode,
     is_standing_by: bool,
     state: State,
-    /// The number of the latest warm-up. The result of a cancelled one may still arrive.
-    number: u64,
+    /// Identifies the latest warm-up, so that a late result of a cancelled one can be ignored.
+    run_id: u64,
     proposal: Option<Proposal>,
     /// Whether the last warm-up failed.
     has_failed: bool,
     retry_backoff: Backoff,
+    /// The current timeout of a warm-up. See [`INITIAL_TIME_LIMIT`].
     time_limit: Duration,
     /// Whether this election is included in the gauge of cold standbys.
     is_counted_cold: bool,
@@ -134,7 +150,7 @@ impl Warmer {
             mode,
             is_standing_by: false,
             state: State::Cold,
-            number: 0,
+            run_id: 0,
             proposal: None,
             has_failed: false,
             retry_backoff: backoff(MIN_RETRY_DELAY, MAX_RETRY_DELAY),
@@ -154,14 +170,14 @@ impl Warmer {
 
     /// Handles a message. If it ends a warm-up that a leader is waiting for, returns the handoff's id and the
     /// result.
-    pub(super) fn on(&mut self, msg: WarmerMsg) -> Option<(HandoffId, Result<(), Arc<str>>)> {
+    pub(super) fn on(&mut self, msg: WarmerMsg) -> Option<ProposalOutcome> {
         match msg {
             WarmerMsg::Mode(mode) => self.mode = mode,
             WarmerMsg::Permit(permit) if matches!(self.state, State::Queued { .. }) => {
                 self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), Some(permit));
             }
-            WarmerMsg::Ended { number, result } if number == self.number => return self.on_ended(*result),
-            WarmerMsg::Overdue(number) if number == self.number && self.is_adopted() => {
+            WarmerMsg::Ended { run_id, result } if run_id == self.run_id => return self.on_ended(*result),
+            WarmerMsg::Overdue(run_id) if run_id == self.run_id && self.is_adopted() => {
                 return self
                     .on_ended(Err("the warm-up has taken too long, so the worker starts cold".into()));
             }
@@ -175,22 +191,24 @@ impl Warmer {
     pub(super) fn reconcile(&mut self, is_standing_by: bool) {
         self.is_standing_by = is_standing_by;
         let Some(pool) = &self.pool else { return };
-        let is_wanted = is_standing_by && self.mode == StandbyMode::Warm;
+        let should_warm_up = is_standing_by && self.mode == StandbyMode::Warm;
         match self.state {
-            State::Cold if is_wanted => {
+            State::Cold if should_warm_up => {
                 let pause = if self.has_failed { self.retry_backoff.next_delay() } else { Duration::ZERO };
                 let pool = pool.clone();
                 let me = self.me.clone();
-                let task = spawn_on(&self.ctx.own, async move {
+                let runtime = &self.ctx.own;
+                let task = spawn_on(runtime, async move {
                     sleep(pause).await;
                     me.call(WarmerMsg::Permit(pool.acquire().await));
                 });
                 self.state = State::Queued { _task: task.into() };
             }
-            State::Queued { .. } if !is_wanted => self.state = State::Cold,
+            State::Queued { .. } if !should_warm_up => self.state = State::Cold,
             _ => {}
         }
-        self.update_cold_gauge(is_standing_by && self.mode != StandbyMode::Off && !self.is_warm());
+        let is_cold_standby = is_standing_by && self.mode != StandbyMode::Off && !self.is_warm();
+        self.update_cold_gauge(is_cold_standby);
     }
 
     /// Starts a warm-up for a handoff, unless one is running or done. Returns whether this replica is already
@@ -214,7 +232,8 @@ impl Warmer {
         if self.pool.is_none() {
             self.discard();
         } else if !self.has_failed && self.time_until_hung().is_some() {
-            // The warm-up goes on, and serves the next proposal, so it is not overdue.
+            // The warm-up continues and serves the next proposal. Report it as cancelled, because merely
+            // dropping the proposal could report it as overdue.
             self.end_proposal(WarmUpProgress::Cancelled);
         }
         self.proposal = None;
@@ -237,7 +256,8 @@ impl Warmer {
         warmth
     }
 
-    /// Returns how much longer the running warm-up may take before it is considered hung.
+    /// Returns how much longer the running warm-up may take before it is considered hung. Returns `None` if
+    /// it already is, if none is running, or if `keep_warm` is off.
     fn time_until_hung(&self) -> Option<Duration> {
         let State::Running(run) = &self.state else { return None };
         self.pool.as_ref()?.hang_timeout().checked_sub(run.started_at.elapsed())
@@ -252,15 +272,17 @@ impl Warmer {
     fn adopt(&mut self) -> Option<oneshot::Receiver<WarmUpOutput>> {
         let time_left = self.time_until_hung()?;
         let State::Running(run) = &mut self.state else { return None };
-        // After a warm-up that has hung, the next probably hangs too.
-        if self.has_failed && self.time_limit > INITIAL_TIME_LIMIT {
+        // After a timeout, this warm-up probably hangs too, so do not make the worker wait for it.
+        let follows_timeout = self.has_failed && self.time_limit > INITIAL_TIME_LIMIT;
+        if follows_timeout {
             return None;
         }
         let me = self.me.clone();
-        let number = self.number;
-        let timer = spawn_on(&self.ctx.own, async move {
+        let run_id = self.run_id;
+        let runtime = &self.ctx.own;
+        let timer = spawn_on(runtime, async move {
             sleep(time_left).await;
-            me.call(WarmerMsg::Overdue(number));
+            me.call(WarmerMsg::Overdue(run_id));
         });
 
         let (output_tx, output_rx) = oneshot::channel();
@@ -276,15 +298,16 @@ impl Warmer {
     }
 
     /// Drops the copy if this replica is standing by. A warm-up that a term is waiting for continues.
-    pub(super) fn free_copy(&mut self) {
+    pub(super) fn discard_if_standing_by(&mut self) {
         if self.is_standing_by {
             self.discard();
         }
     }
 
+    /// Spawns a warm-up on the workers' runtime. A warm-up for a proposal needs no `permit`.
     fn start(&mut self, span: PendingSpan, permit: Option<OwnedSemaphorePermit>) {
-        self.number += 1;
-        let number = self.number;
+        self.run_id += 1;
+        let run_id = self.run_id;
         let me = self.me.clone();
         let warm_up = self.warm_up.clone().run();
         // Without `keep_warm`, no timeout is needed, because the end of the handoff cancels the warm-up.
@@ -293,7 +316,7 @@ impl Warmer {
             let result = timeout(limit, warm_up).await;
             let result =
                 result.unwrap_or_else(|_| Err(format!("the warm-up has taken too long: {limit:?}").into()));
-            me.call(WarmerMsg::Ended { number, result: Box::new(result) });
+            me.call(WarmerMsg::Ended { run_id, result: Box::new(result) });
         };
 
         let started_at = Instant::now();
@@ -307,10 +330,8 @@ impl Warmer {
         }));
     }
 
-    fn on_ended(
-        &mut self,
-        result: Result<WarmUpOutput, Arc<str>>,
-    ) -> Option<(HandoffId, Result<(), Arc<str>>)> {
+    /// Finishes the running warm-up, if there is one. Returns its outcome if a leader is waiting for it.
+    fn on_ended(&mut self, result: Result<WarmUpOutput, Arc<str>>) -> Option<ProposalOutcome> {
         let run = match std::mem::replace(&mut self.state, State::Cold) {
             State::Running(run) => run,
             state => {
@@ -323,11 +344,13 @@ impl Warmer {
         match result {
             Ok(value) => {
                 self.on_success(*run, value);
-                Some((self.end_proposal(WarmUpProgress::Succeeded)?, Ok(())))
+                let handoff = self.end_proposal(WarmUpProgress::Succeeded)?;
+                Some(ProposalOutcome { handoff, result: Ok(()) })
             }
             Err(why) => {
                 self.on_failure(*run, &why);
-                Some((self.end_proposal(WarmUpProgress::failed(&why))?, Err(why)))
+                let handoff = self.end_proposal(WarmUpProgress::failed(&why))?;
+                Some(ProposalOutcome { handoff, result: Err(why) })
             }
         }
     }
@@ -355,7 +378,7 @@ impl Warmer {
         if run.started_at.elapsed() >= self.time_limit {
             self.time_limit *= 2;
         }
-        // A handoff reports its own failure.
+        // Log the failure only outside of a handoff, which reports it by itself.
         if self.proposal.is_none() {
             let error = masked(why);
             let error = &*error;
@@ -363,6 +386,7 @@ impl Warmer {
         }
     }
 
+    /// Closes the open proposal, if there is one, and returns the id of its handoff.
     fn end_proposal(&mut self, outcome: WarmUpProgress) -> Option<HandoffId> {
         let proposal = self.proposal.take()?;
         if let Some(observation) = proposal.observation {
@@ -388,7 +412,8 @@ impl Warmer {
     }
 
     fn update_cold_gauge(&mut self, is_cold: bool) {
-        if std::mem::replace(&mut self.is_counted_cold, is_cold) != is_cold {
+        if self.is_counted_cold != is_cold {
+            self.is_counted_cold = is_cold;
             let change = if is_cold { 1 } else { -1 };
             self.ctx.meters.record(&Measurement::ColdStandbys { lease: &self.name, change });
         }

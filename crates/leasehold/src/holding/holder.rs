@@ -1,8 +1,10 @@
-//! The lease holder: one actor per term of an election, or a part of the task of a hold. It owns the grant,
-//! and carries out the decisions of [`TermEnd`].
+//! The lease holder, which runs one term from the grant until the release. Its logic is in [`HeldTerm`]. An
+//! election runs that in the actor defined here, and a *hold*, a single use of a lease, runs it in a task.
+//! The holder's child, the *renewer*, keeps the lease alive and supervises the worker.
 //!
-//! It never waits for I/O: it sends requests to the store client, and receives the answers as messages. It
-//! releases the lease only after the worker and every task of the term have been joined (I6).
+//! The holder never waits for I/O: it sends requests to the store client, and receives the answers as
+//! messages. It releases the lease only after the worker and every task of the term have been joined
+//! (invariant I6).
 
 mod cold_start;
 mod handoff;
@@ -43,9 +45,10 @@ pub(crate) enum HolderMsg {
     TaskPanicked { message: Arc<str> },
     /// The root of a tree has begun its `post_stop`.
     RootStopping,
-    /// The worker continues, as requested.
+    /// The worker has confirmed that it continues, after the request to stop was withdrawn.
     Resumed,
-    /// A state of the lease was observed that does not match our claim.
+    /// A state of the lease was observed that does not match our claim. There is no record if the lease was
+    /// granted again to this same process.
     LeaseChanged(Option<Box<LeaseRecord>>),
     /// End the term in time, with a successor if there is one.
     Leave(Box<Departure>),
@@ -64,7 +67,7 @@ pub(crate) enum HolderMsg {
     Followed { who: ReplicaId, requester: Requester },
     /// The candidates; `None` if they could not be read.
     Candidates(Option<Vec<ReplicaId>>),
-    /// The record, or why it could not be read.
+    /// The lease's record in the store, or why it could not be read.
     Inspected(Result<Box<LeaseRecord>, StoreError>),
     /// The store's answer to the release.
     Released(Release),
@@ -79,6 +82,8 @@ impl ractor::Message for HolderMsg {}
 pub(crate) struct LeaseHolder {
     pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) health: Health,
+    /// Whether the election has a warm-up. If so, a warning is logged when the next leader may start without
+    /// it.
     pub(crate) has_warm_up: bool,
 }
 
@@ -93,8 +98,10 @@ impl Actor for LeaseHolder {
         me: ActorRef<HolderMsg>,
         args: HolderArgs,
     ) -> Result<HeldTerm, ActorProcessingErr> {
-        let me = Callback::new(move |msg| drop(me.cast(msg)));
-        let mut term = HeldTerm::new(me.clone(), Alarm::calling(move || me.call(HolderMsg::Wake)), args);
+        let mailbox = Callback::new(move |msg| drop(me.cast(msg)));
+        let alarm_mailbox = mailbox.clone();
+        let alarm = Alarm::calling(move || alarm_mailbox.call(HolderMsg::Wake));
+        let mut term = HeldTerm::new(mailbox, alarm, args);
         term.health = Some(self.health.clone());
         term.observers.warns_of_cold_start = self.has_warm_up;
         term.watch();

@@ -8,6 +8,10 @@
 //! involved. It is notified when they fail, and when the term is over. In addition, it checks the clock about
 //! once per ttl: if the end of trust has passed without a notification, it ends by itself (I4). This check
 //! also shows the store client that the worker is still supervised.
+//!
+//! *Trust* is the time for which this process may rely on its claim: the ttl less a safety margin, counted
+//! from when the last successful renewal was sent. The *holder* is the renewer's parent, which releases the
+//! lease. I4 and I5 are invariants in `docs/invariants.md`.
 
 mod event;
 mod worker_cell;
@@ -40,11 +44,11 @@ use std::{sync::Arc, time::Duration};
 pub(crate) enum RenewerMsg {
     /// Check whether the end of trust has passed.
     CheckTrust,
-    /// Actions that follow from an event of the claim.
+    /// Actions of the [`Tenure`] state machine, which the store client runs and passes on.
     Actions(Vec<Action>),
     /// A fenced resource has accepted a higher fencing token.
     Outranked(Stale),
-    /// The claim is in doubt: ask the store now.
+    /// The lease was seen to change, so verify the claim with the store before the next renewal is due.
     Recheck,
 }
 
@@ -54,8 +58,11 @@ impl ractor::Message for RenewerMsg {}
 /// A command from a holder to its renewer.
 #[derive(Debug)]
 pub(crate) enum RenewerCommand {
+    /// See [`RenewerMsg::Recheck`].
     Recheck,
+    /// Stop renewing, because the worker has been joined.
     Stop,
+    /// Stop renewing although the killed worker has not ended, so that the lease expires.
     Kill,
 }
 
@@ -64,12 +71,13 @@ pub(crate) struct RenewerArgs {
     pub(crate) timing: Timing,
     pub(crate) term: Term,
     pub(crate) holder: Callback<RenewerEvent>,
+    /// Publishes whether the lease is held, at risk or lost.
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
     pub(crate) sent: Moment,
     /// The remaining time that the store reported.
     pub(crate) remaining: Duration,
-    /// See [`Settings::max_silence`].
+    /// The longest time that the worker may go without progress, if the user has set one.
     pub(crate) max_silence: Option<Duration>,
 }
 
@@ -81,11 +89,13 @@ pub(crate) struct Renewer {
 }
 
 pub(crate) struct RenewerState {
+    /// Identifies this claim's renewals at the store client.
     id: TenureId,
     args: RenewerArgs,
     me: Callback<RenewerMsg>,
     pub(crate) alarm: Alarm,
     _probe_guard: ProbeGuard,
+    /// Sends notices to the worker. Set once the worker has been spawned.
     notify: Option<Callback<Notice>>,
 }
 
@@ -101,8 +111,10 @@ impl Actor for Renewer {
         args: RenewerArgs,
     ) -> Result<RenewerState, ActorProcessingErr> {
         args.term.work.children.supervised_by(me.get_cell());
-        let me = Callback::new(move |msg| drop(me.cast(msg)));
-        Ok(RenewerState::new(me.clone(), Alarm::calling(move || me.call(RenewerMsg::CheckTrust)), args))
+        let mailbox = Callback::new(move |msg| drop(me.cast(msg)));
+        let alarm_mailbox = mailbox.clone();
+        let alarm = Alarm::calling(move || alarm_mailbox.call(RenewerMsg::CheckTrust));
+        Ok(RenewerState::new(mailbox, alarm, args))
     }
 
     /// Spawns the worker. This is not done in `pre_start`, which runs even if the renewer's own spawn is
@@ -131,7 +143,9 @@ impl Actor for Renewer {
         state: &mut RenewerState,
     ) -> Result<(), ActorProcessingErr> {
         // The other actors of the term report their own failures.
-        if let Some((_, outcome)) = outcome_of(event).filter(|(child, _)| self.guard.is_worker(child)) {
+        if let Some((child, outcome)) = outcome_of(event)
+            && self.guard.is_worker(&child)
+        {
             state.args.holder.call(RenewerEvent::WorkerEnded(outcome));
         }
         Ok(())
@@ -153,7 +167,8 @@ impl Renewer {
                 let term = term.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if
                 // the tree is killed.
-                spawn_on(&ctx.own, async move {
+                let runtime = &ctx.own;
+                spawn_on(runtime, async move {
                     let not_started = join_actor(join).await;
                     if not_started.is_some() {
                         term.work.children.abort();
@@ -265,9 +280,9 @@ impl RenewerState {
             renewed: *sent,
             on_event,
         };
-        Ok(ctx
-            .store_client
-            .cast(StoreClientMsg::StartRenewing { job: Box::new(job), actions: initial_actions })?)
+        let request = StoreClientMsg::StartRenewing { job: Box::new(job), actions: initial_actions };
+        ctx.store_client.cast(request)?;
+        Ok(())
     }
 
     /// Ends the term if its trust has run out, even if the store or the store client hangs (I4). The store
@@ -276,23 +291,25 @@ impl RenewerState {
     fn check_trust(&mut self) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, term, timing, .. } = &self.args;
         let now = ctx.now();
-        let end = term.claim.grant.trusted_until().after(timing.margin() / 2);
+        let deadline = term.claim.grant.trusted_until().after(timing.margin() / 2);
         term.claim.check_in(now);
 
         // If the grant has ended, there is nothing to enforce. The holder is still joining the worker, and
         // the claim is renewed until then.
         let has_ended = term.claim.grant.cause().is_some();
-        if now >= end && !has_ended {
+        if now >= deadline && !has_ended {
             return self.end(LostCause::Expired);
         }
-        ctx.set_alarm(&mut self.alarm, if has_ended { now.after(timing.ttl()) } else { end });
+        ctx.set_alarm(&mut self.alarm, if has_ended { now.after(timing.ttl()) } else { deadline });
         Ok(())
     }
 
+    /// Reports the loss and ends the term. Always returns the error with which the renewer must end.
     fn end(&self, cause: LostCause) -> Result<(), ActorProcessingErr> {
         self.perform(vec![Action::Announce(Standing::Lost { cause: cause.clone() }), Action::End(cause)])
     }
 
+    /// Carries out the actions. Returns [`Lost`] if one of them ends the term.
     fn perform(&self, actions: Vec<Action>) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, term, holder, .. } = &self.args;
         let claim = term.claim.grant.claim();
@@ -307,10 +324,10 @@ impl RenewerState {
                 }
                 Action::LastCall { within } => holder.call(RenewerEvent::LastCall { within }),
                 Action::Anomaly(anomaly) => {
-                    let asked = anomaly.asked;
-                    let remaining = anomaly.remaining;
-                    let happening = Happening::ClockAnomaly { asked, remaining };
-                    ctx.events.emit_of(claim, happening, false);
+                    let event =
+                        Happening::ClockAnomaly { asked: anomaly.asked, remaining: anomaly.remaining };
+                    let is_quiet = false;
+                    ctx.events.emit_of(claim, event, is_quiet);
                 }
                 Action::End(cause) => {
                     // First the grant, so that all checks fail; then the tasks; then the worker, which ends

@@ -11,9 +11,10 @@ use ractor::{ActorCell, SupervisionEvent};
 pub(super) struct ChildEnd {
     child: ActorCell,
     cause: Cause,
+    /// Whether the child was seen with children, whose failure may have stopped it.
     had_children: bool,
     /// Whether the worker had already been asked to stop when the parent received the event.
-    was_asked: bool,
+    was_stop_requested: bool,
 }
 
 enum Cause {
@@ -28,20 +29,21 @@ pub(super) enum ParentEnd {
     Finished,
     Failed(String),
     Killed,
+    /// The parent may have finished its work, or may have stopped because of a failure below it.
     Unknown,
 }
 
 impl ChildEnd {
     /// Extracts the end of a child from `event`. Returns `None` for other events, and for a child that
     /// drained or stopped with a reason.
-    pub(super) fn of(event: &SupervisionEvent, had_children: bool, was_asked: bool) -> Option<Self> {
+    pub(super) fn of(event: &SupervisionEvent, had_children: bool, was_stop_requested: bool) -> Option<Self> {
         let cause = match event {
             SupervisionEvent::ActorFailed(_, error) => Cause::Failed(error.to_string()),
             SupervisionEvent::ActorTerminated(_, _, None) => Cause::Unexplained,
             SupervisionEvent::ActorTerminated(_, _, Some(reason)) if is_kill(reason) => Cause::Killed,
             _ => return None,
         };
-        Some(Self { child: event.actor_cell()?.clone(), cause, had_children, was_asked })
+        Some(Self { child: event.actor_cell()?.clone(), cause, had_children, was_stop_requested })
     }
 
     pub(super) const fn is_unexplained(&self) -> bool {
@@ -54,25 +56,29 @@ impl ChildEnd {
         self.is_unexplained() && !self.had_children
     }
 
-    /// Decides the outcome of the parent. `is_asked` is whether the worker had been asked to stop when the
-    /// parent began stopping.
-    pub(super) fn parent_end(self, role: Role, is_asked: bool) -> ParentEnd {
+    /// Decides the outcome of the parent. `is_stop_requested` is whether the worker had been asked to stop
+    /// when the parent began stopping.
+    pub(super) fn parent_end(self, role: Role, is_stop_requested: bool) -> ParentEnd {
         let child = actor_label(&self.child);
-        // A stop request that came after the child's end can overtake the probe of `supervised`. The parent
-        // may then have recovered, and be stopping only because it was asked to.
-        let is_overtaken = is_asked && !self.was_asked;
-        let is_unasked_worker = role != Role::Child && !is_asked && !self.was_asked;
+        // If the stop was requested after the child's end, it is unclear which of the two stopped the parent.
+        // The parent may have recovered from the child's end, and be stopping only because it was asked to.
+        let is_cause_ambiguous = is_stop_requested && !self.was_stop_requested;
+        if is_cause_ambiguous && role == Role::Tree {
+            return ParentEnd::Unknown;
+        }
+
+        // A worker that stops with its child, without having been asked to, has not finished its work.
+        let is_unexpected_stop = role != Role::Child && !is_stop_requested && !self.was_stop_requested;
         let failure =
             |how| ParentEnd::Failed(format!("it was not asked to stop, but its linked child {child} {how}"));
         match self.cause {
-            _ if is_overtaken && role == Role::Tree => ParentEnd::Unknown,
             Cause::Failed(error) => ParentEnd::Failed(format!("a linked child failed: {child}: {error}")),
-            Cause::Killed if is_unasked_worker => failure("was killed"),
+            Cause::Killed if is_unexpected_stop => failure("was killed"),
             Cause::Killed => ParentEnd::Killed,
-            Cause::Unexplained if is_unasked_worker => {
+            Cause::Unexplained if is_unexpected_stop => {
                 failure("has stopped without a reason, as it does if an actor below it fails")
             }
-            Cause::Unexplained if is_overtaken || self.had_children => ParentEnd::Unknown,
+            Cause::Unexplained if is_cause_ambiguous || self.had_children => ParentEnd::Unknown,
             Cause::Unexplained => ParentEnd::Finished,
         }
     }

@@ -1,4 +1,8 @@
 //! Tracks the tasks, blocking calls and actors that a worker starts through its term.
+//!
+//! When the term ends, the set is *closed*: tasks are aborted, actors are killed, and nothing new can start.
+//! [`Children::join`] then waits for all of them, so that none runs after the lease is released. The linked
+//! descendants of the actors are tracked by a [`Forest`]. I5 and I6 are invariants in `docs/invariants.md`.
 
 mod supervisor;
 
@@ -37,9 +41,11 @@ use tokio::{
 /// Everything that a worker has started in its term. All of it ends with the term, and is joined before the
 /// lease is released (I6).
 pub(crate) struct Children {
+    /// The user's runtime, on which all children run.
     app: Handle,
     registry: Arc<Registry>,
-    /// The parent of the actors whose failure ends the term. They end whenever renewal ends (I5).
+    /// The actor that renews the lease. It is the parent of the actors whose failure ends the term, so they
+    /// end whenever renewal ends (I5).
     renewer: OnceLock<ActorCell>,
     /// Links the spans of the children to the start of the term.
     origin: OnceLock<Origin>,
@@ -65,6 +71,7 @@ struct ChildSet {
     /// The callbacks that were passed to `Term::spawn_child`.
     on_end: HashMap<ActorId, Reply<WorkerOutcome>>,
     supervisor: Option<ActorCell>,
+    /// The supervision trees below the actors. Created with the first actor.
     forest: Option<Arc<Forest>>,
     /// The node's budget for walking actor trees. `None` under a session lock, which has no node.
     walk_budget: Option<WalkBudget>,
@@ -72,6 +79,7 @@ struct ChildSet {
     dependents: Option<watch::Sender<()>>,
     /// If this work depends on another term, a receiver of that term's `dependents`.
     parent: Option<watch::Receiver<()>>,
+    /// Whether the term is over, so that no task or actor may start.
     is_closed: bool,
     /// Set later than `is_closed` while descendants are stopping or draining, because they may need blocking
     /// calls to flush their state.
@@ -113,6 +121,7 @@ impl Children {
         lock(&self.registry.running).walk_budget = Some(budget);
     }
 
+    /// Adds a callback that receives the error message when a child fails in a way that ends the term.
     pub(crate) fn on_failure(&self, callback: impl Fn(Arc<str>) + Send + Sync + 'static) {
         lock(&self.registry.on_failure).push(Callback::new(callback));
     }
@@ -152,9 +161,9 @@ impl Children {
         let registry = Arc::downgrade(&self.registry);
         let origin = self.origin().or_here();
         let worker = self.elected_worker();
-        let call = || ElectedWorker::sync_scope(worker, call);
-        let call = move || {
-            let result = catch_unwind(AssertUnwindSafe(|| origin.run(call)));
+        let scoped_call = || ElectedWorker::sync_scope(worker, call);
+        let job = move || {
+            let result = catch_unwind(AssertUnwindSafe(|| origin.run(scoped_call)));
             // If the caller no longer waits for the result, a panic is reported to the holder instead.
             if let Err(Err(panic)) = result_tx.send(result)
                 && let Some(registry) = registry.upgrade()
@@ -168,8 +177,9 @@ impl Children {
         }
 
         let calls = running.blocking_calls.get_or_insert_default();
+        // Reap finished calls, so that the set does not grow during a long term.
         while calls.try_join_next().is_some() {}
-        calls.spawn_blocking_on(Box::new(call) as Box<dyn FnOnce() + Send>, &self.app);
+        calls.spawn_blocking_on(Box::new(job) as Box<dyn FnOnce() + Send>, &self.app);
         Some(result_rx)
     }
 
@@ -183,22 +193,18 @@ impl Children {
         let Some(mut running) = self.lock_if_open() else {
             return Err(SpawnErr::StartupFailed(Box::new(TermIsOver)));
         };
-        let _on_app = self.app.enter();
+        let _runtime_guard = self.app.enter();
         let registry = Arc::downgrade(&self.registry);
         let parent = match self.renewer.get() {
             Some(renewer) if on_end.is_none() => renewer.clone(),
             _ => self.supervisor(&mut running)?,
         };
 
-        let mut actor = Supervised::new(
-            actor,
-            self.root_in(&mut running, Role::Child),
-            self.origin(),
-            self.elected_worker(),
-        );
+        let root = self.root_in(&mut running, Role::Child);
+        let mut supervised = Supervised::new(actor, root, self.origin(), self.elected_worker());
         if on_end.is_none() {
             let registry = registry.clone();
-            actor = actor.on_failure(move |error| {
+            supervised = supervised.on_failure(move |error| {
                 if let Some(registry) = registry.upgrade() {
                     registry.report_failure(format!("an actor of the term failed: {error}").into());
                 }
@@ -207,25 +213,20 @@ impl Children {
 
         // This happens under the lock, so that the end of the term either prevents the start or kills the
         // actor.
-        let (actor, start_handle) = ActorRuntime::spawn_linked_instant(None, actor, args, parent)?;
-        let id = actor.get_id();
-        running.actors.insert(id, actor.get_cell());
+        let (actor_ref, start_handle) = ActorRuntime::spawn_linked_instant(None, supervised, args, parent)?;
+        let id = actor_ref.get_id();
+        running.actors.insert(id, actor_ref.get_cell());
         if let Some(on_end) = on_end {
             running.on_end.insert(id, on_end);
         }
 
         running.tasks.spawn(async move {
-            let not_started = join_actor(start_handle).await;
-            let Some(registry) = registry.upgrade() else { return };
-            lock(&registry.running).actors.remove(&id);
-            // ractor tells a parent only of actors that have started.
-            if let Some(why) = not_started
-                && !registry.report_end(id, WorkerOutcome::NotStarted(why.clone()))
-            {
-                telemetry::actor_not_started(&why);
+            let start_error = join_actor(start_handle).await;
+            if let Some(registry) = registry.upgrade() {
+                registry.on_actor_joined(id, start_error);
             }
         });
-        Ok(actor)
+        Ok(actor_ref)
     }
 
     /// Returns the [`Root`] for a new actor, which makes its linked descendants end with the term.
@@ -233,6 +234,7 @@ impl Children {
         self.root_in(&mut lock(&self.registry.running), role)
     }
 
+    /// Like [`Self::root`], for a caller that already holds the lock.
     fn root_in(&self, running: &mut ChildSet, role: Role) -> Root {
         let new_forest = || {
             let budget = running.walk_budget.clone().unwrap_or_default();
@@ -281,8 +283,8 @@ impl Children {
         if let Some(supervisor) = &running.supervisor {
             return Ok(supervisor.clone());
         }
-        let (supervisor, _) =
-            ActorRuntime::spawn_instant(None, Supervisor(Arc::downgrade(&self.registry)), ())?;
+        let registry = Arc::downgrade(&self.registry);
+        let (supervisor, _) = ActorRuntime::spawn_instant(None, Supervisor { registry }, ())?;
         running.actors.insert(supervisor.get_id(), supervisor.get_cell());
         running.supervisor = Some(supervisor.get_cell());
         Ok(supervisor.get_cell())
@@ -314,20 +316,7 @@ impl Children {
     /// [Winds down](Self::wind_down), and waits for everything. Blocking calls cannot be ended, so this waits
     /// until they return.
     pub(super) async fn join(&self) {
-        // Take the children out of the registry, so that they can be awaited without the lock.
-        let mut running = {
-            let mut running = lock(&self.registry.running);
-            running.close(Kill::Running);
-            let closed_set = ChildSet {
-                is_closed: true,
-                refuses_blocking_calls: running.refuses_blocking_calls,
-                blocking_calls: running.blocking_calls.take(),
-                forest: running.forest.clone(),
-                ..ChildSet::default()
-            };
-            std::mem::replace(&mut *running, closed_set)
-        };
-
+        let mut running = self.close_and_take();
         while running.tasks.join_next().await.is_some() {}
         for actor in running.actors.values() {
             let _ = actor.wait(None).await;
@@ -342,9 +331,26 @@ impl Children {
         if let Some(dependents) = &running.dependents {
             dependents.closed().await;
         }
+        // All of this work has ended, so the term that it depends on may now be released.
         drop(running.parent);
     }
 
+    /// Closes the set and takes the children out of it, so that they can be awaited without the lock.
+    /// Blocking calls stay in the registry, because stopping descendants may still add some.
+    fn close_and_take(&self) -> ChildSet {
+        let mut running = lock(&self.registry.running);
+        running.close(Kill::Running);
+        let closed_set = ChildSet {
+            is_closed: true,
+            refuses_blocking_calls: running.refuses_blocking_calls,
+            blocking_calls: running.blocking_calls.take(),
+            forest: running.forest.clone(),
+            ..ChildSet::default()
+        };
+        std::mem::replace(&mut *running, closed_set)
+    }
+
+    /// Refuses further blocking calls, and takes those that have been spawned.
     fn take_blocking_calls(&self) -> Option<JoinSet<()>> {
         let mut running = lock(&self.registry.running);
         running.refuse_blocking_calls();
@@ -365,6 +371,7 @@ impl Children {
 }
 
 impl ChildSet {
+    /// Aborts the tasks, kills the actors and the descendants that `which` selects, and prevents new starts.
     fn close(&mut self, which: Kill) {
         self.is_closed = true;
         self.tasks.abort_all();
@@ -395,6 +402,18 @@ impl ChildSet {
 }
 
 impl Registry {
+    /// Forgets an actor that has ended. A failed start is reported here, to the actor's `on_end` or else to
+    /// the log, because ractor sends no supervision event for it.
+    fn on_actor_joined(&self, actor: ActorId, start_error: Option<Arc<str>>) {
+        lock(&self.running).actors.remove(&actor);
+        let Some(why) = start_error else { return };
+        let is_handled = self.report_end(actor, WorkerOutcome::NotStarted(why.clone()));
+        if !is_handled {
+            telemetry::actor_not_started(&why);
+        }
+    }
+
+    /// Reports a failure that ends the term.
     fn report_failure(&self, why: Arc<str>) {
         for callback in lock(&self.on_failure).iter() {
             callback.call(why.clone());
@@ -409,7 +428,7 @@ impl Registry {
             return true;
         }
         let Some(on_end) = running.on_end.remove(&actor) else { return false };
-        // The callback may start another child.
+        // Unlock first, because the callback may start another child.
         drop(running);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| on_end.send(outcome))) {
             self.report_failure(panic_text("the `on_end` of a child", &*panic));

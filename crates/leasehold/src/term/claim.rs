@@ -1,4 +1,8 @@
 //! The part of a term that concerns one lease.
+//!
+//! A *claim* is the store's record that this replica holds the lease, and the *grant* is this process's view
+//! of it: the fencing token, and until when it is valid. A *note* is the bytes that one term leaves for the
+//! next. A term is *outranked* when a resource has accepted a higher fencing token than its own.
 
 use crate::support::reply::Callback;
 use leasehold_core::{
@@ -20,8 +24,11 @@ pub(crate) struct ClaimState {
     /// The store, or `None` under a session lock. The reference is weak, so that a `Term` that the user keeps
     /// does not keep the connections open.
     pub(crate) store: Option<Weak<dyn Store>>,
+    /// Set if the lease is one of the permits of a semaphore.
     pub(crate) place: Option<SemaphorePlace>,
+    /// How the previous term ended.
     pub(crate) predecessor: Predecessor,
+    /// The note that the previous term left.
     pub(crate) inherited: Option<Note>,
     /// The largest note that the store accepts, in bytes.
     pub(crate) max_note: usize,
@@ -52,7 +59,7 @@ struct Latency {
 }
 
 impl ClaimState {
-    /// Creates a claim without a store, a predecessor or room for notes.
+    /// Creates a claim that has no store and no predecessor, and a note limit of zero bytes.
     pub(crate) fn new(grant: GrantWriter, now: Moment) -> Self {
         Self {
             grant,
@@ -87,6 +94,7 @@ impl ClaimState {
         self.is_passed_on.load(Ordering::Relaxed)
     }
 
+    /// Records that the renewer, which supervises the worker, is still alive.
     pub(crate) fn check_in(&self, now: Moment) {
         self.last_check_in.store(now.as_nanos(), Ordering::Relaxed);
     }
@@ -95,6 +103,7 @@ impl ClaimState {
         Moment::from_nanos(self.last_check_in.load(Ordering::Relaxed))
     }
 
+    /// Returns the round-trip time of the last successful request.
     pub(crate) fn latency(&self) -> Duration {
         lock(&self.latency).last
     }
@@ -111,10 +120,12 @@ impl ClaimState {
         *latency = Latency { last: took, previous: latency.last };
     }
 
+    /// Sets the callback for [`Self::report_outranked`]. Only the first call has an effect.
     pub(crate) fn on_outranked(&self, callback: impl Fn(Stale) + Send + Sync + 'static) {
         let _ = self.on_outranked.set(Callback::new(callback));
     }
 
+    /// Ends the term, because a resource has refused its fencing token.
     pub(super) fn report_outranked(&self, stale: Stale) {
         // The callback runs first, so that the higher fencing token is known before anything can release the
         // lease.

@@ -1,7 +1,8 @@
-//! A task-local that tells a hold which elected worker is taking it.
+//! A task-local that identifies the elected worker on whose behalf code runs.
 //!
-//! In a shutdown, an elected worker keeps running until its successor has warmed up (I31). Its holds must
-//! therefore stay available for longer than other holds.
+//! A worker may take further leases for single jobs, which are called *holds*. A node that shuts down
+//! normally refuses holds. But an elected worker keeps running until its successor has warmed up (invariant
+//! I31), so its holds use this task-local to stay available for that long.
 
 use ractor::ActorId;
 use std::sync::Arc;
@@ -43,10 +44,14 @@ impl State {
     }
 }
 
+/// How far an elected worker is from its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WorkerPhase {
     Working,
-    Quiescing { until: Instant },
+    /// The worker is asked to stop by `until`. It returns to `Working` if the request is withdrawn.
+    Quiescing {
+        until: Instant,
+    },
     Ended,
 }
 
@@ -86,10 +91,12 @@ impl ElectedWorker {
         self.0.state.send_modify(|state| state.is_serving = is_serving);
     }
 
+    /// Records that a shutdown has refused one of the worker's holds.
     pub(crate) fn on_hold_refused(&self) {
         self.0.state.send_modify(|state| state.has_cut_call |= state.is_serving);
     }
 
+    /// Returns whether a hold was refused while the worker served calls, so that a call may have failed.
     pub(crate) fn has_cut_call(&self) -> bool {
         self.0.state.borrow().has_cut_call
     }

@@ -35,7 +35,9 @@ const STOPPING_WALK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// All supervision trees of one term. Created when the term starts its first actor.
 pub(super) struct Forest {
+    /// The user's runtime, on which the walks and timers run.
     app: Handle,
+    /// The actor that renews the lease, and to which roots are initially linked, if the term has one.
     renewer: Option<ActorCell>,
     /// Mirrors `state.killed.is_some()`, so that a root can check it on every poll without the lock.
     is_over: AtomicBool,
@@ -52,13 +54,15 @@ struct State {
     worker_outcome: Option<WorkerOutcome>,
     /// The task that walks the trees periodically.
     walker: Option<AbortOnDrop>,
+    /// This term's share of the node's limit on the CPU time for walks.
     budget: BudgetShare,
+    /// Whether the worker is stopping, or is asked to stop.
     is_stopping: bool,
     /// Set while the worker has a limited time to stop.
     stop: Option<Stop>,
     /// The leaf actors that were still running when a graceful stop was cut short.
     living_leaves: Vec<ActorCell>,
-    /// Set once the term is over.
+    /// Which descendants have been killed. `None` until the term is over.
     killed: Option<Kill>,
 }
 
@@ -69,6 +73,7 @@ struct Stop {
     _timer: Option<AbortOnDrop>,
 }
 
+/// The deadline of a descendant that was already stopping when the worker was asked to stop.
 struct EarlyDeadline {
     at: Instant,
     root: ActorId,
@@ -83,8 +88,8 @@ impl Forest {
         is_over: bool,
     ) -> Arc<Self> {
         let state = State {
-            killed: is_over.then_some(Kill::All),
-            budget: BudgetShare::of(budget),
+            killed: if is_over { Some(Kill::All) } else { None },
+            budget: BudgetShare::new(budget),
             ..State::default()
         };
         Arc::new(Self { app, renewer, is_over: AtomicBool::new(is_over), state: Mutex::new(state) })
@@ -99,7 +104,7 @@ impl Forest {
         if !is_stopping {
             state.stop = None;
         }
-        state.record();
+        state.walk_trees();
         state.walker = None;
         self.ensure_walker(&mut state);
     }
@@ -114,12 +119,11 @@ impl Forest {
 
         let mut early_deadlines = Vec::new();
         for (&root, tree) in &state.trees {
-            early_deadlines.extend(tree.stopping_since().map(|(actor, since)| EarlyDeadline {
-                at: since + within,
-                root,
-                actor,
-            }));
+            for (actor, since) in tree.stopping_since() {
+                early_deadlines.push(EarlyDeadline { at: since + within, root, actor });
+            }
         }
+        // Ids grow with time, so this order kills parents before their children.
         early_deadlines.sort_by_key(|deadline| deadline.actor.get_id());
 
         let times: BTreeSet<_> = early_deadlines.iter().map(|deadline| deadline.at).collect();
@@ -131,6 +135,7 @@ impl Forest {
         state.stop = Some(Stop { early_deadlines, _timer: timer });
     }
 
+    /// Starts the periodic walks, unless they already run, the term is over, or there is no tree.
     fn ensure_walker(self: &Arc<Self>, state: &mut State) {
         if state.walker.is_none() && state.killed.is_none() && !state.trees.is_empty() {
             state.walker = Some(spawn_on(&self.app, walk_at_intervals(Arc::downgrade(self))).into());
@@ -140,26 +145,32 @@ impl Forest {
     /// Kills the worker, the other `roots` and their descendants.
     pub(super) fn kill(&self, mut roots: Vec<ActorCell>, which: Kill) {
         let mut state = lock(&self.state);
+        // A later call can widen the kill from `Running` to `All`, but never narrow it.
         state.killed = state.killed.max(Some(which));
         self.is_over.store(true, Ordering::SeqCst);
         state.walker = None;
-        state.budget.set(0);
+        state.budget.set_actor_count(0);
 
         roots.extend(state.worker.clone());
         for root in &roots {
-            // A root may have been given its first child since its last poll.
+            // A root may have been given its first child since its last poll, so make sure that its tree is
+            // tracked.
             if !root.get_children().is_empty() {
                 state.tree_of(root);
             }
         }
 
+        // If this cuts a graceful stop short, remember which actors it may have been waiting for, for the
+        // log.
         if which == Kill::All && state.stop.take().is_some() {
             state.living_leaves = state.trees.values_mut().flat_map(Descendants::living_leaves).collect();
         }
         for tree in state.trees.values_mut() {
             tree.kill_with_root(which);
         }
-        roots.iter().for_each(ActorCell::kill);
+        for root in &roots {
+            root.kill();
+        }
         state.kill_overdue();
     }
 
@@ -170,7 +181,9 @@ impl Forest {
             let _ = actor.wait(None).await;
         }
         // Forget the stopped actors, so that a `Term` that the user keeps does not keep their memory.
-        lock(&self.state).trees.values_mut().for_each(Descendants::record);
+        for tree in lock(&self.state).trees.values_mut() {
+            tree.record();
+        }
     }
 
     /// Returns whether any descendant that was not killed is stopping or draining.
@@ -183,6 +196,7 @@ impl Forest {
         lock(&self.state).trees.values().find_map(Descendants::interrupted)
     }
 
+    /// Takes the leaf actors that were still running when a graceful stop was cut short.
     pub(super) fn take_living_leaves(&self) -> Vec<ActorCell> {
         std::mem::take(&mut lock(&self.state).living_leaves)
     }
@@ -193,14 +207,17 @@ impl Forest {
 }
 
 impl State {
+    /// Returns the tree below `root`, and starts tracking it if it is new.
     fn tree_of(&mut self, root: &ActorCell) -> &mut Descendants {
-        self.trees.entry(root.get_id()).or_insert_with(|| Descendants::of(root.clone()))
+        self.trees.entry(root.get_id()).or_insert_with(|| Descendants::new(root.clone()))
     }
 
     /// Walks all trees and forgets those that have ended, unless the term is over.
-    fn record(&mut self) {
+    fn walk_trees(&mut self) {
         if self.killed.is_none() {
-            self.trees.values_mut().for_each(Descendants::record);
+            for tree in self.trees.values_mut() {
+                tree.record();
+            }
             self.trees.retain(|_, tree| !tree.have_ended());
         }
     }
@@ -210,25 +227,27 @@ impl State {
     fn kill_overdue(&mut self) {
         let Some(stop) = &mut self.stop else { return };
         let now = Instant::now();
-        stop.early_deadlines.retain(|deadline| match self.trees.get_mut(&deadline.root) {
-            Some(tree) if deadline.at <= now && tree.is_root_ending() => {
+        stop.early_deadlines.retain(|deadline| {
+            let Some(tree) = self.trees.get_mut(&deadline.root) else { return false };
+            let is_overdue = deadline.at <= now && tree.is_root_ending();
+            if is_overdue {
                 tree.kill_subtree(&deadline.actor);
-                false
             }
-            tree => tree.is_some(),
+            !is_overdue
         });
     }
 
     /// Updates this term's share of the node's walk budget, and returns the time until the next walk.
     fn walk_interval(&mut self) -> Duration {
         if self.killed.is_none() {
-            self.budget.set(self.trees.values().map(|tree| 1 + tree.len()).sum());
+            self.budget.set_actor_count(self.trees.values().map(|tree| 1 + tree.len()).sum());
         }
         let min_interval = if self.is_stopping { STOPPING_WALK_INTERVAL } else { WALK_INTERVAL };
         min_interval.max(self.budget.interval())
     }
 }
 
+/// Kills the overdue descendants at each of `times`.
 async fn kill_overdue_at(forest: Weak<Forest>, times: BTreeSet<Instant>) {
     for time in times {
         tokio::time::sleep_until(time).await;
@@ -238,11 +257,12 @@ async fn kill_overdue_at(forest: Weak<Forest>, times: BTreeSet<Instant>) {
     }
 }
 
+/// Walks all trees periodically, until the forest is dropped.
 async fn walk_at_intervals(forest: Weak<Forest>) {
     while let Some(interval) = forest.upgrade().map(|forest| lock(&forest.state).walk_interval()) {
         tokio::time::sleep(interval).await;
         if let Some(forest) = forest.upgrade() {
-            lock(&forest.state).record();
+            lock(&forest.state).walk_trees();
         }
     }
 }

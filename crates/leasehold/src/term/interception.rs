@@ -1,4 +1,7 @@
 //! Hooks that let `leasehold-service` intercept the notices and messages of a worker actor.
+//!
+//! A *notice* is a message from the lease to its worker: `Quiesce` asks it to stop, and `Resume` withdraws
+//! that request. A service receives these two first, so that it can drain its calls before the actor stops.
 
 use super::notice::Notice;
 use leasehold_core::sync::lock;
@@ -45,6 +48,8 @@ impl Interceptor {
         let _ = self.events.send(Intercepted::Started(actor));
     }
 
+    /// Diverts a notice to the service. The span of a `Quiesce` is kept, so that the service can later pass
+    /// the notice on in the same span.
     pub(crate) fn on_notice(&self, notice: Notice) {
         *lock(&self.quiesce_span) = matches!(notice, Notice::Quiesce { .. }).then(Span::current);
         let _ = self.events.send(Intercepted::Notice(notice));

@@ -1,5 +1,8 @@
-//! The state that only an elected term has, and a hold lacks: the result of the warm-up, the progress of the
-//! worker's start, and the hooks of a service.
+//! The state that a term has only if it belongs to an election: the result of the warm-up, the progress of
+//! the worker's start, and the hooks of a service.
+//!
+//! A *warm-up* is user code that prepares a replica before it leads. A *note* is the bytes that one term
+//! leaves for the next.
 
 use super::interception::Interceptor;
 use crate::{support::reply::Callback, unfit::Check};
@@ -29,6 +32,7 @@ impl WarmUpOutput {
 
 /// The state of the warm-up when a term begins.
 pub(crate) enum Warmth {
+    /// There is no result, and none to wait for.
     Cold,
     /// The warm-up still runs. The sender is dropped if the worker should start without it.
     Pending(oneshot::Receiver<WarmUpOutput>),
@@ -37,6 +41,7 @@ pub(crate) enum Warmth {
 
 /// Why a worker ends its term without being asked.
 pub(crate) struct OwnEnd {
+    /// Who decided to end the term, for the span of its end.
     pub(crate) by: Arc<str>,
     pub(crate) reason: Arc<str>,
 }
@@ -51,12 +56,16 @@ pub(crate) struct Leadership {
     pub(crate) on_started: Callback<()>,
     /// Tells the holder that the root of a tree has begun to stop.
     pub(crate) on_root_stopping: OnceLock<Callback<()>>,
+    /// Set if a service intercepts the messages of the worker actor.
     pub(crate) interceptor: OnceLock<Interceptor>,
+    /// Set if the worker has given a reason for ending the term by itself.
     pub(crate) own_end: OnceLock<OwnEnd>,
     /// The last value passed to `Term::set_load`.
     pub(super) load: Mutex<Option<f64>>,
     warm_up_output: Mutex<Option<WarmUpOutput>>,
+    /// Receives the result of a warm-up that was still running when the term began.
     pending_warm_up: Mutex<Option<oneshot::Receiver<WarmUpOutput>>>,
+    /// Whether the worker is an actor whose `post_start` has not succeeded yet.
     is_actor_starting: AtomicBool,
     keeps_note_after_failure: AtomicBool,
     is_interrupted: AtomicBool,
@@ -94,6 +103,7 @@ impl Leadership {
         lock(&self.pending_warm_up).is_some()
     }
 
+    /// Waits for a pending warm-up, if any, and stores its result. Dropping the future gives the result up.
     pub(crate) async fn wait_for_warm_up(&self) {
         let Some(output_rx) = lock(&self.pending_warm_up).take() else { return };
         let output = output_rx.await.ok();
@@ -110,6 +120,7 @@ impl Leadership {
         Some(*output.value.downcast().ok()?)
     }
 
+    /// Logs that the stored result is not of the type named `wanted`. Does nothing if there is no result.
     fn warn_of_other_type(&self, lease: &LeaseName, wanted: &str) {
         let Some(returned) = lock(&self.warm_up_output).as_ref().map(|output| output.type_name) else {
             return;
@@ -143,6 +154,7 @@ impl Leadership {
         self.is_interrupted.store(true, Ordering::Relaxed);
     }
 
+    /// Records why the worker ends the term by itself. Only the first call has an effect.
     pub(crate) fn set_own_end(&self, by: &str, reason: &str) {
         self.own_end.get_or_init(|| OwnEnd { by: by.into(), reason: reason.into() });
     }
@@ -151,6 +163,7 @@ impl Leadership {
         self.is_interrupted.load(Ordering::Relaxed)
     }
 
+    /// Takes the span of a request to stop that the service has not yet passed on to the actor.
     pub(crate) fn take_quiesce_span(&self) -> Option<Span> {
         self.interceptor.get()?.take_quiesce_span()
     }

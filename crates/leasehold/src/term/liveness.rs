@@ -18,11 +18,11 @@ const IDLE: u64 = u64::MAX;
 pub(crate) struct Liveness {
     clock: Arc<dyn Clock>,
     /// When the current unit of work began. A unit is one message of an actor, or a whole future.
-    working_since: AtomicU64,
+    unit_started_at: AtomicU64,
     /// When the worker's current poll began.
-    running_since: AtomicU64,
+    poll_started_at: AtomicU64,
     /// The last call of `heartbeat`.
-    heartbeat: AtomicU64,
+    last_heartbeat: AtomicU64,
 }
 
 impl Liveness {
@@ -30,9 +30,9 @@ impl Liveness {
         let now = clock.now().as_nanos();
         Self {
             clock,
-            working_since: AtomicU64::new(IDLE),
-            running_since: AtomicU64::new(IDLE),
-            heartbeat: AtomicU64::new(now),
+            unit_started_at: AtomicU64::new(IDLE),
+            poll_started_at: AtomicU64::new(IDLE),
+            last_heartbeat: AtomicU64::new(now),
         }
     }
 
@@ -42,68 +42,69 @@ impl Liveness {
         let mut is_first_poll = true;
         let output = poll_fn(|context| {
             let now = self.clock.now().as_nanos();
-            if std::mem::take(&mut is_first_poll) {
-                self.working_since.store(now, Ordering::Relaxed);
+            if is_first_poll {
+                is_first_poll = false;
+                self.unit_started_at.store(now, Ordering::Relaxed);
             }
-            self.running_since.store(now, Ordering::Relaxed);
+            self.poll_started_at.store(now, Ordering::Relaxed);
             let poll_result = unit.as_mut().poll(context);
-            self.running_since.store(IDLE, Ordering::Relaxed);
+            self.poll_started_at.store(IDLE, Ordering::Relaxed);
             poll_result
         })
         .await;
-        self.working_since.store(IDLE, Ordering::Relaxed);
+        self.unit_started_at.store(IDLE, Ordering::Relaxed);
         output
     }
 
     /// Counts the work as blocked from now until its first poll.
     pub(crate) fn expect_poll(&self) {
         let now = self.clock.now().as_nanos();
-        self.working_since.store(now, Ordering::Relaxed);
-        self.running_since.store(now, Ordering::Relaxed);
+        self.unit_started_at.store(now, Ordering::Relaxed);
+        self.poll_started_at.store(now, Ordering::Relaxed);
     }
 
     /// Marks the start of work whose polls cannot be observed. Such work never counts as blocked, and only
     /// heartbeats show its progress.
     pub(crate) fn begin_unwatched(&self) {
-        self.working_since.store(self.clock.now().as_nanos(), Ordering::Relaxed);
-        self.running_since.store(IDLE, Ordering::Relaxed);
+        self.unit_started_at.store(self.clock.now().as_nanos(), Ordering::Relaxed);
+        self.poll_started_at.store(IDLE, Ordering::Relaxed);
     }
 
     /// Marks the work as idle, while it waits for another lease before it can begin.
     pub(crate) fn set_idle(&self) {
-        self.working_since.store(IDLE, Ordering::Relaxed);
-        self.running_since.store(IDLE, Ordering::Relaxed);
+        self.unit_started_at.store(IDLE, Ordering::Relaxed);
+        self.poll_started_at.store(IDLE, Ordering::Relaxed);
     }
 
     pub(super) fn heartbeat(&self) {
-        self.heartbeat.fetch_max(self.clock.now().as_nanos(), Ordering::Relaxed);
+        self.last_heartbeat.fetch_max(self.clock.now().as_nanos(), Ordering::Relaxed);
     }
 
     /// Awaits `wait` without counting that time as a lack of progress. May be called inside or outside a unit
     /// of work.
     pub(crate) async fn exempt(&self, wait: impl Future<Output = ()>) {
-        let was_working = self.working_since.swap(IDLE, Ordering::Relaxed) != IDLE;
+        let was_working = self.unit_started_at.swap(IDLE, Ordering::Relaxed) != IDLE;
         wait.await;
         if was_working {
-            self.working_since.store(self.clock.now().as_nanos(), Ordering::Relaxed);
+            self.unit_started_at.store(self.clock.now().as_nanos(), Ordering::Relaxed);
         }
     }
 
     /// Returns when the worker last yielded its thread or sent a heartbeat, or `now` if it is not being
     /// polled.
     pub(crate) fn last_yield(&self, now: Moment) -> Moment {
-        self.last_activity(&self.running_since, now)
+        self.last_activity(&self.poll_started_at, now)
     }
 
     /// Returns when the worker last began a unit of work or sent a heartbeat, or `now` if it is idle.
     pub(crate) fn last_progress(&self, now: Moment) -> Moment {
-        self.last_activity(&self.working_since, now)
+        self.last_activity(&self.unit_started_at, now)
     }
 
     fn last_activity(&self, busy_since: &AtomicU64, now: Moment) -> Moment {
         match busy_since.load(Ordering::Relaxed) {
             IDLE => now,
-            since => Moment::from_nanos(since.max(self.heartbeat.load(Ordering::Relaxed))),
+            since => Moment::from_nanos(since.max(self.last_heartbeat.load(Ordering::Relaxed))),
         }
     }
 }

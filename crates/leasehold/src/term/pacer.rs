@@ -34,6 +34,7 @@ use tokio::{
 const TIME_SLICE: Duration = Duration::from_millis(4);
 /// A poll indicates a backlog if it takes at least this long and performs more than [`FEW_OPERATIONS`].
 const LONG_POLL: Duration = Duration::from_millis(25);
+/// The number of operations up to which a long poll is not attributed to a backlog.
 const FEW_OPERATIONS: u32 = 8;
 /// The lowest budget. It is even, so that a loop that awaits a record and forwards it with `block_on` runs
 /// out at the `.await`, and never inside `block_on`.
@@ -42,26 +43,27 @@ const MIN_LIMIT: u32 = 2;
 const LIMIT_LIFETIME: Duration = Duration::from_secs(10);
 /// If this many polls happen within [`QUICK_BATCH`], the next batch is not timed, because reading the clock
 /// would slow down very short handlers.
-const BATCH: u8 = 16;
+const BATCH_SIZE: u8 = 16;
 const QUICK_BATCH: Duration = Duration::from_micros(500);
 
 /// Paces one task. It reads tokio's clock, and so does nothing in simulated time.
 #[derive(Default)]
 pub(super) struct Pacer {
     /// How many of the next polls are not timed.
-    untimed: AtomicU8,
+    untimed_polls: AtomicU8,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    batch_began: Option<Instant>,
-    /// The number of timed polls in the current batch.
+    batch_started_at: Option<Instant>,
+    /// The number of polls in the current batch. Untimed polls are counted in advance.
     polls: u8,
     /// How long the work has run since it was last seen to yield.
-    busy: Duration,
+    busy_time: Duration,
     /// Set while the present future has a backlog.
     limit: Option<Limit>,
+    /// When the last poll that indicated a backlog ended.
     last_long_poll: Option<Instant>,
     /// Set once a polled future has completed. Only an actor is polled again after that, for its next hook.
     is_actor: bool,
@@ -96,11 +98,11 @@ impl Pacer {
         is_stopping: &dyn Fn() -> bool,
         poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
-        let untimed = self.untimed.load(Relaxed);
-        if untimed > 0 {
+        let untimed_polls = self.untimed_polls.load(Relaxed);
+        if untimed_polls > 0 {
             let poll_result = poll(context);
             let may_have_backlog = poll_result.is_pending() && !has_budget_remaining();
-            self.untimed.store(if may_have_backlog { 0 } else { untimed - 1 }, Relaxed);
+            self.untimed_polls.store(if may_have_backlog { 0 } else { untimed_polls - 1 }, Relaxed);
             return poll_result;
         }
 
@@ -124,15 +126,16 @@ impl Pacer {
         let mut state = lock(&self.state);
         state.timer = None;
         let is_urgent = || state.has_short_polls() || is_stopping();
-        let yield_result = if let Some(end) = pause::end(now, state.last_long_poll, is_urgent) {
+        let yield_result = if let Some(end) = pause::resume_at(now, state.last_long_poll, is_urgent) {
             state.timer.insert(Box::pin(sleep_until(end))).as_mut().poll(context)
-        } else if state.busy >= TIME_SLICE {
+        } else if state.busy_time >= TIME_SLICE {
             pin!(yield_now()).poll(context)
         } else {
             state.limit.take_if(|limit| limit.until <= now);
             return Poll::Ready(state.limit.map(|limit| limit.operations));
         };
-        state.busy = Duration::ZERO;
+        state.busy_time = Duration::ZERO;
+        // A timer that has already elapsed registers no waker, so schedule the next poll here.
         if yield_result.is_ready() {
             context.waker().wake_by_ref();
         }
@@ -144,37 +147,50 @@ impl Pacer {
         let now = Instant::now();
         let poll_time = now - started_at;
         let mut state = lock(&self.state);
-        if poll_time >= LONG_POLL && budget::remaining() < budget::FULL - FEW_OPERATIONS {
+        let has_backlog = poll_time >= LONG_POLL && budget::remaining() < budget::FULL - FEW_OPERATIONS;
+        if has_backlog {
             state.last_long_poll = Some(now);
             pause::on_long_poll(now, poll_time);
         }
 
         if is_ready {
             state.is_actor = true;
-            state.busy += poll_time;
+            state.busy_time += poll_time;
             state.limit = None;
         } else {
-            state.busy = Duration::ZERO;
+            state.busy_time = Duration::ZERO;
             state.adapt_limit(now, poll_time);
         }
 
-        // After a quick batch, only the last poll of the next batch is timed.
         state.polls += 1;
-        if state.polls == BATCH {
-            let is_quick = state.batch_began.replace(now).is_some_and(|began| now - began < QUICK_BATCH);
-            if is_quick {
-                // An untimed poll could end the future to which the limit belongs.
-                state.limit = None;
-            }
-            state.polls = if is_quick { BATCH - 1 } else { 0 };
-            self.untimed.store(state.polls, Relaxed);
+        if state.polls == BATCH_SIZE {
+            let untimed_polls = state.start_next_batch(now);
+            self.untimed_polls.store(untimed_polls, Relaxed);
         }
     }
 }
 
 impl State {
+    /// Returns whether the next poll is expected to be short: its budget is limited, or the task is an actor
+    /// that has never had a long poll.
     const fn has_short_polls(&self) -> bool {
         self.limit.is_some() || (self.is_actor && self.last_long_poll.is_none())
+    }
+
+    /// Starts a batch, and returns how many of its polls are not timed: all but the last after a quick batch,
+    /// and otherwise none.
+    fn start_next_batch(&mut self, now: Instant) -> u8 {
+        let was_quick = self.batch_started_at.is_some_and(|started_at| now - started_at < QUICK_BATCH);
+        self.batch_started_at = Some(now);
+        if was_quick {
+            // Lift the limit, because the future to which it belongs could complete unnoticed in an untimed
+            // poll.
+            self.limit = None;
+            self.polls = BATCH_SIZE - 1;
+        } else {
+            self.polls = 0;
+        }
+        self.polls
     }
 
     /// Lowers the limit after a slow poll that exhausted its budget, and raises it after a quick poll.
@@ -185,6 +201,7 @@ impl State {
             let operations_used = self.limit.map_or(budget::FULL, |limit| limit.operations);
             let operations_per_slice =
                 (f64::from(operations_used) * TIME_SLICE.div_duration_f64(poll_time)) as u32;
+            // Round down to a power of two.
             let operations = 1 << operations_per_slice.max(MIN_LIMIT).ilog2();
             self.limit = Some(Limit { operations, until: now + LIMIT_LIFETIME });
         } else if let Some(Limit { operations, .. }) = &mut self.limit

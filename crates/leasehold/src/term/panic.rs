@@ -8,8 +8,13 @@ pub fn panic_text(whose: &str, panic: &(dyn Any + Send)) -> Arc<str> {
     format!("{whose} panicked: {}", panic_message(panic)).into()
 }
 
+/// Returns the message of a panic, or a placeholder if its payload is not a string.
 pub(super) fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let message =
-        panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    message.unwrap_or("without a message")
+    if let Some(message) = panic.downcast_ref::<&str>() {
+        message
+    } else if let Some(message) = panic.downcast_ref::<String>() {
+        message
+    } else {
+        "without a message"
+    }
 }

@@ -1,5 +1,9 @@
 //! The state behind `Term::quiescing`. A worker that is a future has no mailbox for notices, so it reads the
 //! request to stop from here.
+//!
+//! To *quiesce* is to finish the current work and return. A `Resume` notice withdraws the request, and must
+//! be confirmed. A worker that has seen the request may already be returning, so the confirmation then waits
+//! until the worker checks for a request again, which shows that it continues.
 
 use super::notice::Notice;
 use leasehold_core::sync::lock;
@@ -30,7 +34,7 @@ struct Request {
     within: Option<Duration>,
     /// Whether the worker has seen the current request.
     is_seen: bool,
-    /// Whether the work is code under a guard, which a kill cannot drop.
+    /// Whether the work is the user's own code that holds a lease guard, so that a kill cannot drop it.
     survives_kill: bool,
     is_killed: bool,
     /// Answered once the worker is known to continue.
@@ -38,7 +42,8 @@ struct Request {
 }
 
 impl Request {
-    /// Returns the time that the worker has to stop, and marks the request as seen.
+    /// Returns the time that the worker has to stop, or `None` if it is not asked to, and marks the request
+    /// as seen. Work that has survived a kill gets no time.
     fn show_to_worker(&mut self) -> Option<Duration> {
         if self.is_killed && self.survives_kill {
             return Some(Duration::ZERO);
@@ -76,6 +81,7 @@ impl Quiesce {
         lock(&self.request).survives_kill = true;
     }
 
+    /// Records the kill, and wakes any work that survives it.
     pub(super) fn on_kill(&self) {
         lock(&self.request).is_killed = true;
         self.change.notify_waiters();

@@ -4,6 +4,10 @@
 //! By default, ractor stops a parent normally when any child ends, and the parent's supervisor cannot tell
 //! that from finished work. So if an actor stops because of a child, the wrapper gives it the outcome that
 //! `child_end` decides.
+//!
+//! To learn whether a child's end has stopped the actor, the wrapper remembers that end and sends the actor a
+//! *probe*, an event that arrives only if the actor keeps running. The probe clears the remembered end. If
+//! `post_stop` still finds one, it is taken as the cause of the stop.
 
 use super::{
     child_end::{ChildEnd, ParentEnd},
@@ -43,7 +47,7 @@ pub(crate) struct Supervised<A> {
     root: Root,
     pacer: Pacer,
     /// The origin of the spans in `pre_start` and `post_start`.
-    start: Origin,
+    start_origin: Origin,
     /// The origin of the spans in all later hooks.
     origin: Origin,
     elected_worker: Option<ElectedWorker>,
@@ -61,7 +65,7 @@ impl<A> Supervised<A> {
             actor,
             root,
             pacer: Pacer::default(),
-            start: origin.or_here(),
+            start_origin: origin.or_here(),
             origin: origin.clone(),
             elected_worker,
             cause: Mutex::new(None),
@@ -83,6 +87,7 @@ impl<A> Supervised<A> {
     /// Returns the outcome of the stopped actor. `cause` is the end of the child that made it stop, if any.
     fn outcome_after(&self, cause: Option<ChildEnd>, is_asked_to_stop: bool) -> ParentEnd {
         let Some(cause) = cause else { return ParentEnd::Finished };
+        // An outcome that the work has reported itself takes precedence over a guess from the child's end.
         if cause.is_unexplained() && self.work.as_ref().is_some_and(|work| work.has_end()) {
             return ParentEnd::Finished;
         }
@@ -92,12 +97,24 @@ impl<A> Supervised<A> {
     /// Polls `hook` through the pacer, and looks for newly linked children after each poll.
     fn watch_links<F: Future>(&self, mut hook: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |context| {
-            let poll_result = self.pacer.poll(context, &|| false, |context| hook.as_mut().poll(context));
+            let is_stopping = || false;
+            let poll_result = self.pacer.poll(context, &is_stopping, |context| hook.as_mut().poll(context));
             self.root.on_polled();
             poll_result
         })
     }
 
+    /// Remembers the end of a child as the possible cause of a stop. A draining actor may see several
+    /// children end, so an unexplained end replaces only one that was certainly normal.
+    fn remember_cause(&self, cause: ChildEnd) {
+        let mut stored_cause = lock(&self.cause);
+        if stored_cause.as_ref().is_none_or(ChildEnd::is_orderly) || !cause.is_unexplained() {
+            *stored_cause = Some(cause);
+        }
+    }
+
+    /// Records the failure of a hook. `outcome` is the text for the actor's outcome, and `report` the text
+    /// for the `on_failure` callback.
     fn on_failed(&self, outcome: Arc<str>, report: Arc<str>) {
         self.root.on_end(WorkerOutcome::Failed(outcome));
         if let Some(on_failure) = &self.on_failure {
@@ -107,10 +124,11 @@ impl<A> Supervised<A> {
 
     /// Runs a hook in the context of the term, and reports its error or panic.
     async fn run_hook<F: Future<Output = HookResult>>(&self, hook: impl FnOnce() -> F) -> HookResult {
-        let hook = pin!(AssertUnwindSafe(async { hook().await }).catch_unwind());
+        let future = pin!(AssertUnwindSafe(async { hook().await }).catch_unwind());
         let hook_guard = self.root.begin_hook();
         let result =
-            ElectedWorker::scope(self.elected_worker.clone(), self.origin.poll(self.watch_links(hook))).await;
+            ElectedWorker::scope(self.elected_worker.clone(), self.origin.poll(self.watch_links(future)))
+                .await;
         hook_guard.finish();
 
         match &result {
@@ -134,18 +152,21 @@ impl<A: Actor> Actor for Supervised<A> {
         }
         let start = pin!(self.actor.pre_start(me, args));
         let hook_guard = self.root.begin_hook();
-        let state =
-            ElectedWorker::scope(self.elected_worker.clone(), self.start.poll(self.watch_links(start)))
-                .await?;
+        let state = ElectedWorker::scope(
+            self.elected_worker.clone(),
+            self.start_origin.poll(self.watch_links(start)),
+        )
+        .await?;
         hook_guard.finish();
         self.root.record();
         Ok(state)
     }
 
     async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> HookResult {
-        // ractor has linked the actor to the renewer only now.
+        // ractor links the actor to its supervisor only after `pre_start`. Record it again, so that an actor
+        // with children is unlinked from the lease's renewer, as `Root::record` explains.
         self.root.record();
-        self.start.poll(pin!(self.run_hook(move || self.actor.post_start(me, state)))).await
+        self.start_origin.poll(pin!(self.run_hook(move || self.actor.post_start(me, state)))).await
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> HookResult {
@@ -157,10 +178,16 @@ impl<A: Actor> Actor for Supervised<A> {
             match self.outcome_after(cause, is_asked_to_stop) {
                 ParentEnd::Failed(error) => return Err(error.into()),
                 ParentEnd::Killed => {
+                    // Never return, so that the kill takes effect and ractor reports it instead of a normal
+                    // stop.
                     me.kill();
                     std::future::pending::<()>().await;
                 }
-                ParentEnd::Unknown => self.work.iter().for_each(|work| work.mark_end_unknown()),
+                ParentEnd::Unknown => {
+                    if let Some(work) = &self.work {
+                        work.mark_end_unknown();
+                    }
+                }
                 ParentEnd::Finished => {}
             }
             Ok(())
@@ -190,7 +217,7 @@ impl<A: Actor> Actor for Supervised<A> {
         event: SupervisionEvent,
         state: &mut A::State,
     ) -> HookResult {
-        if event.actor_cell().is_some_and(|from| from.is_message_type_of::<ProbeMsg>() == Some(true)) {
+        if is_probe(&event) {
             // The event is a probe, so no stop is pending. A draining actor keeps its cause, because the
             // probe may have been sent for an earlier child than the one that made it drain.
             if me.get_status() != ActorStatus::Draining {
@@ -214,12 +241,7 @@ impl<A: Actor> Actor for Supervised<A> {
         self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await?;
 
         if let Some(cause) = cause {
-            // An actor that drains may see further children end. The worst end counts.
-            let mut stored_cause = lock(&self.cause);
-            if stored_cause.as_ref().is_none_or(ChildEnd::is_orderly) || !cause.is_unexplained() {
-                *stored_cause = Some(cause);
-            }
-            drop(stored_cause);
+            self.remember_cause(cause);
             send_probe(cell)?;
         }
         Ok(())
@@ -231,12 +253,16 @@ impl<A: Actor> Actor for Supervised<A> {
 /// ractor cannot be asked whether a stop is pending. But a stop overtakes all events, and no child can be
 /// linked to a draining actor.
 fn send_probe(to: ActorCell) -> HookResult {
-    let probe = ActorRuntime::spawn_instant(None, StopProbe, ())?.0;
+    let (probe, _) = ActorRuntime::spawn_instant(None, StopProbe, ())?;
     probe.link(to.clone());
     probe.notify_supervisor(SupervisionEvent::ActorStarted(probe.get_cell()));
     probe.unlink(to);
     probe.kill();
     Ok(())
+}
+
+fn is_probe(event: &SupervisionEvent) -> bool {
+    event.actor_cell().is_some_and(|sender| sender.is_message_type_of::<ProbeMsg>() == Some(true))
 }
 
 /// The short-lived actor from which a probe is sent.

@@ -1,5 +1,8 @@
-//! The part of a term that concerns the user's code. It is independent of the lease, so several claims can
-//! share it.
+//! The part of a term that concerns the user's code. It is independent of the lease, so work that runs under
+//! several leases has one such state.
+//!
+//! The work belongs to an election or to a *hold*, a single use of a lease. An elected worker may itself take
+//! holds.
 
 use super::{
     children::Children,
@@ -20,8 +23,10 @@ use tokio::runtime::Handle;
 pub(crate) struct WorkState {
     pub(crate) children: Children,
     pub(crate) liveness: Liveness,
+    /// The request to finish the current work and return.
     pub(crate) quiesce: Quiesce,
     leadership: Option<Box<Leadership>>,
+    /// Whether the user's code has been called. If not, the term is released as unused.
     has_begun: AtomicBool,
     /// How the work has ended, if its result does not show that.
     end: Mutex<Option<WorkEnd>>,
@@ -85,7 +90,8 @@ impl WorkState {
         lock(&self.end).unwrap_or_default()
     }
 
-    /// Ends all that the work has started, and tells code under a guard to stop.
+    /// Ends all that the work has started. Code that holds a lease guard cannot be aborted, and is asked to
+    /// stop instead.
     pub(crate) fn abort(&self) {
         self.children.abort();
         self.quiesce.on_kill();

@@ -24,7 +24,7 @@ impl BeforeWork {
         if let Some(leadership) = term.work.leadership()
             && leadership.has_pending_warm_up()
         {
-            // Boxed to keep the future of a hold small, since holds never wait here.
+            // Boxed, so that work outside of elections, which never waits here, has a smaller future.
             Box::pin(wait_for_warm_up(term, leadership)).await;
             return true;
         }
@@ -34,6 +34,7 @@ impl BeforeWork {
 
 /// Waits for the warm-up, or for a request to stop. The wait does not count towards `max_silence`.
 async fn wait_for_warm_up(term: &Term, leadership: &Leadership) {
+    // `halfway` holds a time while the worker is asked to stop, whether it is a future or an actor.
     let mut stop_request = term.work.quiesce.halfway().subscribe();
     let wait = async {
         tokio::select! {

@@ -18,9 +18,10 @@ pub(crate) struct DependentFactory {
 impl WorkerFactory for DependentFactory {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         self.parent.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
-        let dependent = self.parent.work.children.add_dependent()?;
+        // The parent's release waits for this guard, which is kept until the new worker has been joined.
+        let release_guard = self.parent.work.children.add_dependent()?;
         let worker = self.inner.spawn_worker(term.limited_by(&self.parent), renewer, app)?;
-        term.work.children.keep_until_joined(dependent);
+        term.work.children.keep_until_joined(release_guard);
         Ok(worker)
     }
 

@@ -1,4 +1,7 @@
 //! Starts workers without exposing their types to the rest of the crate.
+//!
+//! The caller is the *renewer*, the actor that keeps the lease alive and supervises the worker. It must never
+//! be blocked, so a factory calls the user's closures on the user's runtime, `app`.
 
 use super::{
     BeforeWork, LocalWorker, Notice, Worker,
@@ -35,18 +38,20 @@ pub(crate) struct SpawnedWorker {
     /// The worker's actor, or `None` if it is not the renewer's child and ends with the term's children
     /// instead.
     pub(crate) cell: Option<ActorCell>,
+    /// The task that starts the worker, through which its end can be awaited.
     pub(crate) join: StartTask,
+    /// Sends a notice to the worker.
     pub(crate) notify: Callback<Notice>,
 }
 
 /// Starts an actor on `app`, whichever runtime the caller is on.
-pub(super) fn start<A: Actor>(
+pub(super) fn spawn_linked_on<A: Actor>(
     actor: A,
     args: A::Arguments,
     renewer: ActorCell,
     app: &Handle,
 ) -> Result<(ActorRef<A::Msg>, StartTask), SpawnErr> {
-    let _on_app = app.enter();
+    let _runtime_guard = app.enter();
     ActorRuntime::spawn_linked_instant(None, actor, args, renewer)
 }
 
@@ -76,12 +81,9 @@ impl<W: Worker> WorkerFactory for ActorFactory<W> {
                 let _ = actor.send_message(message);
             }
         });
-        let (actor, join) = start(
-            worker,
-            Start { before: self.before.clone(), make: Box::new(move || make(worker_term)), on_notice },
-            renewer,
-            app,
-        )?;
+        let args =
+            Start::<W> { before: self.before.clone(), make: Box::new(move || make(worker_term)), on_notice };
+        let (actor, join) = spawn_linked_on(worker, args, renewer, app)?;
         let cell = Some(actor.get_cell());
         let notify = move |notice| startup.notify(&term, notice);
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })

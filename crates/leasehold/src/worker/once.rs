@@ -12,32 +12,36 @@ use std::{
 pub(crate) type SharedError = Arc<dyn Error + Send + Sync>;
 
 /// The result of the work, once it has returned. Clones share the same result.
-pub(crate) struct ResultSlot<T>(Arc<Mutex<Slot<T>>>);
+pub(crate) struct ResultSlot<T> {
+    state: Arc<Mutex<State<T>>>,
+}
 
-struct Slot<T> {
+struct State<T> {
+    /// Cleared by the first call of [`ResultSlot::take_start`].
     may_start: bool,
     result: Option<Result<T, SharedError>>,
 }
 
 impl<T> ResultSlot<T> {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Slot { may_start: true, result: None })))
+        Self { state: Arc::new(Mutex::new(State { may_start: true, result: None })) }
     }
 
     /// Takes the right to start the work. Returns `true` only for the first caller; if that is not the
     /// worker, the work never begins.
     pub(crate) fn take_start(&self) -> bool {
-        std::mem::take(&mut lock(&self.0).may_start)
+        std::mem::take(&mut lock(&self.state).may_start)
     }
 
+    /// Takes the result. Returns `None` if the work has not returned, or the result was already taken.
     pub(crate) fn take(&self) -> Option<Result<T, SharedError>> {
-        lock(&self.0).result.take()
+        lock(&self.state).result.take()
     }
 }
 
 impl<T> Clone for ResultSlot<T> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { state: self.state.clone() }
     }
 }
 
@@ -52,10 +56,11 @@ where
     F: FnOnce(Term) -> Fut + Send + 'static,
     Fut: Future<Output = R> + Send + 'static,
 {
-    let work = Mutex::new(Some(work));
+    // The factory needs an `Fn`, so the first call moves the `FnOnce` out of this mutex.
+    let unstarted_work = Mutex::new(Some(work));
     let slot = slot.clone();
     move |term| {
-        let work = lock(&work).take();
+        let work = lock(&unstarted_work).take();
         let slot = slot.clone();
         Box::pin(async move {
             let Some(work) = work else { return Ok(()) };
@@ -68,7 +73,7 @@ where
                 Ok(_) => Ok(()),
                 Err(error) => Err(BoxError::from(error.to_string())),
             };
-            lock(&slot.0).result = Some(result);
+            lock(&slot.state).result = Some(result);
             worker_result
         })
     }

@@ -1,4 +1,7 @@
 //! Delivers notices to a worker actor, and makes the actor known once it can take messages.
+//!
+//! A *notice* is a message from the lease to its worker, such as the request to stop. The user's actor is
+//! created on another task, so notices can arrive before it exists. They are queued, and delivered in order.
 
 use super::Notice;
 use crate::{
@@ -25,12 +28,24 @@ impl LocalWorker {
     pub(crate) fn get<M: Message>(&self) -> Option<ActorRef<M>> {
         let (grant, cell) = lock(&self.0).clone()?;
         let is_working = grant.check().is_ok() && cell.get_status() < ActorStatus::Stopping;
-        (is_working && cell.is_message_type_of::<M>() == Some(true)).then(|| cell.into())
+        if is_working && cell.is_message_type_of::<M>() == Some(true) { Some(cell.into()) } else { None }
     }
 }
 
 /// Passes a notice to an actor. The function calls user code, so it may block or panic.
 pub(super) type OnNotice = Box<dyn Fn(ActorCell, Notice) + Send + Sync>;
+
+/// The worker actor, and the function that passes notices to it.
+struct Recipient {
+    actor: ActorCell,
+    on_notice: OnNotice,
+}
+
+/// A notice that waits for the actor, and the span in which it was sent.
+struct QueuedNotice {
+    notice: Notice,
+    span: Span,
+}
 
 /// Tracks the start of a worker actor, and delivers its notices.
 pub(super) struct Startup {
@@ -39,9 +54,9 @@ pub(super) struct Startup {
     steps_left: AtomicU8,
     local: LocalWorker,
     /// Notices that arrived before the actor was created. Only then is it known whether a service intercepts
-    /// them.
-    queued_notices: Mutex<Option<Vec<(Notice, Span)>>>,
-    actor: OnceLock<(ActorCell, OnNotice)>,
+    /// them. `None` once the queue has been drained, and notices are delivered directly.
+    queued_notices: Mutex<Option<Vec<QueuedNotice>>>,
+    recipient: OnceLock<Recipient>,
     /// The trace of the request to stop. Set by a `Quiesce`, and cleared by a `Resume`.
     stop_request_origin: Mutex<Option<Origin>>,
 }
@@ -51,12 +66,12 @@ impl Startup {
         if let Some(leadership) = term.work.leadership() {
             leadership.set_actor_starting(true);
         }
-        let steps_left = AtomicU8::new(1 + u8::from(term.claim.inherited.is_some()));
+        let steps_left = AtomicU8::new(if term.claim.inherited.is_some() { 2 } else { 1 });
         Arc::new(Self {
             steps_left,
             local,
             queued_notices: Mutex::new(Some(Vec::new())),
-            actor: OnceLock::new(),
+            recipient: OnceLock::new(),
             stop_request_origin: Mutex::default(),
         })
     }
@@ -66,31 +81,41 @@ impl Startup {
         lock(&self.stop_request_origin).take().unwrap_or_else(|| term.work.children.origin().clone())
     }
 
+    /// Delivers a notice, or queues it if the actor does not exist yet.
     pub(super) fn notify(&self, term: &Term, notice: Notice) {
         if let Some(queued_notices) = &mut *lock(&self.queued_notices) {
-            return queued_notices.push((notice, Span::current()));
+            queued_notices.push(QueuedNotice { notice, span: Span::current() });
+            return;
         }
         self.deliver(term, notice);
     }
 
     /// Registers the newly created actor, and delivers the queued notices.
     pub(super) fn on_created(&self, term: &Term, actor: ActorCell, on_notice: OnNotice) {
-        let _ = self.actor.set((actor, on_notice));
-        loop {
-            // `Worker::notice` must not run under a lock that the renewer takes. Later notices queue up
-            // meanwhile.
-            let mut queued_notices = lock(&self.queued_notices);
-            let Some(notices) = queued_notices.take().filter(|notices| !notices.is_empty()) else { return };
-            *queued_notices = Some(Vec::new());
-            drop(queued_notices);
-            for (notice, span) in notices {
+        let _ = self.recipient.set(Recipient { actor, on_notice });
+        // Delivery calls user code, which must not block the senders of notices, so it runs without the lock.
+        // Notices that arrive meanwhile form the next batch.
+        while let Some(batch) = self.take_batch() {
+            for QueuedNotice { notice, span } in batch {
                 span.in_scope(|| self.deliver(term, notice));
             }
         }
     }
 
+    /// Takes the queued notices. If there are none, closes the queue and returns `None`.
+    fn take_batch(&self) -> Option<Vec<QueuedNotice>> {
+        let mut queued_notices = lock(&self.queued_notices);
+        let batch = queued_notices.take()?;
+        if batch.is_empty() {
+            return None;
+        }
+        *queued_notices = Some(Vec::new());
+        Some(batch)
+    }
+
+    /// Passes a notice to the actor, or to the service that intercepts its requests to stop and resume.
     fn deliver(&self, term: &Term, notice: Notice) {
-        let (actor, on_notice) = self.actor.get().expect("earlier notices wait");
+        let Recipient { actor, on_notice } = self.recipient.get().expect("earlier notices wait");
         let is_inherited = matches!(notice, Notice::Inherited { .. });
         match notice {
             Notice::Quiesce { .. } => {
@@ -116,7 +141,8 @@ impl Startup {
     /// Completes one step of the start. After the last, publishes the actor and tells the election that it
     /// has started.
     pub(super) fn complete_step(&self, term: &Term, cell: ActorCell) {
-        if self.steps_left.fetch_sub(1, Ordering::AcqRel) != 1 {
+        let is_last_step = self.steps_left.fetch_sub(1, Ordering::AcqRel) == 1;
+        if !is_last_step {
             return;
         }
         let worker = (term.claim.grant.grant().clone(), cell.clone());

@@ -1,6 +1,7 @@
-//! Runs a future as a worker, by wrapping it in an actor that the renewer can supervise.
+//! Runs a future as a worker. The future is wrapped in an actor, so that it can be supervised and killed by
+//! the *renewer*, the actor that keeps the lease alive.
 
-use super::{BeforeWork, BoxError, SpawnedWorker, WorkerFactory, factory::start};
+use super::{BeforeWork, BoxError, SpawnedWorker, WorkerFactory, factory::spawn_linked_on};
 use crate::{
     support::reply::Callback,
     term::{ElectedWorker, Term, paced},
@@ -9,19 +10,20 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::{pin::Pin, sync::Arc};
 use tokio::runtime::Handle;
 
+/// The user's type-erased future for one term.
 pub(crate) type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 
 /// Starts a worker from a future for each term.
 pub(crate) struct TaskFactory {
     // Shared, so that the closure is called on the worker's runtime, and cannot panic or block in the
     // renewer.
-    work: Arc<dyn Fn(Term) -> Work + Send + Sync>,
+    make_work: Arc<dyn Fn(Term) -> Work + Send + Sync>,
     before_work: BeforeWork,
 }
 
 impl TaskFactory {
-    pub(crate) fn new(work: impl Fn(Term) -> Work + Send + Sync + 'static) -> Self {
-        Self { work: Arc::new(work), before_work: BeforeWork::default() }
+    pub(crate) fn new(make_work: impl Fn(Term) -> Work + Send + Sync + 'static) -> Self {
+        Self { make_work: Arc::new(make_work), before_work: BeforeWork::default() }
     }
 
     pub(crate) fn preceded_by(self, before_work: BeforeWork) -> Self {
@@ -32,22 +34,20 @@ impl TaskFactory {
 impl WorkerFactory for TaskFactory {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let worker_term = term.clone();
-        let make_work = self.work.clone();
+        let make_work = self.make_work.clone();
         let before_work = self.before_work.clone();
         let work: Work = Box::pin(ElectedWorker::scope(term.work.children.elected_worker(), async move {
-            let has_waited = before_work.run(&worker_term).await;
-            // Work that began now would only be killed during its cold start. Leaving the term unused passes
-            // its note on to the next term (I9).
-            if has_waited
-                && (worker_term.check().is_err() || worker_term.work.quiesce.halfway().borrow().is_some())
-            {
+            let has_awaited_warm_up = before_work.run(&worker_term).await;
+            // If the term began to end during the warm-up, the work would only be killed while it starts.
+            // Skip it, so that the next term inherits the previous term's note (invariant I9).
+            if has_awaited_warm_up && is_ending(&worker_term) {
                 return Ok(());
             }
             worker_term.work.begin();
             make_work(worker_term).await
         }));
 
-        let (actor, join) = start(TaskWorker, (work, term.clone()), renewer, app)?;
+        let (actor, join) = spawn_linked_on(TaskWorker, Job { work, term: term.clone() }, renewer, app)?;
         // A future has no separate startup phase, so it counts as started at once.
         if let Some(leadership) = term.work.leadership() {
             leadership.on_started.call(());
@@ -57,9 +57,20 @@ impl WorkerFactory for TaskFactory {
     }
 }
 
+/// Returns whether the lease is lost, or the worker is asked to stop.
+fn is_ending(term: &Term) -> bool {
+    term.check().is_err() || term.work.quiesce.halfway().borrow().is_some()
+}
+
 /// The actor around a future. It lives as long as the future, and a kill drops the future at its next
 /// `.await`.
 struct TaskWorker;
+
+/// The future that a [`TaskWorker`] runs, and the term in which it runs.
+struct Job {
+    work: Work,
+    term: Term,
+}
 
 enum TaskMsg {
     Run,
@@ -71,8 +82,8 @@ impl ractor::Message for TaskMsg {}
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for TaskWorker {
     type Msg = TaskMsg;
-    type State = Option<(Work, Term)>;
-    type Arguments = (Work, Term);
+    type State = Option<Job>;
+    type Arguments = Job;
 
     async fn pre_start(
         &self,
@@ -91,13 +102,13 @@ impl Actor for TaskWorker {
     ) -> Result<(), ActorProcessingErr> {
         // Taken out of the state, because ractor may keep the state in a supervision event, but the work must
         // end.
-        if let Some((work, term)) = state.take() {
+        if let Some(Job { work, term }) = state.take() {
             // This task has just woken the renewer, and tokio schedules a woken task on the same thread.
             // Without this yield, work that blocks immediately would block its own renewal, even if other
             // threads are idle.
             tokio::task::yield_now().await;
-            let work = paced(work, || term.work.quiesce.is_pending());
-            term.work.liveness.watch(term.work.children.origin().poll(work)).await?;
+            let paced_work = paced(work, || term.work.quiesce.is_pending());
+            term.work.liveness.watch(term.work.children.origin().poll(paced_work)).await?;
         }
         me.stop(None);
         Ok(())

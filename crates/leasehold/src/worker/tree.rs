@@ -2,7 +2,7 @@
 
 use super::{
     BeforeWork, LocalWorker, SpawnedWorker, WorkerFactory,
-    started::Startup,
+    started::{OnNotice, Startup},
     watched::{Start, supervised_worker},
 };
 use crate::{
@@ -72,8 +72,11 @@ pub struct Tree<A: Actor> {
     root: A,
     args: A::Arguments,
     name: Option<ActorName>,
-    stop: Box<dyn FnOnce(ActorRef<A::Msg>) + Send>,
+    stop: StopFn<A::Msg>,
 }
+
+/// Asks a root with the message type `M` to stop.
+type StopFn<M> = Box<dyn FnOnce(ActorRef<M>) + Send>;
 
 impl<A: Actor> Tree<A> {
     /// Creates a tree from the same values as `Actor::spawn`: the actor, and the arguments of its
@@ -132,7 +135,7 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
         // start.
         let root = term.work.children.root(Role::Tree);
         let start: BoxFuture<'static, _> =
-            Box::pin(start(self.make.clone(), self.before.clone(), term.clone(), startup.clone(), root));
+            Box::pin(spawn_root(self.make.clone(), self.before.clone(), term.clone(), startup.clone(), root));
         let notify = Callback::new(move |notice| startup.notify(&term, notice));
         Ok(SpawnedWorker { cell: None, join: app.spawn(start), notify })
     }
@@ -147,7 +150,7 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
 }
 
 /// Creates the user's tree, and spawns its root. Returns the root's join handle.
-async fn start<A: Actor>(
+async fn spawn_root<A: Actor>(
     make: Arc<MakeTree<A>>,
     before: BeforeWork,
     term: Term,
@@ -158,24 +161,31 @@ async fn start<A: Actor>(
     term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
     let Tree { root: actor, args, name, stop } = make_tree(&*make, &term).await?;
 
-    let stop = Mutex::new(Some(stop));
+    let on_notice = stop_on_quiesce::<A>(&term, stop);
+
+    // `before` has already run above, so the worker gets an empty hook.
+    let start = Start { before: BeforeWork::default(), make: Box::new(|| (actor, args)), on_notice };
+    let worker = supervised_worker(&term, startup, root);
+    let (_, join_handle) = Actor::spawn(name, worker, start).await?;
+    Ok(join_handle)
+}
+
+/// Returns a handler that calls `stop` on the first request to stop, unless the root is already stopping.
+/// Other notices are dropped, because the root is an arbitrary actor that has no message for them.
+fn stop_on_quiesce<A: Actor>(term: &Term, stop: StopFn<A::Msg>) -> OnNotice {
+    let unused_stop = Mutex::new(Some(stop));
     let work = term.work.clone();
-    let on_notice = Box::new(move |root: ActorCell, notice| {
+    Box::new(move |root: ActorCell, notice: Notice| {
         if let Notice::Quiesce { .. } = notice {
             work.quiesce.on_notice(notice);
-            let stop = lock(&stop).take();
+            let stop = lock(&unused_stop).take();
             if let Some(stop) = stop
                 && root.get_status() < ActorStatus::Stopping
             {
                 stop(root.into());
             }
         }
-    });
-
-    // `before` has already run above, so the worker gets an empty hook.
-    let start = Start { before: BeforeWork::default(), make: Box::new(|| (actor, args)), on_notice };
-    let worker = supervised_worker(&term, startup, root);
-    Ok(Actor::spawn(name, worker, start).await?.1)
+    })
 }
 
 /// Calls the user's closure in the context of the term, and turns a panic into a failed start.

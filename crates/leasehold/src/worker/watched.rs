@@ -23,6 +23,7 @@ const SLOW_START: Duration = Duration::from_secs(10);
 
 /// Wraps the user's worker actor, and has the same message and state types.
 pub(super) struct WatchedWorker<W> {
+    /// The user's actor, which is created in `pre_start`.
     worker: OnceLock<W>,
     term: Term,
     startup: Arc<Startup>,
@@ -71,6 +72,8 @@ impl<W> WatchedWorker<W> {
         result.unwrap_or_else(|panic| Err((*panic_text(name, &*panic)).into()))
     }
 
+    /// Logs at growing intervals that `step` is still running. Never returns, and is dropped when the step
+    /// ends.
     async fn warn_while_slow(&self, step: &str) -> Infallible {
         let mut elapsed = Duration::ZERO;
         loop {
@@ -93,7 +96,9 @@ impl<W: Actor> Actor for WatchedWorker<W> {
         me: ActorRef<W::Msg>,
         Start { before, make, on_notice }: Start<W>,
     ) -> Result<W::State, ActorProcessingErr> {
-        if before.run(&self.term).await {
+        let has_awaited_warm_up = before.run(&self.term).await;
+        if has_awaited_warm_up {
+            // The lease may have been lost during the wait.
             self.term.check()?;
         }
         self.term.work.begin();
@@ -114,6 +119,8 @@ impl<W: Actor> Actor for WatchedWorker<W> {
     }
 
     async fn post_stop(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
+        // Report that the root is stopping, so that its `post_stop` gets a deadline even if nobody asked it
+        // to stop.
         if self.role == Role::Tree
             && let Some(leadership) = self.term.work.leadership()
             && let Some(report) = leadership.on_root_stopping.get()
@@ -130,8 +137,10 @@ impl<W: Actor> Actor for WatchedWorker<W> {
         message: W::Msg,
         state: &mut W::State,
     ) -> Result<(), ActorProcessingErr> {
+        // A service in front of the actor sees each message first, and may skip it.
         let gate = self.term.interceptor().map(|interceptor| &interceptor.gate);
-        if gate.is_none_or(|gate| gate.enter(&message)) {
+        let should_handle = gate.is_none_or(|gate| gate.enter(&message));
+        if should_handle {
             self.term.work.liveness.watch(self.worker().handle(me, message, state)).await?;
         }
         if let Some(gate) = gate {

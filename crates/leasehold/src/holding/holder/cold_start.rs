@@ -17,11 +17,14 @@ pub(super) struct ColdStart {
     obstacle: Option<&'static str>,
     /// The candidates that were asked and have not left, each with the reason of its last refusal.
     asked_candidates: BTreeMap<ReplicaId, Option<Arc<str>>>,
+    /// The candidate that has reported that it is ready, unless another was asked since.
     successor: Option<ReplicaId>,
     /// How many candidates there were at the last read.
     candidate_count: usize,
     was_worker_asked_to_stop: bool,
+    /// Whether the term deliberately ends without a successor, so that no warning is due.
     is_intended: bool,
+    /// Whether the search for a successor was cut short because the lease was about to be lost.
     is_renewal_overdue: bool,
 }
 
@@ -40,6 +43,7 @@ impl ColdStart {
         self.is_renewal_overdue = true;
     }
 
+    /// Assumes that the read of the candidates times out, until [`Self::on_candidates`] reports its result.
     pub(super) const fn on_read_begun(&mut self) {
         self.obstacle = Some("the candidates could not be read in time");
     }
@@ -59,7 +63,7 @@ impl ColdStart {
                 self.asked_candidates.entry(candidate.clone()).or_default();
             }
             Step::Declined(candidate, why) => {
-                _ = self.asked_candidates.insert(candidate.clone(), Some(why.clone()));
+                self.asked_candidates.insert(candidate.clone(), Some(why.clone()));
             }
             Step::Ready(candidate) => {
                 self.asked_candidates.insert(candidate.clone(), None);
@@ -77,33 +81,51 @@ impl ColdStart {
             return None;
         }
         match (ending, &self.successor) {
+            // This replica keeps leading, or the lease was not released in an orderly way.
             (
                 Ending::Aborted(_) | Ending::Released(Vacated::Lost | Vacated::Overrun | Vacated::Unsettled),
                 _,
-            )
-            | (Ending::Done { .. }, Some(_)) => None,
-            (Ending::Released(why), Some(successor)) => match self.asked_candidates.get(successor)? {
-                Some(_) if self.candidate_count <= 1 => None,
-                Some(refusal) => Some(format!("{successor} was ready, and has then declined: {refusal}")),
-                None => Some(format!("{successor} was ready; {why}")),
-            },
-            (_, None) if !self.was_worker_asked_to_stop && self.asked_candidates.is_empty() => None,
-            (_, None) if !self.was_worker_asked_to_stop => {
-                Some("the worker has ended before a successor was ready".to_owned())
-            }
-            (_, None) if self.is_renewal_overdue => Some(
-                "a renewal was overdue, so the worker had to stop before a successor was ready".to_owned(),
-            ),
-            (_, None) if self.asked_candidates.is_empty() => self.obstacle.map(str::to_owned),
-            (_, None) => {
-                let answers = self.asked_candidates.iter().take(MAX_CANDIDATES_IN_WARNING).map(
-                    |(candidate, refusal)| match refusal {
-                        Some(why) => format!("{candidate} has declined: {why}"),
-                        None => format!("{candidate} was not ready after half of the time to stop"),
-                    },
-                );
-                Some(answers.collect::<Vec<_>>().join("; "))
-            }
+            ) => None,
+            (Ending::Done { .. }, Some(_)) => None,
+            (Ending::Released(why), Some(successor)) => self.cause_with_successor(successor, why),
+            (_, None) => self.cause_without_successor(),
         }
+    }
+
+    /// Explains why a `successor` that was ready did not take over. Returns `None` if it is no longer a
+    /// candidate, or if it declined and there is no other candidate that could start cold.
+    fn cause_with_successor(&self, successor: &ReplicaId, why: &Vacated) -> Option<String> {
+        match self.asked_candidates.get(successor)? {
+            Some(_) if self.candidate_count <= 1 => None,
+            Some(refusal) => Some(format!("{successor} was ready, and has then declined: {refusal}")),
+            None => Some(format!("{successor} was ready; {why}")),
+        }
+    }
+
+    /// Explains why no candidate became ready. Returns `None` if there seems to be no candidate.
+    fn cause_without_successor(&self) -> Option<String> {
+        if !self.was_worker_asked_to_stop {
+            if self.asked_candidates.is_empty() {
+                return None;
+            }
+            return Some("the worker has ended before a successor was ready".to_owned());
+        }
+        if self.is_renewal_overdue {
+            return Some(
+                "a renewal was overdue, so the worker had to stop before a successor was ready".to_owned(),
+            );
+        }
+        if self.asked_candidates.is_empty() {
+            return self.obstacle.map(str::to_owned);
+        }
+
+        let mut answers = Vec::new();
+        for (candidate, refusal) in self.asked_candidates.iter().take(MAX_CANDIDATES_IN_WARNING) {
+            answers.push(match refusal {
+                Some(why) => format!("{candidate} has declined: {why}"),
+                None => format!("{candidate} was not ready after half of the time to stop"),
+            });
+        }
+        Some(answers.join("; "))
     }
 }

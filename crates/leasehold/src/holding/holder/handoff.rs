@@ -1,5 +1,13 @@
 //! The leader's side of a handoff: the methods of [`HeldTerm`] that accept requests, talk to candidates and
 //! the store, and report progress.
+//!
+//! The leader finds candidates in the *roster*, the store's list of waiting replicas, and sends them
+//! *proposals* to take over. Once one is ready, the leader stops its worker and releases the lease to that
+//! candidate. The state machine in `self.end` decides on these steps.
+//!
+//! Progress goes to the *requesters* of the handoff, and to *followers*, which are processes that observe all
+//! handoffs of the term. The handoff of a leaving leader is *quiet* until it finds a candidate: only
+//! requesters are informed.
 
 use super::{
     HolderMsg,
@@ -34,8 +42,10 @@ impl HeldTerm {
         let id = requester.id;
         // A sender repeats its request while the answer is late. A repetition gets the same answer, so that a
         // handoff that was reported as failed does not start again.
-        if let Some((_, end)) = self.observers.answered.iter().find(|(request_id, _)| *request_id == id) {
-            return requester.progress.call(end.clone());
+        if let Some((_, answer)) =
+            self.observers.last_answers.iter().find(|(request_id, _)| *request_id == id)
+        {
+            return requester.progress.call(answer.clone());
         }
         if self.observers.requesters.iter().any(|other| other.id == id) {
             return;
@@ -96,15 +106,16 @@ impl HeldTerm {
         self.perform_all(actions);
     }
 
-    /// Spawns a task that sends [`HolderMsg::RenewalOverdue`] when the remaining trust runs low. In an
-    /// outage, the search for a successor would otherwise continue until the lease is lost, and the worker
-    /// would never be asked to finish.
+    /// Spawns a task that sends [`HolderMsg::RenewalOverdue`] when little *trust* is left, which is the time
+    /// for which the lease is valid without a renewal. In an outage, the search for a successor would
+    /// otherwise continue until the lease is lost, and the worker would never be asked to finish.
     fn start_trust_check(&mut self, work_until: Instant) {
         let Some(proposals) = &mut self.proposals else { return };
         let claim = self.term.claim.clone();
         let reserve = self.settings.trust_for_worker();
         let me = self.me.clone();
-        let check = spawn_on(&self.ctx.own, async move {
+        let runtime = &self.ctx.own;
+        let check = spawn_on(runtime, async move {
             loop {
                 let trust = claim.grant.remaining();
                 if Instant::now() + trust >= work_until {
@@ -119,6 +130,7 @@ impl HeldTerm {
         proposals.trust_check = Some(check.into());
     }
 
+    /// Abandons the search for a successor, so that the worker can stop while the lease is still valid.
     pub(super) fn on_renewal_overdue(&mut self) {
         if let Some(handoff) = &mut self.observers.handoff
             && self.end.phase() == Phase::Working
@@ -129,9 +141,9 @@ impl HeldTerm {
         self.perform_all(actions);
     }
 
-    /// Tells the state machine whether the first candidate gets the lease if none is ready. This runs before
-    /// each message, because other shards add evidence at any time, and any message can end the search for a
-    /// successor.
+    /// Tells the state machine whether the first candidate gets the lease if none is ready. This depends on
+    /// the warm-up times that other shards observe meanwhile, so it is refreshed before each message, any of
+    /// which can end the search for a successor.
     pub(super) fn update_fallback(&mut self) {
         let Some(proposals) = &self.proposals else { return };
         let prefers_first = self.end.live_candidates().next().is_some_and(|first| proposals.prefers(first));
@@ -197,6 +209,7 @@ impl HeldTerm {
         Some(Event::Candidates(Some(candidates)))
     }
 
+    /// Handles the candidates that were read from the roster. `replicas` is `None` if the read failed.
     pub(super) fn on_roster(&mut self, replicas: Option<Vec<ReplicaId>>) {
         let Some(proposals) = &self.proposals else { return };
         // A departure that names its own successors may have arrived during the read.
@@ -209,6 +222,7 @@ impl HeldTerm {
         self.step(Event::Candidates(replicas));
     }
 
+    /// Sends the proposal that was held back for this check, or gives the candidate up if the check failed.
     pub(super) fn on_checked(
         &mut self,
         candidate: ReplicaId,
@@ -262,25 +276,29 @@ impl HeldTerm {
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });
     }
 
+    /// Tells the state machine which replica has acquired the lease according to `record`.
     pub(super) fn on_record(&mut self, record: &LeaseRecord) {
         let own_fence = self.claim().fence;
         // The new leader's term may be over already. Then the record names it as the predecessor.
-        let later_term = || record.predecessor.ended().filter(|last| last.fence > own_fence);
-        let holder = record.claim().map(|claim| (claim.replica.clone(), claim.fence));
-        let holder = holder.or_else(|| later_term().map(|last| (last.replica.clone(), last.fence)));
+        let later_term = record.predecessor.ended().filter(|last| last.fence > own_fence);
+        let holder = match record.claim() {
+            Some(claim) => Some((claim.replica.clone(), claim.fence)),
+            None => later_term.map(|last| (last.replica.clone(), last.fence)),
+        };
         if let Some(proposals) = &mut self.proposals
             && holder.as_ref().is_some_and(|(_, fence)| *fence > own_fence)
         {
             proposals.on_later_term();
         }
 
-        if let Some(failed_term) = later_term().filter(|last| last.work == WorkEnd::Failed) {
+        if let Some(failed_term) = later_term.filter(|last| last.work == WorkEnd::Failed) {
             self.step(Event::Observed(Some((failed_term.replica.clone(), failed_term.fence))));
             self.end.observed_failure(failed_term.fence);
         }
         self.step(Event::Observed(holder));
     }
 
+    /// Records a step of the handoff in its spans, and publishes it.
     pub(super) fn report_step(&mut self, step: &Step) {
         let now = self.ctx.now();
         let Some(handoff) = &mut self.observers.handoff else { return };
@@ -288,7 +306,8 @@ impl HeldTerm {
         match step {
             Step::Asked(_) if handoff.is_quiet => return,
             // There is a candidate, so the handoff is reported from now on.
-            Step::Proposed(_) if std::mem::take(&mut handoff.is_quiet) => {
+            Step::Proposed(_) if handoff.is_quiet => {
+                handoff.is_quiet = false;
                 let first_step = Step::Asked(handoff.to.clone());
                 self.report_step(&first_step);
             }
@@ -303,20 +322,28 @@ impl HeldTerm {
         }
         if *step == Step::Joined {
             handoff.joined_at = Some(now);
-            // The release belongs to the commit, which begins with this step.
-            let commit =
-                handoff.spans.as_ref().and_then(|spans| Some(self.ctx.traces.of(spans.step.as_ref()?)));
-            if let Some(commit) = commit.filter(|commit| commit.traceparent().is_some()) {
-                self.stop_trace = commit;
+            // This step has opened the commit span. Make it the parent of the release, if it is traced.
+            if let Some(spans) = &handoff.spans
+                && let Some(commit_span) = &spans.step
+            {
+                let commit_trace = self.ctx.traces.of(commit_span);
+                if commit_trace.traceparent().is_some() {
+                    self.stop_trace = commit_trace;
+                }
             }
         }
-        let id = handoff.id;
-        let is_quiet = handoff.is_quiet;
+        self.publish_step(step, elapsed);
+    }
 
-        // Requesters get every step. Followers and subscribers get none of a quiet handoff.
+    /// Sends a step to the requesters and, unless the handoff is quiet, to followers and event subscribers.
+    fn publish_step(&self, step: &Step, elapsed: Duration) {
+        let Some(handoff) = &self.observers.handoff else { return };
+        let id = handoff.id;
         let progress = Progress::Step { id, step: step.clone(), elapsed };
-        self.observers.requesters.iter().for_each(|requester| requester.progress.call(progress.clone()));
-        if is_quiet {
+        for requester in &self.observers.requesters {
+            requester.progress.call(progress.clone());
+        }
+        if handoff.is_quiet {
             return;
         }
         self.observers.followers.notify(&progress);
@@ -328,12 +355,14 @@ impl HeldTerm {
         self.emit(Happening::Handoff { id, step: step.clone(), elapsed, gap: None });
     }
 
+    /// Closes the spans of the handoff, and reports how it ended.
     pub(super) fn on_handoff_ended(&mut self, ending: Ending) {
         let now = self.ctx.now();
         let worker = self.worker.end(&self.term);
         let Some(handoff) = &mut self.observers.handoff else { return };
         let took = now.since(handoff.begun_at);
         let has_started = matches!(ending, Ending::Done { .. }) && !handoff.is_starting;
+        // The gap is the time in which no worker ran, so it is known only once the successor's has started.
         let gap = if has_started { handoff.joined_at.map(|at| now.since(at)) } else { None };
         if let Some(spans) = handoff.spans.take() {
             let worker = if handoff.joined_at.is_some() { worker } else { WorkerEnd::RUNNING };
@@ -344,17 +373,15 @@ impl HeldTerm {
         let id = handoff.id;
         let is_quiet = handoff.is_quiet;
         let progress = Progress::Ended(Handover { id, ending: ending.clone(), took, gap });
-        let answer = match (&handoff.to, &ending) {
-            // A stop has overtaken the request, and found another successor.
-            (To::Replica(requested_replica), Ending::Done { to, .. }) if requested_replica != to => {
-                Progress::Ended(Handover {
-                    id,
-                    ending: Ending::Released(Vacated::TakenByAnother),
-                    took,
-                    gap: None,
-                })
-            }
-            _ => progress.clone(),
+        let answer = if went_to_another_replica(&handoff.to, &ending) {
+            Progress::Ended(Handover {
+                id,
+                ending: Ending::Released(Vacated::TakenByAnother),
+                took,
+                gap: None,
+            })
+        } else {
+            progress.clone()
         };
 
         if self.observers.warns_of_cold_start
@@ -363,12 +390,7 @@ impl HeldTerm {
             log_or_count!(warn, target: "leasehold::event", self.ctx.store.incidents(), self.term.name(), cause: cause, "the next leader may start without its warm-up", replica = %self.ctx.replica, cause);
         }
 
-        // Keep the answers, in case a requester repeats its request.
-        self.observers.answered.clear();
-        for requester in self.observers.requesters.drain(..) {
-            requester.progress.call(answer.clone());
-            self.observers.answered.push((requester.id, answer.clone()));
-        }
+        self.observers.answer_requesters(&answer);
         if !is_quiet {
             self.observers.followers.notify(&progress);
             let step = Step::Ended(ending.clone());
@@ -379,9 +401,14 @@ impl HeldTerm {
             // The term continues, and may be handed over later.
             self.observers.handoff = None;
             self.proposals = None;
-
             self.stop_request = None;
             self.stop_trace = TraceContext::NONE;
         }
     }
+}
+
+/// Returns whether the successor is not the one that was requested. This happens if a stop takes over the
+/// handoff, and the request then counts as failed.
+fn went_to_another_replica(requested: &To, ending: &Ending) -> bool {
+    matches!((requested, ending), (To::Replica(replica), Ending::Done { to, .. }) if replica != to)
 }

@@ -16,10 +16,13 @@ use leasehold_core::{
 pub(super) struct Observers {
     /// The election that started this holder.
     pub(super) owner: Callback<TermEvent>,
+    /// Publishes the term's *standing*: whether its lease is held, at risk or lost.
     pub(super) standings: StandingFeed,
-    /// Whether the first standing was seen. It only repeats the grant.
+    /// Whether the first `Held` standing has arrived. It stands for the grant, and is not reported as a
+    /// renewal.
     pub(super) has_seen_grant: bool,
-    /// Whether this replica has a warm-up, so that the others probably have one too.
+    /// Whether to warn if the next leader may start without its warm-up. Set if this replica has a warm-up,
+    /// because the others then probably have one too.
     pub(super) warns_of_cold_start: bool,
     /// The latest problem that would explain a loss: a failed renewal, or a forced release.
     pub(super) last_problem: Option<Box<str>>,
@@ -28,7 +31,7 @@ pub(super) struct Observers {
     /// The requesters that wait for the end of the handoff.
     pub(super) requesters: Vec<Requester>,
     /// The request ids of the last finished handoff and their answers, for requests that are repeated.
-    pub(super) answered: Vec<(HandoffId, Progress)>,
+    pub(super) last_answers: Vec<(HandoffId, Progress)>,
     /// The processes that follow every handoff.
     pub(super) followers: Followers,
 }
@@ -43,8 +46,17 @@ impl Observers {
             handoff: None,
             warns_of_cold_start: false,
             requesters: Vec::new(),
-            answered: Vec::new(),
+            last_answers: Vec::new(),
             followers: Followers::default(),
+        }
+    }
+
+    /// Sends the final answer to all requesters of the handoff, and keeps it in case one repeats its request.
+    pub(super) fn answer_requesters(&mut self, answer: &Progress) {
+        self.last_answers.clear();
+        for requester in self.requesters.drain(..) {
+            requester.progress.call(answer.clone());
+            self.last_answers.push((requester.id, answer.clone()));
         }
     }
 }
@@ -52,17 +64,20 @@ impl Observers {
 /// What is reported about one handoff.
 pub(super) struct HandoffObservers {
     pub(super) id: HandoffId,
+    /// The successor that was requested.
     pub(super) to: To,
     /// Whether events are suppressed for now. A leaving leader that finds no candidate just releases the
     /// lease, and reports no handoff.
     pub(super) is_quiet: bool,
     pub(super) begun_at: Moment,
+    /// When this replica's worker and all its tasks had ended.
     pub(super) joined_at: Option<Moment>,
     /// The open spans. They end with the handoff, because the term may last much longer if the worker blocks.
     pub(super) spans: Option<HandoffSpans>,
     pub(super) trace: TraceContext,
     /// Whether the successor's last message said that its worker is starting.
     pub(super) is_starting: bool,
+    /// Collects the reasons why the next leader may start without its warm-up.
     pub(super) cold_start: ColdStart,
     pub(super) ending: Option<Ending>,
 }
@@ -90,18 +105,28 @@ const MAX_FOLLOWERS: usize = 16;
 
 /// Other processes that follow every handoff of one term. A follower subscribes again with each new leader.
 #[derive(Default)]
-pub(super) struct Followers(Vec<(ReplicaId, Requester)>);
+pub(super) struct Followers {
+    entries: Vec<Follower>,
+}
+
+struct Follower {
+    replica: ReplicaId,
+    requester: Requester,
+}
 
 impl Followers {
-    pub(super) fn add(&mut self, who: ReplicaId, requester: Requester) {
-        self.0.retain(|(follower, _)| *follower != who);
-        if self.0.len() >= MAX_FOLLOWERS {
-            self.0.remove(0);
+    /// Adds a follower, and replaces any earlier subscription of the same replica.
+    pub(super) fn add(&mut self, replica: ReplicaId, requester: Requester) {
+        self.entries.retain(|follower| follower.replica != replica);
+        if self.entries.len() >= MAX_FOLLOWERS {
+            self.entries.remove(0);
         }
-        self.0.push((who, requester));
+        self.entries.push(Follower { replica, requester });
     }
 
     pub(super) fn notify(&self, progress: &Progress) {
-        self.0.iter().for_each(|(_, requester)| requester.progress.call(progress.clone()));
+        for follower in &self.entries {
+            follower.requester.progress.call(progress.clone());
+        }
     }
 }

@@ -1,5 +1,12 @@
 //! The leader's contact with the candidates of one handoff: it finds them, delivers the proposals, and
 //! notices one that has left.
+//!
+//! A plain election finds its candidates in the *roster*, the store's list of replicas that wait for the
+//! lease. A shard group instead names the members that may take over, and *invites* each to join the roster.
+//!
+//! A *hedge* is a proposal to a further member while an earlier one is still open. The group allows it when
+//! the observed warm-up times show that the earlier member is late. One shard at a time may also *guess*,
+//! which is to hedge without such evidence.
 
 use super::HolderMsg;
 use crate::{
@@ -30,6 +37,8 @@ const MIN_INVITATION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The delay before the successor is reminded to take the lease. On a nearby store, most successors have it
 /// by then.
 const REMIND_AFTER: Duration = Duration::from_millis(25);
+/// On a distant store, the reminder waits for this many round trips instead.
+const REMIND_AFTER_ROUND_TRIPS: u32 = 3;
 
 /// The open proposals of one handoff. A *proposal* asks a candidate to warm up and take over.
 pub(super) struct Proposals {
@@ -41,6 +50,7 @@ pub(super) struct Proposals {
     pub(super) search_until: Instant,
     /// Set for a service, whose successor must be reachable.
     probes: Option<Arc<Probes>>,
+    /// The shortest pause between two checks that a candidate is still in the roster.
     check_pause: Duration,
     /// When candidates are first checked. The delay counts from the first proposal, so that it is paid only
     /// once if many candidates have left together.
@@ -48,7 +58,7 @@ pub(super) struct Proposals {
     open: BTreeMap<ReplicaId, OpenProposal>,
     /// Set while this is the one shard that may hedge without evidence.
     guess_permit: Option<OwnedSemaphorePermit>,
-    /// Sends `Yours`, unless a later term is seen first.
+    /// The task that reminds the successor to take the lease. Cancelled when a later term is seen.
     reminder: Option<AbortOnDrop>,
     /// In a departure, the task that tells the holder when a renewal is overdue.
     pub(super) trust_check: Option<AbortOnDrop>,
@@ -111,15 +121,20 @@ impl Proposals {
         // A further member is asked if no proposal is pending or a hedge is due. Before that, a shard may
         // send one hedge, and only with the group's permit to guess.
         let time_left = self.search_until - Instant::now();
-        if live_candidates.last().is_none_or(|latest| hedging.is_due(self.proposal_age(latest), time_left)) {
+        let is_next_due =
+            live_candidates.last().is_none_or(|latest| hedging.is_due(self.proposal_age(latest), time_left));
+        let has_hedged = live_candidates.len() > 1;
+        if is_next_due {
             self.guess_permit = None;
-        } else if live_candidates.len() > 1 {
+        } else if has_hedged {
             return Some(Vec::new());
         } else if self.guess_permit.is_none() {
             let Some(permit) = hedging.try_guess() else { return Some(Vec::new()) };
             self.guess_permit = Some(permit);
         }
 
+        // A hedge skips members that are warming up for the shards planned for them, so as not to delay
+        // those.
         let is_free = |member: &&ReplicaId| self.open.is_empty() || !hedging.is_busy(member);
         Some(members.iter().filter(is_free).cloned().collect())
     }
@@ -136,6 +151,7 @@ impl Proposals {
         !inviter.hedging.appears_hung(first, self.proposal_age(first))
     }
 
+    /// Records in the group's statistics how long `candidate` took, and whether it overtook an earlier one.
     pub(super) fn on_ready(&self, candidate: &ReplicaId) {
         if let Successors::Named(_, inviter) = &self.successors
             && let Some(open) = self.open.get(candidate)
@@ -147,6 +163,8 @@ impl Proposals {
         }
     }
 
+    /// Reads the other candidates from the roster, and sends them to the holder. If any successor will do, a
+    /// service first probes which of them are reachable.
     fn read_roster(&self, to: &To) {
         let holder = self.holder.clone();
         let ctx = self.ctx.clone();
@@ -170,20 +188,29 @@ impl Proposals {
 
     /// Registers a new or repeated proposal. Returns the message if it can be sent now.
     pub(super) fn propose(&mut self, to: &ReplicaId, proposal: HandoffMessage) -> Option<HandoffMessage> {
-        let inviter = if let Successors::Named(_, inviter) = &self.successors { Some(inviter) } else { None };
+        let inviter = inviter_of(&self.successors);
         let open_proposal = self.open.get_mut(to).filter(|open| open.id == proposal.handoff);
-        if open_proposal.as_ref().is_some_and(|open| open.unsent.is_none()) {
+        let was_sent_before = open_proposal.as_ref().is_some_and(|open| open.unsent.is_none());
+        if was_sent_before {
             return Some(proposal);
         }
         if let Some(inviter) = inviter {
             inviter.invite.call(to.clone());
         }
         if let Some(open) = open_proposal {
+            // The candidate is still being checked, so only replace the message that is held back.
             open.unsent = Some(proposal);
             return None;
         }
 
-        // The proposal is new, so start checking its candidate.
+        let can_send_now = inviter.is_none() && self.probes.is_none();
+        self.add_proposal(to, proposal);
+        if can_send_now { self.on_reached(to) } else { None }
+    }
+
+    /// Stores a new proposal as unsent, and spawns the check of its candidate.
+    fn add_proposal(&mut self, to: &ReplicaId, proposal: HandoffMessage) {
+        let inviter = inviter_of(&self.successors);
         let check = CandidateCheck {
             ctx: self.ctx.clone(),
             holder: self.holder.clone(),
@@ -198,8 +225,8 @@ impl Proposals {
         } else {
             None
         };
-        let can_send_now = inviter.is_none() && self.probes.is_none();
-        let task = spawn_on(&self.ctx.own, check.run(inviter.cloned(), self.probes.clone()));
+        let runtime = &self.ctx.own;
+        let task = spawn_on(runtime, check.run(inviter.cloned(), self.probes.clone()));
         self.open.insert(
             to.clone(),
             OpenProposal {
@@ -210,8 +237,6 @@ impl Proposals {
                 _first_choice: first_choice,
             },
         );
-
-        if can_send_now { self.on_reached(to) } else { None }
     }
 
     /// Takes the proposal that was held back until `candidate` was found to be reachable.
@@ -222,16 +247,20 @@ impl Proposals {
     /// Sends `Yours` to the successor after a short delay. Its watch normally reports the reservation first,
     /// and an immediate message would only compete with its acquire request for the store.
     pub(super) fn remind_later(&mut self, to: ReplicaId, yours: &HandoffMessage, latency: Duration) {
-        let pause = REMIND_AFTER.max(latency * 3).min(yours.remaining / 8);
+        // Leave the successor most of the remaining time to act on the reminder.
+        let max_pause = yours.remaining / 8;
+        let pause = REMIND_AFTER.max(latency * REMIND_AFTER_ROUND_TRIPS).min(max_pause);
         let messenger = self.ctx.messenger.clone();
         let message = wire::encode(yours, &self.ctx.replica);
-        let task = spawn_on(&self.ctx.own, async move {
+        let runtime = &self.ctx.own;
+        let task = spawn_on(runtime, async move {
             sleep(pause).await;
             let _ = messenger.cast(MessengerMsg::Send { to, message });
         });
         self.reminder = Some(task.into());
     }
 
+    /// Cancels the reminder, because the lease has been acquired again.
     pub(super) fn on_later_term(&mut self) {
         self.reminder = None;
     }
@@ -245,6 +274,11 @@ impl Proposals {
     }
 }
 
+/// Returns the group's inviter, or `None` unless a group has named the successors.
+const fn inviter_of(successors: &Successors) -> Option<&Inviter> {
+    if let Successors::Named(_, inviter) = successors { Some(inviter) } else { None }
+}
+
 /// A task that checks that a candidate is reachable and stays in the roster while its proposal is open.
 struct CandidateCheck {
     ctx: Context,
@@ -252,11 +286,14 @@ struct CandidateCheck {
     lease: LeaseName,
     candidate: ReplicaId,
     proposal: HandoffId,
+    /// The shortest pause between two reads of the roster.
     pause: Duration,
+    /// When the roster is first read to see whether the candidate has left.
     first_at: Instant,
 }
 
 impl CandidateCheck {
+    /// Reports whether the candidate is reachable, and reports again if it leaves the roster.
     async fn run(mut self, inviter: Option<Inviter>, probes: Option<Arc<Probes>>) {
         if let Some(inviter) = inviter {
             if !self.wait_for_candidacy(inviter.timeout).await {
@@ -281,11 +318,13 @@ impl CandidateCheck {
             if invited_at.elapsed() >= timeout {
                 return false;
             }
+            // Poll less often as the wait grows, which prolongs a long wait by at most an eighth.
             sleep((invited_at.elapsed() / 8).max(MIN_INVITATION_POLL_INTERVAL)).await;
         }
         true
     }
 
+    /// Checks that the candidate answers at its address. Always succeeds without `probes`.
     async fn dial(&self, probes: Option<Arc<Probes>>) -> Result<(), Arc<str>> {
         let Some(probes) = probes else { return Ok(()) };
         let candidate = self.candidate.clone();
@@ -300,6 +339,7 @@ impl CandidateCheck {
         let proposed_at = Instant::now();
         sleep_until(self.first_at).await;
         while self.is_in_roster().await {
+            // Sleeping for the elapsed time doubles the interval with each read, up to the maximum.
             sleep(proposed_at.elapsed().min(MAX_CHECK_INTERVAL).max(self.pause)).await;
         }
         self.report(Err("it is no longer a candidate".into()));

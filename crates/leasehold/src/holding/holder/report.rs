@@ -1,4 +1,5 @@
-//! What a holder reports to the election or hold that owns it.
+//! What the holder of a term reports to its owner, which is an election or a *hold* (a single use of a
+//! lease).
 
 use crate::{observe::event::WorkerOutcome, stopped::Stopped};
 use leasehold_core::{Fence, LostCause, Release, handoff::Ending};
@@ -7,9 +8,9 @@ use std::{sync::Arc, time::Duration};
 /// A step in the life of a term.
 #[derive(Debug)]
 pub(crate) enum TermEvent {
-    /// The worker has started. Only an election is told.
+    /// The worker has started. Sent only to an election.
     Started(Fence),
-    /// The worker has ended before it had started, for this reason.
+    /// The worker did not finish starting, for this reason.
     NotStarted(Arc<str>),
     /// The term is over, but its worker may not have ended yet. May be sent twice.
     Ending(Fence),
@@ -26,8 +27,11 @@ pub(crate) struct TermReport {
     pub(crate) is_interrupted: bool,
     /// Whether a linked actor was killed while it stopped or drained.
     pub(crate) has_interrupted_actor: bool,
+    /// Why the term ended, which may be a voluntary release.
     pub(crate) cause: LostCause,
+    /// The store's last answer to the release. `None` if no release was sent or answered.
     pub(crate) release: Option<Release>,
+    /// The time from the grant until this report.
     pub(crate) lasted: Duration,
     /// How the handoff ended, if one was requested.
     pub(crate) handoff_ending: Option<Ending>,
@@ -36,10 +40,12 @@ pub(crate) struct TermReport {
 impl TermReport {
     /// Returns the result of a stop that ended this term.
     pub(crate) fn stopped(&self) -> Stopped {
-        match (self.is_confirmed(), self.is_interrupted) {
-            (false, _) => Stopped::Unconfirmed,
-            (true, true) => Stopped::Interrupted,
-            (true, false) => Stopped::Clean,
+        if !self.is_confirmed() {
+            Stopped::Unconfirmed
+        } else if self.is_interrupted {
+            Stopped::Interrupted
+        } else {
+            Stopped::Clean
         }
     }
 

@@ -1,5 +1,8 @@
 //! The settings and arguments of a holder, and the timeouts that it derives from them and from the store's
 //! latency.
+//!
+//! The *holder* runs one term of a lease. *Trust* is the time for which it may rely on the lease without a
+//! renewal: the ttl less a safety margin.
 
 use super::TermEvent;
 use crate::{context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Term};
@@ -43,8 +46,10 @@ pub(crate) struct Settings {
     pub(crate) join_within: Duration,
     /// The timeout of a release.
     pub(crate) release_within: Duration,
+    /// Whether to abort the process on an *overrun*, when a killed worker does not end in time.
     pub(crate) abort_on_overrun: bool,
-    /// The longest time without progress of the worker. `None`: one ttl without yielding its thread.
+    /// How long the worker may go without progress before it counts as stuck. With `None`, it counts as stuck
+    /// only if it blocks its thread for a ttl.
     pub(crate) max_silence: Option<Duration>,
     /// The longest time that a candidate may take to notice a message or a release.
     pub(crate) noticed_within: Duration,
@@ -68,6 +73,7 @@ impl Settings {
 
     /// Returns the limits of a search for a successor that may take `within`, if a renewal takes `latency`.
     pub(super) fn search_limits(&self, latency: Duration, within: Duration) -> SearchLimits {
+        // How long to wait for a candidate to appear if there is none yet.
         let enlist = REJOIN_WITHIN.max(self.noticed_within).max(latency * REQUESTS_PER_MESSAGE * 2);
         SearchLimits { within, answer: self.plan(latency).answer, enlist }
     }
@@ -86,6 +92,7 @@ impl Settings {
         let Plan { answer, window, .. } = Plan::default();
         let delivery = latency * REQUESTS_PER_MESSAGE;
         Plan {
+            // An answer takes two deliveries: the message to the candidate, and its reply.
             answer: answer.max(self.noticed_within).max(delivery * 2),
             // The worker gets all the time that is left after choosing a successor.
             quiesce: Duration::MAX,
@@ -100,7 +107,8 @@ impl Settings {
             commit: self.release_within,
             // The store client itself repeats a release for this long.
             retry: self.release_within,
-            // At most a ttl, so that a lost successor costs no more than a crash.
+            // How long the lease is reserved for the successor. At most a ttl, so that a successor that
+            // disappears costs no more than a crash.
             window: window.max(self.noticed_within).max(delivery).min(self.timing.ttl()),
             ..Plan::default()
         }
@@ -125,10 +133,12 @@ pub(super) fn is_too_slow_to_search(latency: Duration, within: Duration) -> bool
     latency >= SLOW_LATENCY && latency * REQUESTS_PER_SEARCH > within
 }
 
+/// What a holder needs to run a term that was just granted.
 pub(crate) struct HolderArgs {
     pub(crate) ctx: Context,
     pub(crate) settings: Settings,
     pub(crate) term: Term,
+    /// Publishes whether the lease is held, at risk or lost.
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
     pub(crate) sent: Moment,

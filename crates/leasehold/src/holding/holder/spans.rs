@@ -1,4 +1,8 @@
 //! The leader's spans for one handoff, and the mapping from a worker's outcome to span errors.
+//!
+//! The span of the whole handoff has a child for each phase: a *proposal* for each candidate that is asked to
+//! take over, *quiesce* while the worker stops, *commit* while the lease is released, and *confirm* until the
+//! successor has taken over.
 
 use crate::observe::{
     event::WorkerOutcome,
@@ -48,6 +52,7 @@ impl HandoffSpans {
         self.quiesce.get_or_insert_with(|| Traces::quiesce(&self.whole)).clone()
     }
 
+    /// Closes the spans that `step` completes, and opens the one that it begins.
     pub(super) fn on_step(&mut self, step: &Step, worker: &WorkerEnd) {
         match step {
             Step::Proposed(to) => {
@@ -63,14 +68,18 @@ impl HandoffSpans {
                 }
             }
             Step::Quiescing => {
+                // Open the span if necessary. Only the returned clone is dropped.
                 drop(self.quiesce());
                 // Proposals are still open only if the search for a successor was given up.
-                self.proposals.drain(..).for_each(|(_, span)| record_late(&span, step.as_str()));
+                for (_, span) in self.proposals.drain(..) {
+                    record_late(&span, step.as_str());
+                }
             }
             Step::Resuming => self.end_quiesce(step.as_str(), worker),
             Step::Joined => {
                 if self.quiesce.is_none() {
-                    // The worker has ended unasked, so a candidate that has not answered yet is not to blame.
+                    // The worker ended by itself, so a candidate that has not answered yet must not make the
+                    // handoff count as failed.
                     self.has_candidate = self.last_refusal.is_some();
                 }
                 for (_, span) in self.proposals.drain(..) {
@@ -119,6 +128,8 @@ impl HandoffSpans {
         }
     }
 
+    /// Records the outcome, and closes all spans. `gap` is the time in which no worker ran, or `None` if no
+    /// successor has confirmed its start.
     pub(super) fn end(mut self, ending: &Ending, gap: Option<Duration>, worker: &WorkerEnd) {
         let failure = self.failure(ending, gap);
         for span in self.open_steps() {
@@ -176,6 +187,7 @@ impl Drop for HandoffSpans {
     }
 }
 
+/// Marks the span of a proposal as failed, because its candidate was not ready in time.
 fn record_late(proposal: &Span, outcome: &str) {
     Failure::new("silent", "the candidate was not ready in time").record(proposal.record("outcome", outcome));
 }
@@ -184,15 +196,17 @@ fn record_late(proposal: &Span, outcome: &str) {
 /// example from a command's exit status.
 pub(super) fn worker_end(outcome: &WorkerOutcome, reported: WorkEnd, is_interrupted: bool) -> WorkerEnd {
     const KILLED: &str = "the worker had not stopped when its time was over, and was killed";
-    let (name, kind, message) = match (outcome, reported) {
-        (WorkerOutcome::Failed(why), _) => ("failed", "worker-failed", &**why),
-        (WorkerOutcome::NotStarted(why), _) => ("not-started", "worker-failed", &**why),
-        (WorkerOutcome::Killed, _) => ("killed", "worker-killed", KILLED),
-        (_, WorkEnd::Killed) if is_interrupted => ("killed", "worker-killed", KILLED),
-        (_, WorkEnd::Killed) => return WorkerEnd { name: "terminated", failure: None },
-        (_, WorkEnd::Failed) => ("failed", "worker-failed", "the work was reported as failed"),
-        _ if is_interrupted => ("interrupted", "worker-interrupted", "the worker left calls unanswered"),
-        _ => return WorkerEnd { name: reported.as_str(), failure: None },
-    };
-    WorkerEnd { name, failure: Some(Failure::new(kind, message)) }
+    let failed = |name, kind, message: &str| WorkerEnd { name, failure: Some(Failure::new(kind, message)) };
+    match (outcome, reported) {
+        (WorkerOutcome::Failed(why), _) => failed("failed", "worker-failed", why),
+        (WorkerOutcome::NotStarted(why), _) => failed("not-started", "worker-failed", why),
+        (WorkerOutcome::Killed, _) => failed("killed", "worker-killed", KILLED),
+        (_, WorkEnd::Killed) if is_interrupted => failed("killed", "worker-killed", KILLED),
+        (_, WorkEnd::Killed) => WorkerEnd { name: "terminated", failure: None },
+        (_, WorkEnd::Failed) => failed("failed", "worker-failed", "the work was reported as failed"),
+        _ if is_interrupted => {
+            failed("interrupted", "worker-interrupted", "the worker left calls unanswered")
+        }
+        _ => WorkerEnd { name: reported.as_str(), failure: None },
+    }
 }

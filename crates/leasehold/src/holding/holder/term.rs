@@ -1,5 +1,12 @@
 //! The holder's state, which passes events to the [`TermEnd`] state machine and carries out its actions. The
 //! methods for handoffs are in the sibling module `handoff`.
+//!
+//! A term ends in this order: the worker is asked to stop (*quiesce*), is killed if it does not, and is
+//! joined with all its tasks. Then the *renewer*, which keeps the lease alive, is stopped, and the lease is
+//! released.
+//!
+//! The term belongs to an election or to a *hold*, a single use of a lease. Its *standing* says whether the
+//! lease is held, at risk or lost. I4 to I6 are invariants in `docs/invariants.md`.
 
 use super::{
     HolderArgs, HolderMsg, Settings, TermEvent, TermReport, observers::Observers, proposals::Proposals,
@@ -50,13 +57,14 @@ pub(crate) struct HeldTerm {
     /// Decides when the lease may be released.
     pub(super) end: TermEnd,
     pub(crate) alarm: Alarm,
+    /// Whether [`Self::watch`] has registered the claim with the watcher, which the drop must undo.
     is_watched: bool,
     /// Set for the term of an election.
     pub(super) health: Option<Health>,
     /// Set during a handoff.
     pub(super) proposals: Option<Box<Proposals>>,
     /// A hold's ticket in its node's queue. The release goes through it, because the next caller may acquire
-    /// the lease in the same request, or use the same seat.
+    /// the lease in the same request, or reuse this node's entry in a shared lease.
     pub(crate) ticket: Option<Ticket>,
     /// Sends commands to the renewer, for as long as it runs.
     renewer: Option<Callback<RenewerCommand>>,
@@ -194,25 +202,26 @@ impl HeldTerm {
         self.term.claim.grant.claim()
     }
 
-    pub(super) fn emit(&self, what: Happening) {
+    pub(super) fn emit(&self, event: Happening) {
         let is_routine = matches!(
-            what,
+            event,
             Happening::Quiescing { .. } | Happening::WorkerEnded { .. } | Happening::Released { .. }
         );
-        let is_quiet = (is_routine && self.settings.is_quiet) || self.is_cancellation(&what);
-        self.ctx.events.emit_of(self.claim(), what, is_quiet);
+        let is_quiet = (is_routine && self.settings.is_quiet) || self.is_cancellation(&event);
+        self.ctx.events.emit_of(self.claim(), event, is_quiet);
     }
 
-    /// Returns whether `what` only reports that the caller of a hold has cancelled its work. This is not
+    /// Returns whether `event` only reports that the caller of a hold has cancelled its work. This is not
     /// worth a warning: the caller knows, and under peak load, timeouts cancel most requests.
-    fn is_cancellation(&self, what: &Happening) -> bool {
-        // Work in the caller's task may end before the request to stop it arrives.
-        matches!(
-            what,
+    fn is_cancellation(&self, event: &Happening) -> bool {
+        let is_worker_cut_off = matches!(
+            event,
             Happening::WorkerEnded { outcome: WorkerOutcome::Killed | WorkerOutcome::NotStarted(_) }
-        ) && self.term.work.leadership().is_none()
-            && self.cause.is_none()
-            && self.stop_request.as_ref().is_none_or(|request| &*request.by == BY_CALLER)
+        );
+        let is_hold = self.term.work.leadership().is_none();
+        // A missing request counts too, because work in the caller's task may end before the request arrives.
+        let is_by_caller = self.stop_request.as_ref().is_none_or(|request| &*request.by == BY_CALLER);
+        is_worker_cut_off && is_hold && self.cause.is_none() && is_by_caller
     }
 
     pub(crate) fn on(&mut self, msg: HolderMsg) {
@@ -253,16 +262,20 @@ impl HeldTerm {
         self.perform_all(actions);
     }
 
+    /// Drops the proposals that the state machine has closed, and carries out `actions`. If an action has an
+    /// immediate result, it is fed back after all actions have run.
     pub(super) fn perform_all(&mut self, actions: Vec<Action>) {
         if let Some(proposals) = &mut self.proposals {
             proposals.retain(|candidate, id| self.end.proposals().any(|open| open == (candidate, id)));
         }
-        let mut answer = None;
+        let mut next_event = None;
         for action in actions {
-            answer = self.perform(action).or(answer);
+            if let Some(event) = self.perform(action) {
+                next_event = Some(event);
+            }
         }
-        if let Some(answer) = answer {
-            self.step(answer);
+        if let Some(event) = next_event {
+            self.step(event);
         }
     }
 
@@ -294,7 +307,7 @@ impl HeldTerm {
         }
         match &standing {
             // The first `Held` only repeats the grant, and is not a renewal.
-            Standing::Held { .. } if !std::mem::replace(&mut self.observers.has_seen_grant, true) => {}
+            Standing::Held { .. } if !self.observers.has_seen_grant => self.observers.has_seen_grant = true,
             Standing::Held { until } => {
                 self.observers.last_problem = None;
                 self.emit(Happening::Renewed { remaining: self.ctx.until(*until) });
@@ -356,6 +369,7 @@ impl HeldTerm {
         self.cause = Some(cause);
     }
 
+    /// Records a span for the loss of the lease, with the last problem that may explain it.
     fn trace_loss(&mut self, cause: &LostCause) {
         let message = match &self.observers.last_problem {
             Some(problem) => format!("{cause}; {problem}"),
@@ -394,10 +408,10 @@ impl HeldTerm {
             worker.failure = None;
         }
 
-        let own_end = self.term.work.leadership().and_then(|leadership| leadership.own_end.get());
-        let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, own_end) {
+        let end_by_worker = self.term.work.leadership().and_then(|leadership| leadership.own_end.get());
+        let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, end_by_worker) {
             (Some(_), ..) => (None, "the lease was lost".into()),
-            (None, _, Some(own)) => (Some(&*own.by), own.reason.clone()),
+            (None, _, Some(end)) => (Some(&*end.by), end.reason.clone()),
             (None, Some(request), None) => (Some(&*request.by), request.reason.clone()),
             // A worker may see a signal before the shutdown has reached its election.
             _ if self.ctx.shutdown_trigger.get().is_some() => (None, self.ctx.shutdown_reason().into()),
@@ -416,8 +430,11 @@ impl HeldTerm {
 
     /// Returns the cause with which the term will end, if nothing else ends it first.
     fn expected_cause(&self) -> LostCause {
-        let requested_cause = self.stop_request.as_ref().map(|request| &request.cause);
-        self.cause.as_ref().or(requested_cause).cloned().unwrap_or(LostCause::Released)
+        match (&self.cause, &self.stop_request) {
+            (Some(cause), _) => cause.clone(),
+            (None, Some(request)) => request.cause.clone(),
+            (None, None) => LostCause::Released,
+        }
     }
 
     /// Reports that the term is ending, so that `position` no longer says `Leading`, however long the worker
@@ -450,6 +467,7 @@ impl HeldTerm {
         self.step(Event::WorkerStarted);
     }
 
+    /// Asks the worker to stop `within` the given time.
     fn quiesce(&mut self, within: Duration) {
         if self.worker.stopping_since.is_none() {
             self.worker.stopping_since = Some(self.ctx.now());
@@ -463,6 +481,8 @@ impl HeldTerm {
         self.worker.quiesce(&self.term, within, search_time, span);
     }
 
+    /// Withdraws the request to stop. [`HolderMsg::Resumed`] follows if the worker confirms that it
+    /// continues.
     fn resume(&mut self) {
         if self.worker.is_winding_down() {
             return;
@@ -471,7 +491,8 @@ impl HeldTerm {
             return self.me.call(HolderMsg::Resumed);
         };
         let me = self.me.clone();
-        spawn_on(&self.ctx.own, async move {
+        let runtime = &self.ctx.own;
+        spawn_on(runtime, async move {
             if resumed_rx.await.is_ok() {
                 me.call(HolderMsg::Resumed);
             }
@@ -500,6 +521,8 @@ impl HeldTerm {
         self.worker.kill(&self.term);
     }
 
+    /// Handles a killed worker that has still not ended after `waited`, for example because it blocks its
+    /// thread.
     fn on_overrun(&mut self, waited: Duration) {
         self.emit(Happening::Overrun { waited });
         if self.settings.abort_on_overrun {
@@ -516,11 +539,7 @@ impl HeldTerm {
         self.worker.outcome.get_or_insert(outcome);
         // The worker may have noticed the loss first: its own check failed, and it gave up before the
         // renewer's timer fired.
-        let loss_cause = match self.term.claim.grant.cause().cloned() {
-            Some(cause) => Some(cause).filter(|cause| !cause.is_voluntary()),
-            None => self.term.claim.grant.remaining().is_zero().then_some(LostCause::Expired),
-        };
-        if let Some(cause) = loss_cause {
+        if let Some(cause) = self.loss_cause() {
             self.record_end(cause);
             self.step(Event::Lost);
         }
@@ -530,6 +549,16 @@ impl HeldTerm {
             self.on_worker_stopping();
         } else {
             self.step(Event::WorkerEnded);
+        }
+    }
+
+    /// Returns why the lease is lost, or `None` if it is still valid or was given up voluntarily.
+    fn loss_cause(&self) -> Option<LostCause> {
+        let grant = &self.term.claim.grant;
+        match grant.cause() {
+            Some(cause) if !cause.is_voluntary() => Some(cause.clone()),
+            None if grant.remaining().is_zero() => Some(LostCause::Expired),
+            _ => None,
         }
     }
 
@@ -547,10 +576,13 @@ impl HeldTerm {
         }
     }
 
+    /// Handles the end of the worker and all its tasks. If the worker failed to start, `not_started` has the
+    /// reason.
     fn on_worker_joined(&mut self, not_started: Option<Arc<str>>) {
         let has_started = not_started.is_none();
         let is_end_unreported = !has_started || self.worker.is_winding_down();
-        self.worker.on_joined(&self.term, self.end.phase() == Phase::Joining, not_started);
+        let was_killed = self.end.phase() == Phase::Joining;
+        self.worker.on_joined(&self.term, was_killed, not_started);
         if is_end_unreported {
             self.step(Event::WorkerEnded);
         }
@@ -567,11 +599,13 @@ impl HeldTerm {
         self.tell_renewer(RenewerCommand::Stop);
     }
 
-    /// Releases the lease. Called again while the answer is unknown, always with the same options.
+    /// Releases the lease, and reserves it for the given time if there is a `successor`. Returns the answer
+    /// if it is known without a request. Called again while the answer is unknown, always with the same
+    /// options.
     fn release(&mut self, successor: Option<(ReplicaId, Duration)>) -> Option<Event> {
         let options = match &self.release {
             Some(release) => release.options.clone(),
-            None => self.release_options(successor),
+            None => self.prepare_release(successor),
         };
         if let Some(LostCause::NotHolder(over)) = &self.cause {
             // The store has already reported that the claim is over.
@@ -596,7 +630,7 @@ impl HeldTerm {
 
     /// Reports the end of the worker, and collects the note and the outcome for the release. The worker and
     /// all tasks of the term have ended.
-    fn release_options(&mut self, successor: Option<(ReplicaId, Duration)>) -> ReleaseOptions {
+    fn prepare_release(&mut self, successor: Option<(ReplicaId, Duration)>) -> ReleaseOptions {
         let cause = self.expected_cause();
         if cause == LostCause::LastCall {
             self.record_end(LostCause::LastCall);
@@ -614,9 +648,11 @@ impl HeldTerm {
 
         // The release belongs to the trace of the stop if there is one, and otherwise to that of the
         // acquisition.
-        let traces = [&self.stop_trace, &self.term.claim.acquired_in];
-        let trace =
-            traces.into_iter().find(|trace| **trace != TraceContext::NONE).cloned().unwrap_or_default();
+        let trace = if self.stop_trace == TraceContext::NONE {
+            self.term.claim.acquired_in.clone()
+        } else {
+            self.stop_trace.clone()
+        };
 
         let mut note = self.worker.take_note(&self.term);
         if note.is_none() && self.term.work.leadership().is_some_and(|leadership| leadership.keeps_note(work))
@@ -666,7 +702,8 @@ impl HeldTerm {
         };
 
         if report.release.is_none() && !report.is_confirmed() {
-            // After any answer, the store client knows of the release and repeats it if necessary.
+            // Only an unanswered release is recorded here. After any answer, the store client knows of the
+            // release and repeats it if necessary.
             self.ctx.worst_end.add(Stopped::Unconfirmed);
         } else if report.is_interrupted {
             self.ctx.worst_end.add(Stopped::Interrupted);
@@ -682,8 +719,8 @@ impl Drop for HeldTerm {
             let _ = self.ctx.watcher.cast(WatcherMsg::LetGo { name, attempt });
         }
 
-        // The holder was killed with its supervision tree, or panicked. The worker is killed by the
-        // supervision tree (I5), the lease expires, and the observers learn that the term is over.
+        // The end is normally recorded by now. If the holder was killed or panicked instead, tell the
+        // observers that the term is over. The supervision tree kills the worker (I5), and the lease expires.
         let is_joined = self.end.phase() >= Phase::Joined;
         self.record_end(if is_joined { LostCause::Released } else { LostCause::RenewerEnded });
     }

@@ -1,4 +1,6 @@
 //! The worker of a term, as its holder sees it: the notices that it is sent, and how it has ended.
+//!
+//! The *holder* runs one term of a lease. A *note* is the bytes that a worker leaves for the next term.
 
 use super::spans;
 use crate::{
@@ -20,9 +22,10 @@ pub(super) struct HeldWorker {
     pub(super) cell: Arc<WorkerCell>,
     state: State,
     /// Receives the note of a worker that was asked to finish.
-    note: Option<oneshot::Receiver<Option<Vec<u8>>>>,
+    note_rx: Option<oneshot::Receiver<Option<Vec<u8>>>>,
     /// When the worker was asked to end, or ended.
     pub(super) stopping_since: Option<Moment>,
+    /// How the worker ended, once that is known.
     pub(super) outcome: Option<WorkerOutcome>,
 }
 
@@ -30,10 +33,12 @@ pub(super) struct HeldWorker {
 enum State {
     #[default]
     NotSpawned,
+    /// The worker can be sent notices through this callback.
     Spawned(Callback<Notice>),
     /// The worker has finished, but linked descendants are still stopping. The state machine sees the worker
     /// end with the last of them.
     WindingDown,
+    /// The descendants that were still stopping have ended too.
     WoundDown,
 }
 
@@ -50,38 +55,40 @@ impl HeldWorker {
 
     /// Asks the worker to stop `within` the given time.
     ///
-    /// `search_time` is the time that the search for a successor has taken. `span` returns the span in which
-    /// the worker handles the notice.
+    /// `search_time` is the time that the search for a successor has taken. `open_span` returns the span in
+    /// which the worker handles the notice.
     pub(super) fn quiesce(
         &mut self,
         term: &Term,
         within: Duration,
         search_time: Duration,
-        span: impl FnOnce() -> Option<Span>,
+        open_span: impl FnOnce() -> Option<Span>,
     ) {
         let now = Instant::now();
-        term.work.children.begin_stop(search_time + within.min(MAX_TIMEOUT));
+        let timeout = within.min(MAX_TIMEOUT);
+        term.work.children.begin_stop(search_time + timeout);
         if let State::Spawned(notify) = &self.state
             && !within.is_zero()
         {
-            term.work.quiesce.halfway().send_replace(Some(now + within.min(MAX_TIMEOUT) / 2));
+            term.work.quiesce.halfway().send_replace(Some(now + timeout / 2));
             let (note_tx, note_rx) = oneshot::channel();
-            self.note = Some(note_rx);
+            self.note_rx = Some(note_rx);
             // ractor runs the handler in the span in which its message was sent.
-            let span = span();
+            let span = open_span();
             let _entered = span.as_ref().map(Span::enter);
             notify.call(Notice::Quiesce { within, done: note_tx.into() });
         }
 
-        // The phase changes last, so that the worker gets its notice before its holds get theirs.
-        term.work.set_phase(WorkerPhase::Quiescing { until: now + within.min(MAX_TIMEOUT) });
+        // The phase changes last, so that the worker gets its notice before the work under any other leases
+        // that it has taken.
+        term.work.set_phase(WorkerPhase::Quiescing { until: now + timeout });
     }
 
     /// Withdraws the request to stop. Returns a receiver for the worker's confirmation, or `None` if the
     /// worker was not spawned, and so was never asked.
     pub(super) fn resume(&mut self, term: &Term) -> Option<oneshot::Receiver<()>> {
         self.stopping_since = None;
-        self.note = None;
+        self.note_rx = None;
         term.work.quiesce.halfway().send_replace(None);
         term.work.set_phase(WorkerPhase::Working);
         let State::Spawned(notify) = &self.state else { return None };
@@ -119,6 +126,7 @@ impl HeldWorker {
         let children = &term.work.children;
         let interrupted_actor = children.interrupted_descendant();
         let leaves = children.take_living_leaves();
+        // The interrupted actor is logged below, so log the killed leaf actors only if there are others.
         if leaves.iter().any(|leaf| Some(leaf) != interrupted_actor.as_ref()) {
             telemetry::leaves_killed(term.claim.grant.claim(), &leaves);
         }
@@ -138,6 +146,8 @@ impl HeldWorker {
             leadership.mark_interrupted();
         }
 
+        // A worker that is not linked to a supervisor causes no event when it is killed, so record the kill
+        // here.
         if was_killed && children.unlinked_worker_outcome().is_some() {
             self.outcome.get_or_insert(WorkerOutcome::Killed);
         }
@@ -171,15 +181,14 @@ impl HeldWorker {
 
     /// Takes the note with which the worker answered `Quiesce`, or else the note that it left in its term.
     pub(super) fn take_note(&mut self, term: &Term) -> Option<Note> {
-        let reply_bytes = self.note.take().and_then(|mut note| note.try_recv().ok()).flatten();
-        let to_note = |bytes| Note::new(term.fence(), bytes)?.within(term.claim.max_note);
-        match reply_bytes.map(to_note) {
-            Some(Ok(note)) => Some(note),
-            Some(Err(error)) => {
-                telemetry::note_dropped(term.claim.grant.claim(), &error);
-                term.claim.take_note()
+        if let Some(mut note_rx) = self.note_rx.take()
+            && let Ok(Some(bytes)) = note_rx.try_recv()
+        {
+            match Note::new(term.fence(), bytes).and_then(|note| note.within(term.claim.max_note)) {
+                Ok(note) => return Some(note),
+                Err(error) => telemetry::note_dropped(term.claim.grant.claim(), &error),
             }
-            None => term.claim.take_note(),
         }
+        term.claim.take_note()
     }
 }

@@ -1,4 +1,5 @@
-//! The worker's handle, shared by renewer and holder, and the guard that kills the worker.
+//! The means to kill a worker. They are shared by the *renewer*, which spawns the worker and keeps its lease
+//! alive, and the *holder*, which ends the term.
 
 use crate::term::Term;
 use leasehold_core::LostCause;
@@ -10,21 +11,28 @@ use tokio::sync::Notify;
 /// yields.
 #[derive(Default)]
 pub(crate) struct WorkerCell {
-    /// Holds `None` if the worker is not an actor below the renewer.
-    actor: OnceLock<Option<ActorCell>>,
+    target: OnceLock<KillTarget>,
     killed: Notify,
+}
+
+/// What [`WorkerCell::kill`] acts on.
+enum KillTarget {
+    /// The worker is an actor that was spawned as the renewer's child.
+    Actor(ActorCell),
+    /// The worker is not such an actor, or its spawn failed.
+    NoActor,
 }
 
 impl WorkerCell {
     /// Returns whether the renewer has tried to spawn a worker. Only then is the worker's end reported.
     pub(crate) fn is_filled(&self) -> bool {
-        self.actor.get().is_some()
+        self.target.get().is_some()
     }
 
     /// Ends the worker at its next `.await`, even while it is starting. Call this only once its term, or its
     /// time to stop, is over.
     pub(crate) fn kill(&self) {
-        if let Some(Some(worker)) = self.actor.get() {
+        if let Some(KillTarget::Actor(worker)) = self.target.get() {
             worker.kill();
         }
         self.killed.notify_one();
@@ -32,7 +40,7 @@ impl WorkerCell {
 
     /// Records that a worker that is not an actor has started, so that the holder waits for its end.
     pub(crate) fn fill_with_none(&self) {
-        let _ = self.actor.set(None);
+        let _ = self.target.set(KillTarget::NoActor);
     }
 
     /// Waits until [`kill`](Self::kill) is called. A worker that is not an actor must then be dropped.
@@ -41,27 +49,29 @@ impl WorkerCell {
     }
 }
 
-/// A guard, owned by the renewer, that ends the grant and kills the worker on drop.
+/// A guard, owned by the renewer, that marks the lease as lost and kills the worker on drop.
 ///
-/// ractor kills an actor's children with it. But a child is linked only after its `pre_start`, and a stopping
-/// child is not killed. This guard covers both cases, and a worker that is unlinked because it has a tree.
+/// ractor kills an actor's children with it, but that misses a worker in three cases: the worker is still in
+/// `pre_start` and so not linked yet, it is already stopping, or the term has unlinked it because it has
+/// children. This guard covers all three.
 pub(crate) struct KillOnDrop {
-    slot: Arc<WorkerCell>,
+    cell: Arc<WorkerCell>,
     term: Term,
 }
 
 impl KillOnDrop {
-    pub(crate) const fn new(slot: Arc<WorkerCell>, term: Term) -> Self {
-        Self { slot, term }
+    pub(crate) const fn new(cell: Arc<WorkerCell>, term: Term) -> Self {
+        Self { cell, term }
     }
 
     /// Returns whether `actor` is the worker that this guard kills.
     pub(crate) fn is_worker(&self, actor: &ActorCell) -> bool {
-        matches!(self.slot.actor.get(), Some(Some(worker)) if worker.get_id() == actor.get_id())
+        matches!(self.cell.target.get(), Some(KillTarget::Actor(worker)) if worker.get_id() == actor.get_id())
     }
 
+    /// Records that the renewer has tried to spawn the worker. `worker` is the resulting child actor, if any.
     pub(crate) fn fill(&self, worker: Option<ActorCell>) {
-        let _ = self.slot.actor.set(worker);
+        let _ = self.cell.target.set(worker.map_or(KillTarget::NoActor, KillTarget::Actor));
     }
 }
 
@@ -71,6 +81,6 @@ impl Drop for KillOnDrop {
         // effect.
         self.term.claim.grant.end(LostCause::RenewerEnded);
         self.term.work.abort();
-        self.slot.kill();
+        self.cell.kill();
     }
 }

@@ -1,6 +1,8 @@
-//! The supervisor of the term's actors that are not linked to the renewer: actors started by
-//! `Term::spawn_child`, and all actors of scoped work, which has no renewer actor. It is started on first
-//! use.
+//! A supervisor for actors that a worker starts in its term.
+//!
+//! Such actors are normally linked to the actor that renews the lease. This supervisor takes the others:
+//! those of `Term::spawn_child`, whose end is reported to a callback, and those of work that runs in its
+//! caller's task, where there is no renewing actor. It is started on first use.
 
 use super::Registry;
 use crate::support::supervision::outcome_of;
@@ -8,7 +10,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Weak;
 
 /// Reports the end of a child to the worker.
-pub(super) struct Supervisor(pub(super) Weak<Registry>);
+pub(super) struct Supervisor {
+    pub(super) registry: Weak<Registry>,
+}
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Supervisor {
@@ -27,7 +31,7 @@ impl Actor for Supervisor {
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         if let Some((actor, outcome)) = outcome_of(event)
-            && let Some(registry) = self.0.upgrade()
+            && let Some(registry) = self.registry.upgrade()
         {
             registry.report_end(actor.get_id(), outcome);
         }

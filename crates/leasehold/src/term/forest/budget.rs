@@ -15,7 +15,9 @@ const INTERVAL_PER_ACTOR: Duration = Duration::from_micros(50);
 
 /// Counts the actors that a node walks. Clones share the count.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct WalkBudget(Arc<Counts>);
+pub(crate) struct WalkBudget {
+    counts: Arc<Counts>,
+}
 
 /// The numbers of actors in running and in stopping trees. They are separate, so that running trees do not
 /// slow down the frequent walks of stopping ones.
@@ -34,35 +36,38 @@ pub(super) struct BudgetShare {
 }
 
 impl BudgetShare {
-    pub(super) const fn of(budget: WalkBudget) -> Self {
+    pub(super) const fn new(budget: WalkBudget) -> Self {
         Self { budget, actors: 0, is_stopping: false }
     }
 
-    fn count(&self) -> &AtomicUsize {
-        if self.is_stopping { &self.budget.0.stopping } else { &self.budget.0.running }
+    /// Returns the node's counter to which this term currently contributes.
+    fn node_total(&self) -> &AtomicUsize {
+        if self.is_stopping { &self.budget.counts.stopping } else { &self.budget.counts.running }
     }
 
+    /// Moves this term's actors to the counter of stopping or of running trees.
     pub(super) fn set_stopping(&mut self, is_stopping: bool) {
         let actors = self.actors;
-        self.set(0);
+        self.set_actor_count(0);
         self.is_stopping = is_stopping;
-        self.set(actors);
+        self.set_actor_count(actors);
     }
 
-    pub(super) fn set(&mut self, actors: usize) {
-        self.count().fetch_add(actors, Relaxed);
-        self.count().fetch_sub(self.actors, Relaxed);
+    /// Replaces this term's contribution to the node's counter.
+    pub(super) fn set_actor_count(&mut self, actors: usize) {
+        self.node_total().fetch_add(actors, Relaxed);
+        self.node_total().fetch_sub(self.actors, Relaxed);
         self.actors = actors;
     }
 
     /// Returns the shortest interval between two walks that the budget allows this term.
     pub(super) fn interval(&self) -> Duration {
-        INTERVAL_PER_ACTOR * u32::try_from(self.count().load(Relaxed)).unwrap_or(u32::MAX)
+        INTERVAL_PER_ACTOR * u32::try_from(self.node_total().load(Relaxed)).unwrap_or(u32::MAX)
     }
 }
 
 impl Drop for BudgetShare {
     fn drop(&mut self) {
-        self.set(0);
+        self.set_actor_count(0);
     }
 }

@@ -1,4 +1,8 @@
 //! Records and kills the linked descendants of one actor, including those that ractor has already detached.
+//!
+//! When an actor ends, ractor unlinks everything below it, so those actors can no longer be found from the
+//! root. A term must still kill and await them before its lease is released. [`Descendants`] therefore keeps
+//! its own list, which each *walk* along the links brings up to date.
 
 use ractor::{ActorCell, ActorId, ActorStatus};
 use std::collections::{BTreeMap, HashSet, VecDeque, btree_map::Entry};
@@ -48,7 +52,7 @@ impl Descendant {
 }
 
 impl Descendants {
-    pub(super) fn of(root: ActorCell) -> Self {
+    pub(super) fn new(root: ActorCell) -> Self {
         Self { root, by_id: BTreeMap::new(), supervisors: HashSet::new(), killed: None, interrupted: None }
     }
 
@@ -83,10 +87,12 @@ impl Descendants {
         let mut leaves: Vec<_> = self.by_id.values().filter(|descendant| !descendant.is_killed).collect();
         let parents: HashSet<_> = leaves.iter().map(|descendant| descendant.parent.get_id()).collect();
         leaves.retain(|descendant| !parents.contains(&descendant.actor.get_id()));
+        // `false` sorts first: stopping leaves, and then leaves with a stopping parent.
         leaves.sort_by_cached_key(|leaf| (!is_stopping(&leaf.actor), !is_stopping(&leaf.parent)));
         leaves.into_iter().map(|leaf| leaf.actor.clone()).collect()
     }
 
+    /// Returns whether the root handles no more messages, because it is stopping or the tree was killed.
     pub(super) fn is_root_ending(&self) -> bool {
         self.killed.is_some() || self.root.get_status() >= ActorStatus::Stopping
     }
@@ -106,9 +112,18 @@ impl Descendants {
             return;
         }
         self.record_below(&self.root.clone());
+        self.forget_departed();
+    }
 
-        let departed_actors = self.by_id.values().filter(|descendant| self.has_left_tree(descendant));
-        for actor in departed_actors.map(|descendant| descendant.actor.clone()).collect::<Vec<_>>() {
+    /// Forgets the actors that user code has taken out of this tree, together with their descendants.
+    fn forget_departed(&mut self) {
+        let departed_actors: Vec<_> = self
+            .by_id
+            .values()
+            .filter(|descendant| self.has_left_tree(descendant))
+            .map(|descendant| descendant.actor.clone())
+            .collect();
+        for actor in departed_actors {
             self.by_id.remove(&actor.get_id());
             if actor.get_status() < ActorStatus::Stopping {
                 self.supervisors.remove(&actor.get_id());
@@ -139,6 +154,7 @@ impl Descendants {
         }
     }
 
+    /// Adds a descendant, or updates the parent of a known one.
     fn insert(&mut self, descendant: Descendant) {
         let parent = descendant.parent.get_id();
         if self.by_id.get(&parent).is_some_and(|entry| entry.parent == self.root) {
@@ -155,7 +171,9 @@ impl Descendants {
     fn has_left_tree(&self, Descendant { actor, parent, .. }: &Descendant) -> bool {
         match actor.try_get_supervisor() {
             Some(other) => other != self.root && !self.by_id.contains_key(&other.get_id()),
+            // An actor that is stopping stays recorded, so that the term waits for it.
             None if is_stopping(actor) => false,
+            // If the parent is alive and still part of a tree, only user code can have removed the link.
             None if *parent == self.root => parent.get_status() < ActorStatus::Stopped,
             None => parent.get_status() < ActorStatus::Stopping && parent.try_get_supervisor().is_some(),
         }
@@ -167,6 +185,7 @@ impl Descendants {
         self.kill_unlinked();
     }
 
+    /// Kills the root, and then the descendants that `which` selects.
     pub(super) fn kill_with_root(&mut self, which: Kill) {
         self.unlink_all(which);
         self.root.kill();
@@ -198,8 +217,12 @@ impl Descendants {
         let spares_stopping = which == Kill::Running;
         while let Some(actor) = queue.pop_front() {
             // Repeat, because the actor may be linking more children concurrently.
-            while let unlinked_actors @ [_, ..] = &self.unlink_below(&actor)[..] {
-                queue.extend(unlinked_actors.iter().cloned());
+            loop {
+                let unlinked_actors = self.unlink_below(&actor);
+                if unlinked_actors.is_empty() {
+                    break;
+                }
+                queue.extend(unlinked_actors);
             }
 
             let was_stopping = is_stopping(&actor);
@@ -259,9 +282,10 @@ fn is_stopping(actor: &ActorCell) -> bool {
 /// Returns the linked descendants of `top`, breadth first.
 fn walk(top: &ActorCell) -> Vec<Descendant> {
     let mut descendants = Vec::new();
-    // ractor allows cycles of links.
+    // ractor allows cycles of links, so visit each actor only once.
     let mut visited_ids = HashSet::new();
     let mut parent = top.clone();
+    // `descendants` is also the queue of the search, and `index` is the next entry to expand.
     for index in 0.. {
         for actor in parent.get_children() {
             if actor != *top && visited_ids.insert(actor.get_id()) {

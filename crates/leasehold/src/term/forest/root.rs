@@ -1,5 +1,8 @@
 //! Connects an actor that the term has started to the term's [`Forest`]. `Supervised` calls these methods
 //! from the actor's hooks.
+//!
+//! The forest records the linked descendants of such actors, so that the term can kill and await them before
+//! its lease is released. The *renewer* is the actor that renews the lease and supervises the worker.
 
 use super::{Forest, Kill};
 use crate::observe::event::WorkerOutcome;
@@ -33,7 +36,10 @@ pub(crate) struct Root {
 
 /// A guard that reports the actor as killed if a hook is dropped before it finishes. ractor drops the hook
 /// before it detaches the children, so they can still be recorded then.
-pub(crate) struct RunningHook<'a>(Option<&'a Root>);
+pub(crate) struct RunningHook<'a> {
+    root: &'a Root,
+    is_finished: bool,
+}
 
 impl Root {
     pub(in crate::term) const fn new(forest: Arc<Forest>, role: Role) -> Self {
@@ -44,6 +50,10 @@ impl Root {
         self.actor.get().expect("`pre_start` is the first hook")
     }
 
+    fn is_worker(&self) -> bool {
+        self.role != Role::Child
+    }
+
     fn has_tree(&self) -> bool {
         self.has_tree.load(Ordering::Relaxed)
     }
@@ -51,10 +61,11 @@ impl Root {
     /// Registers the actor. Returns `false` if the term is already over.
     pub(crate) fn on_pre_start(&self, actor: ActorCell) -> bool {
         let mut state = lock(&self.forest.state);
-        if self.role != Role::Child {
+        if self.is_worker() {
             state.worker = Some(actor.clone());
         }
         if self.role == Role::Tree {
+            // No supervisor reports this worker's end, so assume a kill until `on_end` records the outcome.
             state.worker_outcome = Some(WorkerOutcome::Killed);
         }
         let _ = self.actor.set(actor);
@@ -62,7 +73,7 @@ impl Root {
     }
 
     pub(crate) fn begin_hook(&self) -> RunningHook<'_> {
-        RunningHook(Some(self))
+        RunningHook { root: self, is_finished: false }
     }
 
     /// Looks for new children after a poll, because a kill can end the actor before its next poll.
@@ -87,7 +98,9 @@ impl Root {
             actor.unlink(renewer.clone());
         }
         let mut state = lock(&self.forest.state);
-        if self.role != Role::Child {
+        if self.is_worker() {
+            // The renewer no longer sees the worker's end, so assume a kill until `on_end` records the
+            // outcome.
             state.worker_outcome.get_or_insert(WorkerOutcome::Killed);
         }
         match state.killed {
@@ -117,6 +130,7 @@ impl Root {
         lock(&self.forest.state).is_stopping
     }
 
+    /// Records the tree as the actor begins to stop, and kills the descendants whose time to stop is over.
     pub(crate) fn on_post_stop(&self) {
         if self.role == Role::Child {
             self.record();
@@ -134,22 +148,25 @@ impl Root {
         if self.has_tree() {
             state.tree_of(self.actor()).kill(Kill::Running);
         }
-        if self.role != Role::Child && state.worker_outcome.is_some() {
+        // The outcome is set only for an unlinked worker. That of a linked one reaches the renewer as an
+        // event.
+        if self.is_worker() && state.worker_outcome.is_some() {
             state.worker_outcome = Some(outcome);
         }
     }
 }
 
 impl RunningHook<'_> {
+    /// Disarms the guard, because the hook has returned.
     pub(crate) fn finish(mut self) {
-        self.0 = None;
+        self.is_finished = true;
     }
 }
 
 impl Drop for RunningHook<'_> {
     fn drop(&mut self) {
-        if let Some(root) = self.0 {
-            root.on_end(WorkerOutcome::Killed);
+        if !self.is_finished {
+            self.root.on_end(WorkerOutcome::Killed);
         }
     }
 }

@@ -1,5 +1,9 @@
 //! Reads and lowers the budget that tokio gives each poll of a task. Each ready channel, socket or timer
 //! takes a unit of it.
+//!
+//! tokio has no API to read or set the budget. It only lets a task spend one unit, and returns a guard that
+//! resets the budget to its earlier value on drop. This module holds such a guard while it spends further
+//! units, and so can undo all of that spending at once.
 
 use std::task::{Context, Poll, Waker};
 use tokio::task::coop::{RestoreOnPending, has_budget_remaining, poll_proceed};
@@ -7,7 +11,8 @@ use tokio::task::coop::{RestoreOnPending, has_budget_remaining, poll_proceed};
 /// The budget of a new poll. tokio does not promise this, so a test checks it.
 pub(super) const FULL: u32 = 128;
 
-/// Spends one unit. Dropping the result restores the budget to what it was before.
+/// Spends one unit, or returns `None` if none is left. Dropping the guard resets the budget to what it was
+/// before this call.
 fn take_unit() -> Option<RestoreOnPending> {
     if has_budget_remaining()
         && let Poll::Ready(unit) = poll_proceed(&mut Context::from_waker(Waker::noop()))
@@ -28,6 +33,7 @@ fn spend(units: u32) -> u32 {
 
 /// Returns the remaining budget, or [`FULL`] for an unconstrained task.
 pub(super) fn remaining() -> u32 {
+    // Count the units by spending all of them. The guard gives them back on return.
     let Some(_restore) = take_unit() else { return 0 };
     1 + spend(FULL - 1)
 }
@@ -51,7 +57,13 @@ pub(super) fn limit<T>(units: u32, poll: impl FnOnce() -> T) -> T {
     // Restore the budget, and then charge it with what `poll` has used.
     let units_left = remaining();
     drop(restore);
-    spend(if units_left == 0 { FULL } else { (units_before - units_withheld).saturating_sub(units_left) });
+    if units_left == 0 {
+        // `poll` has reached its limit, so exhaust the real budget too, which makes the task yield.
+        spend(FULL);
+    } else {
+        let units_used = (units_before - units_withheld).saturating_sub(units_left);
+        spend(units_used);
+    }
     output
 }
 

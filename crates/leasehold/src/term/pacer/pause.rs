@@ -3,6 +3,9 @@
 //! Many shards can start on a backlog at once, and their first polls are not limited yet. Without pauses,
 //! these polls could add up to a ttl. Yielding is not enough, because each step of a renewal would queue
 //! behind them again.
+//!
+//! Tasks resume in stages. *Urgent* tasks, which are stopping or have short polls, go first. The others
+//! follow after [`HEAD_START`], plus a *penalty* that is larger the more recently they had a long poll.
 
 use std::{cell::Cell, time::Duration};
 use tokio::time::Instant;
@@ -11,6 +14,8 @@ use tokio::time::Instant;
 const PAUSE_AFTER: Duration = Duration::from_millis(400);
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// A pause grows by the polling time in excess of [`PAUSE_AFTER`], divided by this number.
+const EXCESS_DIVISOR: u32 = 10;
 /// How much earlier urgent tasks resume than all others.
 const HEAD_START: Duration = Duration::from_millis(4);
 /// The longest extra pause for a task that has had a long poll.
@@ -31,7 +36,7 @@ pub(super) fn on_long_poll(now: Instant, took: Duration) {
     if busy >= PAUSE_AFTER {
         // The pause grows with the polls: a renewal can afford to wait for only a few very long ones, so its
         // round trips must fit into one pause.
-        let pause = MIN_PAUSE + (busy - PAUSE_AFTER) / 10;
+        let pause = MIN_PAUSE + (busy - PAUSE_AFTER) / EXCESS_DIVISOR;
         PAUSED_UNTIL.set(Some(now + pause.min(MAX_PAUSE)));
     } else {
         BUSY.set(busy);
@@ -39,22 +44,31 @@ pub(super) fn on_long_poll(now: Instant, took: Duration) {
 }
 
 /// Returns when the task may run again, or `None` if it need not pause.
-pub(super) fn end(
+pub(super) fn resume_at(
     now: Instant,
     last_long_poll: Option<Instant>,
     is_urgent: impl FnOnce() -> bool,
 ) -> Option<Instant> {
     let until = PAUSED_UNTIL.get()?;
-    // A pause that ends too far ahead was set under another runtime's clock, which this thread served before.
-    if now >= until + HEAD_START + MAX_PENALTY || now + MAX_PAUSE < until {
+    let is_over_for_all = now >= until + HEAD_START + MAX_PENALTY;
+    // A pause that ends too far ahead was set under the clock of a runtime that this thread served before.
+    let is_from_other_clock = now + MAX_PAUSE < until;
+    if is_over_for_all || is_from_other_clock {
         PAUSED_UNTIL.set(None);
         return None;
     }
-    let penalty =
-        |ended: Instant| MAX_PENALTY.div_f64(1.0 + (until - ended).div_duration_f64(PENALTY_HALVED_AFTER));
+
     let mut end = until;
     if !is_urgent() {
-        end += HEAD_START + last_long_poll.map_or(Duration::ZERO, penalty);
+        end += HEAD_START;
+        if let Some(polled_at) = last_long_poll {
+            end += penalty(until - polled_at);
+        }
     }
-    (now < end).then_some(end)
+    if now < end { Some(end) } else { None }
+}
+
+/// Returns the extra pause for a task whose last long poll was `age` before the end of the thread's pause.
+fn penalty(age: Duration) -> Duration {
+    MAX_PENALTY.div_f64(1.0 + age.div_duration_f64(PENALTY_HALVED_AFTER))
 }
