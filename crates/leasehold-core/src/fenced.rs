@@ -33,6 +33,14 @@ pub struct Mark {
 }
 
 impl Mark {
+    /// Creates the mark of `resource` for the terms of `lease`.
+    ///
+    /// # Errors
+    /// [`NameError`] if one of the names is not valid.
+    pub fn new(resource: impl AsRef<str>, lease: impl AsRef<str>) -> Result<Self, NameError> {
+        Ok(Self { resource: ResourceName::new(resource.as_ref())?, lease: LeaseName::new(lease.as_ref())? })
+    }
+
     /// Returns the fencing token that a writer presents to this mark, and how long its write may take, if
     /// that is known.
     ///
@@ -57,14 +65,6 @@ impl Mark {
             other => other,
         })
     }
-
-    /// Creates the mark of `resource` for the terms of `lease`.
-    ///
-    /// # Errors
-    /// [`NameError`] if one of the names is not valid.
-    pub fn new(resource: impl AsRef<str>, lease: impl AsRef<str>) -> Result<Self, NameError> {
-        Ok(Self { resource: ResourceName::new(resource.as_ref())?, lease: LeaseName::new(lease.as_ref())? })
-    }
 }
 
 /// The largest accepted distance between a fencing token and the mark. No lease advances this far between two
@@ -75,7 +75,8 @@ pub const MAX_JUMP: u64 = 1 << 43;
 /// Compares a fencing token with the mark, which is `None` before the first write.
 ///
 /// # Errors
-/// [`FencedError::Stale`] and [`FencedError::Stray`]. The mark stays unchanged.
+/// [`FencedError::Stale`] if the token is below the mark, and [`FencedError::Stray`] if it is more than
+/// [`MAX_JUMP`] above it. The caller must then leave the mark unchanged.
 pub fn compare(mark: Option<Fence>, presented: Fence) -> Result<(), FencedError> {
     match mark {
         Some(highest) if presented < highest => Err(Stale { presented, highest }.into()),

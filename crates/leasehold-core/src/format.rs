@@ -2,6 +2,9 @@
 //!
 //! A newer version may add fields, which readers keep. It raises `v` for a change that readers must not
 //! ignore. A record without `v` has format 1.
+//!
+//! To find the unknown fields, a record is parsed, serialized again, and compared with the stored text. The
+//! fields that this round trip loses are merged into the record when it is written back.
 
 use crate::StoreErrorKind;
 use serde::{
@@ -13,7 +16,7 @@ use std::sync::Arc;
 
 /// The format that this program writes.
 const FORMAT: u64 = 1;
-/// Room for the record of a lease, so that its buffer need not grow twice for each hold.
+/// The initial capacity of the output buffer. A typical lease record fits without a reallocation.
 const USUAL_RECORD_BYTES: usize = 512;
 /// The parse error for a record of a newer format ends with this text, followed by the format's number.
 const NEWER_FORMAT_PREFIX: &str = "upgrade this program: it has format ";
@@ -24,14 +27,17 @@ const IDENTITY_FIELDS: [&str; 6] = ["attempt", "slot", "fence", "ended", "since"
 /// Returns the 32-bit FNV-1a hash of a text, which is the same in every process and version.
 #[must_use]
 pub fn checksum(text: &str) -> u32 {
-    text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    const OFFSET_BASIS: u32 = 0x811c_9dc5;
+    const PRIME: u32 = 0x0100_0193;
+    text.bytes().fold(OFFSET_BASIS, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(PRIME))
 }
 
 /// Refuses a text that begins with a record of a newer format, whatever its other fields are.
 ///
 /// # Errors
-/// A problem that [`DriverError::corrupt`](crate::driver::DriverError::corrupt) and
-/// [`FencedError::unreadable`](crate::FencedError::unreadable) do not report as damage.
+/// A message that names the newer format. [`DriverError::corrupt`](crate::driver::DriverError::corrupt) and
+/// [`FencedError::unreadable`](crate::FencedError::unreadable) recognize it, and ask for an upgrade instead
+/// of reporting a damaged record.
 pub fn check(text: &[u8]) -> Result<(), String> {
     #[derive(Deserialize)]
     struct Preface {
@@ -83,20 +89,27 @@ struct Read {
 }
 
 impl Format {
+    /// The current format, without unknown fields.
     pub(crate) const NEW: Self = Self(None);
 
     /// Parses a record, and returns it with the value for its field `v`.
     pub(crate) fn read<T: Serialize + DeserializeOwned>(text: &str) -> Result<(T, Self), String> {
-        let read = || {
-            let record: T = serde_json::from_str(text)?;
-            if serde_json::to_string(&record)? == text {
-                return Ok((record, Self::NEW));
-            }
-            let read =
-                Read { stored: serde_json::from_str(text)?, understood: serde_json::to_value(&record)? };
-            Ok((record, Self((read.stored != read.understood).then(|| Arc::new(read)))))
-        };
-        read().map_err(|error| describe_parse_error(text, &error))
+        Self::parse(text).map_err(|error| describe_parse_error(text, &error))
+    }
+
+    fn parse<T: Serialize + DeserializeOwned>(text: &str) -> serde_json::Result<(T, Self)> {
+        let record: T = serde_json::from_str(text)?;
+        // Fast path: if the text survives a round trip, it has no unknown fields.
+        if serde_json::to_string(&record)? == text {
+            return Ok((record, Self::NEW));
+        }
+
+        let stored: Value = serde_json::from_str(text)?;
+        let understood = serde_json::to_value(&record)?;
+        if stored == understood {
+            return Ok((record, Self::NEW));
+        }
+        Ok((record, Self(Some(Arc::new(Read { stored, understood })))))
     }
 
     /// Parses a record that is not written back, so its unknown fields need not be found.
@@ -118,28 +131,37 @@ impl Format {
     }
 }
 
+/// Returns the message for a record that failed to parse. A newer format takes precedence over serde's error.
 fn describe_parse_error(text: &str, error: &serde_json::Error) -> String {
     check(text.as_bytes()).err().unwrap_or_else(|| error.to_string())
 }
 
-/// Adds to `next` what `stored` has and `understood` lacks.
+/// Copies the unknown fields, which `stored` has and `understood` lacks, into `next`, the record that is
+/// about to be written. Descends into the nested objects whose [`identity`] is unchanged.
 fn restore_unknown_fields(next: &mut Value, understood: &Value, stored: &Value) {
     match (next, understood, stored) {
         (Value::Object(next), Value::Object(understood), Value::Object(stored)) => {
-            for (name, stored) in stored {
+            for (name, stored_part) in stored {
                 match (next.get_mut(name), understood.get(name)) {
-                    (None, None) => _ = next.insert(name.clone(), stored.clone()),
-                    (Some(next), Some(understood_part)) if identity(next) == identity(understood_part) => {
-                        restore_unknown_fields(next, understood_part, stored);
+                    (None, None) => {
+                        next.insert(name.clone(), stored_part.clone());
                     }
+                    (Some(next_part), Some(understood_part))
+                        if identity(next_part) == identity(understood_part) =>
+                    {
+                        restore_unknown_fields(next_part, understood_part, stored_part);
+                    }
+                    // This version has added, removed or replaced the part.
                     _ => {}
                 }
             }
         }
         (Value::Array(next), Value::Array(understood), Value::Array(stored)) => {
-            for (understood_part, stored) in understood.iter().zip(stored) {
-                if let Some(next) = next.iter_mut().find(|next| identity(next) == identity(understood_part)) {
-                    restore_unknown_fields(next, understood_part, stored);
+            for (understood_part, stored_part) in understood.iter().zip(stored) {
+                if let Some(next_part) =
+                    next.iter_mut().find(|part| identity(part) == identity(understood_part))
+                {
+                    restore_unknown_fields(next_part, understood_part, stored_part);
                 }
             }
         }
@@ -147,6 +169,7 @@ fn restore_unknown_fields(next: &mut Value, understood: &Value, stored: &Value) 
     }
 }
 
+/// Returns the value of the first of the [`IDENTITY_FIELDS`] that `part` has.
 fn identity(part: &Value) -> Option<&Value> {
     IDENTITY_FIELDS.iter().find_map(|name| part.get(name))
 }

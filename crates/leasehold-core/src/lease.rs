@@ -7,6 +7,10 @@
 //! The remaining time is not part of a [`Lease`]. It belongs to the entry, is judged by the store, and is
 //! passed to each decision. So the same decisions serve every store, and the simulation can run them in
 //! virtual time.
+//!
+//! A *term* is one unbroken hold of the lease under one fencing token, and a *claim* is the store's record of
+//! it. A term may leave a *note*, some bytes for the next term, which the store keeps as the entry's
+//! attachment.
 
 mod change;
 mod sharing;
@@ -35,7 +39,8 @@ pub struct Lease {
     pub fence: Option<Fence>,
     /// The replica that the entry's remaining time belongs to.
     pub owner: Owner,
-    /// How the previous term ended. While the lease is held, this is what the holder was told.
+    /// How the previous term ended. While the lease is held, this is the value that the holder got with its
+    /// grant.
     pub predecessor: Predecessor,
     /// The attempts of the last two ended terms, the latest first. They are never granted again. Two are
     /// kept, so that a term as short as a round trip does not make the store forget the one before.
@@ -127,10 +132,13 @@ impl Lease {
         let remaining = liveness.left();
         let state = match (settled.owner, settled.fence) {
             (Owner::Holder(holder), Some(fence)) => {
-                let held_for = now.zip(holder.since).map_or(0, |(now, since)| now.saturating_sub(since));
+                let held_for_ms = match (now, holder.since) {
+                    (Some(now), Some(since)) => now.saturating_sub(since),
+                    _ => 0,
+                };
                 LeaseState::Held {
                     remaining,
-                    held_for: Duration::from_millis(held_for),
+                    held_for: Duration::from_millis(held_for_ms),
                     crash_witness: holder.crash_witness,
                     claim: Claim {
                         name: name.clone(),
@@ -148,8 +156,11 @@ impl Lease {
 
     /// Returns the answer to a claim that no longer holds the lease.
     fn not_holder(&self, liveness: Liveness) -> NotHolder {
-        let holder = if liveness.is_live() { self.holder() } else { None };
-        NotHolder { holder: holder.map(|holder| holder.replica.clone()).zip(self.fence), highest: self.fence }
+        let holder = match (self.holder(), self.fence) {
+            (Some(holder), Some(fence)) if liveness.is_live() => Some((holder.replica.clone(), fence)),
+            _ => None,
+        };
+        NotHolder { holder, highest: self.fence }
     }
 }
 

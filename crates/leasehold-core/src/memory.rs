@@ -22,6 +22,11 @@ use std::{
     time::Duration,
 };
 
+/// The time in which a watcher learns of a release. That takes only a few polls of its task, so most of this
+/// is an allowance for a busy runtime.
+const WAKE_UP_LATENCY: Duration = Duration::from_millis(2);
+const NANOS_PER_MILLI: u64 = 1_000_000;
+
 /// A store in memory. Clones share the same store, which ends with the last clone.
 ///
 /// # Examples
@@ -55,11 +60,11 @@ impl MemoryDriver {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let mut capabilities = Capabilities::new("memory", Reach::Process, Durability::Process);
         capabilities.crash_witness = true;
-        // A watcher learns of a release after a few polls of its task. This leaves room for a busy runtime.
-        capabilities.wake_up = Duration::from_millis(2);
+        capabilities.wake_up = WAKE_UP_LATENCY;
         Self { entries: Arc::default(), clock, capabilities: Arc::new(capabilities) }
     }
 
+    /// Locks the entries, and advances their time to the present.
     fn entries(&self) -> MutexGuard<'_, Entries> {
         // Each operation changes one entry, in its last step, so a panic leaves the entries consistent.
         let mut entries = lock(&self.entries);
@@ -89,8 +94,9 @@ impl DriverStore<MemoryDriver> {
     /// with this function.
     pub fn crash(&self, replica: &ReplicaId) -> Vec<LeaseName> {
         let orphaned_keys = self.driver().entries().orphan(|key, value| {
-            let holds = |lease: Lease| lease.holder().is_some_and(|holder| holder.replica == *replica);
-            key.collection == Collection::Lease && Lease::from_text(value).is_ok_and(holds)
+            let is_held_by_replica =
+                |lease: Lease| lease.holder().is_some_and(|holder| holder.replica == *replica);
+            key.collection == Collection::Lease && Lease::from_text(value).is_ok_and(is_held_by_replica)
         });
         orphaned_keys.into_iter().filter_map(|key| LeaseName::from_stored(key.group).ok()).collect()
     }
@@ -123,7 +129,7 @@ impl Driver for MemoryDriver {
     }
 
     fn time(&self) -> Option<u64> {
-        Some(self.clock.now().as_nanos() / 1_000_000)
+        Some(self.clock.now().as_nanos() / NANOS_PER_MILLI)
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+/// Calls [`Notify::notify_one`] when dropped. That stores a permit, so a task that waits later still wakes
+/// up.
 #[derive(Debug)]
 pub(crate) struct NotifyOnDrop(pub(crate) Arc<Notify>);
 

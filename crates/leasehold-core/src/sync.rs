@@ -13,8 +13,8 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Like [`tokio::spawn`], but all tasks have one type. For each further type, tokio compiles about 150
-/// functions.
+/// Like [`tokio::spawn`], but boxes the future to save compile time: tokio instantiates about 150 functions
+/// for each type of future that is spawned.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     spawn_boxed(&Handle::current(), Box::pin(task))
 }

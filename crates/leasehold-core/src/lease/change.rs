@@ -1,5 +1,8 @@
 //! Decides how acquire, renew and release change a lease that is held exclusively. Each function returns a
 //! [`Decision`], which the store carries out by compare-and-swap.
+//!
+//! A *term* is one unbroken hold of the lease. It may leave a *note* for the next term. The note's bytes are
+//! the entry's *attachment*, and the lease itself only records which term wrote them.
 
 use super::{Holder, Lease, Owner};
 use crate::{
@@ -35,8 +38,9 @@ pub struct Next {
 }
 
 impl Lease {
-    /// Decides an acquire request by rules 1, 2, 4, 5 and 6 of [`store`](crate::store). `now` is the store's
-    /// clock in milliseconds.
+    /// Decides an acquire request, following the rules in [`store`](crate::store). The request is granted
+    /// under a new fencing token, unless the lease is held, is reserved for another replica, or the attempt's
+    /// term has already ended. `now` is the store's clock in milliseconds.
     ///
     /// The answer to a granted request contains no note. If [`Holder::inherited`] is set, the attachment is
     /// the note.
@@ -55,10 +59,11 @@ impl Lease {
                 return self.write_decision(next, Some(request.ttl), Attachment::Keep, answer);
             }
             (Owner::Holder(Holder { replica, .. }), Some(fence)) => {
-                return held_answer(replica, fence, liveness, false);
+                return held_answer(replica, fence, liveness);
             }
             (Owner::Successor(successor), Some(fence)) if *successor != request.replica => {
-                return held_answer(successor, fence, liveness, true);
+                let held = Held { by: successor.clone(), fence, remaining: liveness.left(), reserved: true };
+                return Decision::Answer(Acquire::Held(held));
             }
             _ => {}
         }
@@ -123,10 +128,12 @@ impl Lease {
         self.end_by_release(options)
     }
 
+    /// Ends the current term, and reserves the lease if `options` names a successor. The caller has checked
+    /// the claim.
     pub(super) fn end_by_release(&self, options: &ReleaseOptions) -> Decision<Release> {
         let to_predecessor =
             if options.successor.is_some() { Predecessor::HandedOff } else { Predecessor::Released };
-        // A term that did no work leaves the state as it found it.
+        // A term that did no work passes on its predecessor's outcome, and the note that it inherited.
         let work = if options.unused { self.predecessor.work() } else { options.work };
         let mut next = self.after_term(options.trace.clone(), work, to_predecessor);
 
@@ -142,10 +149,11 @@ impl Lease {
             None => Attachment::Delete,
         };
 
-        let ttl = options.successor.as_ref().map(|(successor, window)| {
+        let mut ttl = None;
+        if let Some((successor, window)) = &options.successor {
             next.owner = Owner::Successor(successor.clone());
-            *window
-        });
+            ttl = Some(*window);
+        }
         self.write_decision(next, ttl, attachment, Release::Released)
     }
 
@@ -158,8 +166,8 @@ impl Lease {
         (claim, options): (&Claim, &ReleaseOptions),
         request: &AcquireRequest,
     ) -> Option<(Self, Next, Granted)> {
-        let Decision::Write(released, _) = self.release(liveness, claim, options) else { return None };
-        let Next { lease: released, ttl: None, attachment } = *released else { return None };
+        let Decision::Write(after_release, _) = self.release(liveness, claim, options) else { return None };
+        let Next { lease: released, ttl: None, attachment } = *after_release else { return None };
         match released.acquire(Liveness::Expired, now, request) {
             // A grant keeps the note of a released lease, so only the release changes the attachment.
             Decision::Write(next, Acquire::Granted(granted)) if request.name == claim.name => {
@@ -171,7 +179,10 @@ impl Lease {
 
     /// Ends the present claim. A lease that is reserved for a successor has no claim, and stays as it is.
     pub fn force_release(&self, liveness: Liveness, by: &ReplicaId, reason: &str) -> Decision<Force> {
-        let (Some(holder), true, Some(fence)) = (self.holder(), liveness.is_live(), self.fence) else {
+        if !liveness.is_live() {
+            return Decision::Answer(Force::Vacant);
+        }
+        let (Some(holder), Some(fence)) = (self.holder(), self.fence) else {
             return Decision::Answer(Force::Vacant);
         };
 
@@ -186,7 +197,8 @@ impl Lease {
         self.write_decision(next, None, Attachment::Delete, answer)
     }
 
-    /// Returns the state after expiry has taken effect, if it has.
+    /// Returns the state with expiry applied: if the entry is no longer live, its term or reservation has
+    /// ended.
     #[must_use]
     pub fn settled(&self, liveness: Liveness) -> Self {
         match (liveness, &self.owner) {
@@ -222,6 +234,8 @@ impl Lease {
         }
     }
 
+    /// Builds the decision to write `next`, and adjusts `attachment` to whether a note exists before and
+    /// after.
     fn write_decision<A>(
         &self,
         next: Self,
@@ -245,6 +259,7 @@ impl Lease {
     }
 }
 
+/// Builds the answer that grants `request`, without an inherited note.
 pub(super) fn grant_answer(request: &AcquireRequest, fence: Fence, predecessor: &Predecessor) -> Acquire {
     let predecessor = predecessor.clone();
     Acquire::Granted(Granted {
@@ -255,11 +270,12 @@ pub(super) fn grant_answer(request: &AcquireRequest, fence: Fence, predecessor: 
     })
 }
 
-pub(super) fn held_answer(
-    by: &ReplicaId,
-    fence: Fence,
-    liveness: Liveness,
-    reserved: bool,
-) -> Decision<Acquire> {
-    Decision::Answer(Acquire::Held(Held { by: by.clone(), fence, remaining: liveness.left(), reserved }))
+/// Builds the answer that the replica `by` holds the lease.
+pub(super) fn held_answer(by: &ReplicaId, fence: Fence, liveness: Liveness) -> Decision<Acquire> {
+    Decision::Answer(Acquire::Held(Held {
+        by: by.clone(),
+        fence,
+        remaining: liveness.left(),
+        reserved: false,
+    }))
 }

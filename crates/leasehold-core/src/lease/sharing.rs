@@ -25,7 +25,8 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// No seat is added beyond this size. An entry may have 4,096 bytes, and its numbers still grow.
+/// No seat is added beyond this size. It is below an entry's limit of 4,096 bytes, because the counters in
+/// the record gain digits over time.
 const MAX_SEATED_BYTES: usize = 4_000;
 
 /// The time of a change, in milliseconds.
@@ -51,26 +52,30 @@ impl Lease {
         if self.spent.contains(&placeholder_attempt(request.attempt)) {
             return Decision::Refuse(StoreErrorKind::SpentAttempt);
         }
-        let Some((term, fence)) = self.shared_term(liveness).zip(self.fence) else {
+        let (Some(term), Some(fence)) = (self.shared_term(liveness), self.fence) else {
             return self.begin_shared(liveness, now, request, new_floor);
         };
 
         let is_repeated = term.seats.contains_key(&request.attempt);
-        // Resources refuse the token of an outranked term, and newcomers would keep that term alive for ever.
+        // A requester that has seen a higher token must not join. Resources may already refuse this term's
+        // token, and new sharers would keep the useless term alive forever.
         let is_outranked = request.floor > Some(fence);
         let may_join = match mode {
             ShareMode::JoinOrBegin => true,
+            // A barrier keeps new sharers out so that a crashed sharer's term can expire. It applies only
+            // until the next renewal, which proves that a sharer is alive.
             ShareMode::UnlessBarred(barrier) => barrier != Barrier::new(fence, term.renewals()),
             ShareMode::BeginOnly => false,
         };
         if !is_repeated && (!may_join || is_outranked) {
-            return held_answer(&ReplicaId::shared(), fence, liveness, false);
+            return held_answer(&ReplicaId::shared(), fence, liveness);
         }
 
         let mut term = term.clone();
         term.join(request.attempt, &request.replica, request.ttl, now.stamp);
         let mut next = self.keep_shared(term.clone());
         if !is_repeated && next.lease.is_overfull() {
+            // The entry is full, so the sharer joins without a seat. The term can then end only by expiry.
             term.seats.remove(&request.attempt);
             term.more = true;
             next = self.keep_shared(term);
@@ -134,9 +139,7 @@ impl Lease {
             Some(term) if !valid_renewals.is_empty() => term,
             _ => return Decision::Answer(answers),
         };
-        if let Some(first) = first_conflict
-            && first.owner == self.owner
-            && first.shared.as_ref().is_some_and(|first| term.writes.saturating_sub(first.writes) >= 2)
+        if first_conflict.is_some_and(|earlier| self.is_written_twice_since(earlier))
             && valid_renewals.iter().all(|(attempt, ttl)| term.ttl_of(*attempt) >= *ttl)
         {
             return Decision::Answer(answers);
@@ -149,16 +152,26 @@ impl Lease {
         Decision::Write(self.keep_shared(term), answers)
     }
 
-    /// Returns the answers to renewals that began before this state was sent to the store, if it covers all
-    /// of them.
+    /// Returns whether this is the same shared term as in `earlier`, at least two writes later.
+    fn is_written_twice_since(&self, earlier: &Self) -> bool {
+        let (Some(term), Some(earlier_term)) = (&self.shared, &earlier.shared) else { return false };
+        earlier.owner == self.owner && term.writes.saturating_sub(earlier_term.writes) >= 2
+    }
+
+    /// Answers renewals that began before this state was sent to the store, so that they need no write of
+    /// their own. Returns `None` unless this state gives each of them the ttl that it asks for.
     pub(crate) fn answer_covered(&self, renewals: &[&Renewal]) -> Option<Vec<Renew>> {
         let term = self.shared.as_deref()?;
-        let answer = |Renewal { claim, ttl }: &Renewal| {
+        let mut answers = Vec::new();
+        for Renewal { claim, ttl } in renewals {
             let is_covered =
                 self.is_shared_by(Liveness::Live(term.ttl()), claim) && term.ttl_of(claim.attempt) >= *ttl;
-            is_covered.then_some(Renew::Renewed { remaining: *ttl })
-        };
-        renewals.iter().copied().map(answer).collect()
+            if !is_covered {
+                return None;
+            }
+            answers.push(Renew::Renewed { remaining: *ttl });
+        }
+        Some(answers)
     }
 
     /// Decides the release of a sharer. The last one ends the term.
@@ -172,7 +185,8 @@ impl Lease {
             Some(term) if self.is_shared_by(liveness, claim) => term.clone(),
             _ => return Decision::Answer(Release::NotHolder(self.not_holder(liveness))),
         };
-        if !term.leave(claim.attempt) {
+        let had_seat = term.leave(claim.attempt);
+        if !had_seat {
             return Decision::Answer(Release::Released);
         }
 
@@ -211,10 +225,13 @@ impl Lease {
         self.shared.as_ref().map_or(0, |term| term.seats.len() as u32)
     }
 
+    /// Returns the current term if it is shared and live.
     fn shared_term(&self, liveness: Liveness) -> Option<&SharedTerm> {
         if liveness.is_live() { self.shared.as_deref() } else { None }
     }
 
+    /// Returns whether `claim` belongs to the live shared term. Once a sharer has joined without a seat, a
+    /// matching fencing token is enough.
     fn is_shared_by(&self, liveness: Liveness, claim: &Claim) -> bool {
         let has_joined = |term: &SharedTerm| term.more || term.seats.contains_key(&claim.attempt);
         self.fence == Some(claim.fence) && self.shared_term(liveness).is_some_and(has_joined)
@@ -245,6 +262,7 @@ impl Lease {
 /// the sharer's attempt would release all sharers.
 fn placeholder_attempt(first: AttemptId) -> AttemptId {
     let mut bytes = *first.as_bytes();
-    bytes[15] = !bytes[15];
+    let [.., last_byte] = &mut bytes;
+    *last_byte = !*last_byte;
     AttemptId::from_bytes(bytes)
 }

@@ -26,16 +26,18 @@ impl Lease {
         Format::read_only::<Self>(text)?.validate()
     }
 
+    /// Rejects a record without a fencing token. A lease is first stored when it is granted, so it must have
+    /// one.
     fn validate(self) -> Result<Self, String> {
         if self.fence.is_some() { Ok(self) } else { Err("it has no fence token".to_owned()) }
     }
 }
 
-/// The serialized form of a [`Lease`]. The sharers are nested in the holder, although the public [`Holder`]
-/// has no field for them.
+/// The serialized form of a [`Lease`].
 ///
-/// Earlier releases drop an unknown field of the holder when the term ends. They would keep one at the top
-/// level, and a sharer could then join an exclusive term.
+/// The sharers of a shared term are nested in the holder, although the public [`Holder`] has no field for
+/// them. Earlier versions of leasehold do not know this field. Inside the holder, they drop it when the term
+/// ends. At the top level they would preserve it, and a sharer could then join a later, exclusive term.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Lease", expecting = "struct Lease")]
 pub(super) struct StoredLease {
@@ -51,6 +53,7 @@ pub(super) struct StoredLease {
     note: Option<Fence>,
 }
 
+/// The serialized form of an [`Owner`], with the sharers added to the holder.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum StoredOwner {

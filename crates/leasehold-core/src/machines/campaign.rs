@@ -13,13 +13,17 @@
 //! Waiters do not poll. They sleep until the watch reports a change, or until the leader's claim expires at
 //! the store. Then the first candidate in the roster asks at once and the others follow one step apart, so N
 //! waiters make O(1) requests per vacancy.
+//!
+//! The *roster* is the store's ordered list of waiters, and a candidate's *rank* is its position there. An
+//! attempt is *unsettled* while it is unknown whether the store granted it. It is then repeated under the
+//! same id, which makes the store repeat its answer.
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::Config as Wish;
 use crate::{
-    Acquire, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, Retry, StoreError, StoreErrorKind,
-    Timing, backoff::Backoff,
+    Acquire, Fence, Granted, Held, LeaseRecord, LeaseState, Moment, ReplicaId, Retry, StoreError,
+    StoreErrorKind, Timing, backoff::Backoff,
 };
 use std::time::Duration;
 
@@ -36,27 +40,32 @@ pub use event::{Action, Event};
 pub struct Campaign {
     me: ReplicaId,
     timing: Timing,
-    // Whether the campaign ends if another replica holds the lease.
+    /// Whether the campaign ends if another replica holds the lease.
     once: bool,
+    /// When the campaign times out, if it has a time limit.
     end: Option<Moment>,
     phase: Phase,
-    // How many candidates are ahead of this one; 0 if unknown.
+    /// How many candidates are ahead of this one; 0 if unknown.
     rank: usize,
-    // The delay between two neighbouring ranks when the lease becomes vacant.
+    /// The delay between two neighbouring ranks when the lease becomes vacant.
     stride: Duration,
+    /// The highest fencing token seen so far. The store must issue a higher one.
     floor: Option<Fence>,
-    // The counter of a vacancy that was observed since the request in flight was sent.
+    /// The counter of a vacancy that was observed since the request in flight was sent.
     vacated: Option<Fence>,
-    // Whether that vacancy is reserved for us.
+    /// Whether that vacancy is reserved for us.
     successor: bool,
+    /// Whether [`Action::Enlist`] was emitted, which adds this candidate to the roster.
     enlisted: bool,
+    /// The most recent obstacle, which is reported if the campaign times out.
     last: Option<Obstacle>,
-    // The back-off after failures of the store.
+    /// The back-off after failures of the store.
     backoff: Backoff,
-    // When the store last returned an error that needs an operator. A grant to another replica does not clear
-    // it: the store may revoke that grant for the same reason.
+    /// When the store last returned an error that needs an operator. A grant to another replica does not
+    /// clear
+    /// it: the store may revoke that grant for the same reason.
     repair_needed_at: Option<Moment>,
-    // The back-off after the store repeatedly answered "held" with almost no time left.
+    /// The back-off after the store repeatedly answered "held" with almost no time left.
     expiry_backoff: Backoff,
 }
 
@@ -94,13 +103,30 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(5);
 /// Candidates of a higher rank share one time window, so that a vacancy does not stay open only to keep the
 /// order.
 const MAX_STRIDES: u32 = 16;
+/// The initial back-off after a failure of the store, unless the ttl is shorter.
+const STORE_BACKOFF_BASE: Duration = Duration::from_millis(100);
+const STORE_BACKOFF_CAP: Duration = Duration::from_secs(5);
+/// A claim is about to expire if it has less time left than this, and less than a quarter of the ttl.
+const IMMINENT_EXPIRY: Duration = Duration::from_millis(100);
+/// The initial back-off while the store reports a claim that is about to expire.
+const EXPIRY_BACKOFF_BASE: Duration = Duration::from_millis(1);
+const EXPIRY_BACKOFF_CAP: Duration = Duration::from_secs(1);
+
+/// Whether the outcome of the last attempt is known.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastAttempt {
+    /// The attempt holds no claim, so the next request starts a new attempt.
+    Settled,
+    /// The store may have granted the attempt, so it must be repeated or undone.
+    Unsettled,
+}
 
 impl Campaign {
     /// Begins a campaign. The first actions ask for the lease.
     #[must_use]
     pub fn begin(config: Config) -> (Self, Vec<Action>) {
         let Config { me, timing, patience, stride, floor, seed } = config;
-        let base = Duration::from_millis(100).min(timing.ttl());
+        let base = STORE_BACKOFF_BASE.min(timing.ttl());
         let campaign = Self {
             me,
             timing,
@@ -114,9 +140,9 @@ impl Campaign {
             successor: false,
             enlisted: false,
             last: None,
-            backoff: Backoff::new(base, Duration::from_secs(5).max(base), seed),
+            backoff: Backoff::new(base, STORE_BACKOFF_CAP, seed),
             repair_needed_at: None,
-            expiry_backoff: Backoff::new(Duration::from_millis(1), Duration::from_secs(1), !seed),
+            expiry_backoff: Backoff::new(EXPIRY_BACKOFF_BASE, EXPIRY_BACKOFF_CAP, !seed),
         };
 
         let mut actions = vec![Action::Acquire { fresh: true, floor }];
@@ -184,59 +210,76 @@ impl Campaign {
     fn on_answer(&mut self, now: Moment, sent: Moment, answer: Acquire, actions: &mut Vec<Action>) {
         let Phase::Acquiring { repeated } = self.phase else { return };
         match answer {
-            Acquire::Granted(granted) => {
-                self.raise_floor(granted.claim.fence);
-                if now < self.timing.trusted_until(sent, granted.remaining) {
-                    self.phase = Phase::Over;
-                    actions.push(Action::Won { sent, granted });
-                } else {
-                    // The answer took longer than the claim can be trusted: a late grant counts as none.
-                    actions.push(Action::Undo);
-                    let last = Some(Obstacle::Late { took: now.since(sent) });
-                    if self.once {
-                        self.give_up(Defeat::TimedOut { last }, actions);
-                        return;
-                    }
-                    self.last = last;
-                    let until = now.after(self.backoff.next_delay());
-                    self.phase = Phase::Pausing { until, unsettled: false };
-                }
-            }
-            Acquire::Held(held) => {
-                if self.repair_needed_at.is_none_or(|at| now.since(at) > REPAIRED_AFTER) {
-                    self.backoff.reset();
-                }
-                self.raise_floor(held.fence);
-                let expiry = self.expiry(now, held.remaining);
-                self.last = Some(Obstacle::Held(held.clone()));
-                if self.once {
-                    self.give_up(Defeat::Busy(held), actions);
-                    return;
-                }
-
-                self.phase = Phase::Waiting { expiry };
-                if self.vacated >= Some(held.fence) {
-                    // A newer observation overtook this answer: the term that it names is over.
-                    let delay = if self.successor { Duration::ZERO } else { self.rank_delay() };
-                    self.phase = Phase::InTurn { at: self.expiry(now, delay), seen: true };
-                }
-                if !self.enlisted {
-                    self.enlisted = true;
-                    actions.push(Action::Enlist);
-                }
-            }
+            Acquire::Granted(granted) => self.on_granted(now, sent, granted, actions),
+            Acquire::Held(held) => self.on_held(now, held, actions),
             // The attempt was granted once and that term is over, so nothing is left to settle.
             Acquire::Refused(error) if *error.kind() == StoreErrorKind::SpentAttempt => {
-                self.on_store_error(now, error, false, actions);
+                self.on_store_error(now, error, LastAttempt::Settled, actions);
             }
-            // *This request* certainly changed nothing. An earlier request of the same attempt may have been
+            Acquire::Refused(error) if !repeated => {
+                self.on_store_error(now, error, LastAttempt::Settled, actions);
+            }
+            // A refused repetition settles nothing: an earlier request of the same attempt may have been
             // granted, and a fresh attempt would then find our own claim in its way.
-            Acquire::Refused(error) => self.on_store_error(now, error, repeated, actions),
-            Acquire::Unknown(error) => self.on_store_error(now, error, true, actions),
+            Acquire::Refused(error) | Acquire::Unknown(error) => {
+                self.on_store_error(now, error, LastAttempt::Unsettled, actions);
+            }
         }
     }
 
-    fn on_store_error(&mut self, now: Moment, error: StoreError, unsettled: bool, actions: &mut Vec<Action>) {
+    fn on_granted(&mut self, now: Moment, sent: Moment, granted: Granted, actions: &mut Vec<Action>) {
+        self.raise_floor(granted.claim.fence);
+        if now < self.timing.trusted_until(sent, granted.remaining) {
+            self.phase = Phase::Over;
+            actions.push(Action::Won { sent, granted });
+            return;
+        }
+
+        // The answer took so long that the claim can no longer be trusted, so release it again.
+        actions.push(Action::Undo);
+        let last = Some(Obstacle::Late { took: now.since(sent) });
+        if self.once {
+            self.give_up(Defeat::TimedOut { last }, actions);
+            return;
+        }
+        self.last = last;
+        let until = now.after(self.backoff.next_delay());
+        self.phase = Phase::Pausing { until, unsettled: false };
+    }
+
+    fn on_held(&mut self, now: Moment, held: Held, actions: &mut Vec<Action>) {
+        let is_store_healthy = self.repair_needed_at.is_none_or(|at| now.since(at) > REPAIRED_AFTER);
+        if is_store_healthy {
+            self.backoff.reset();
+        }
+        self.raise_floor(held.fence);
+        let expiry = self.expiry(now, held.remaining);
+        self.last = Some(Obstacle::Held(held.clone()));
+        if self.once {
+            self.give_up(Defeat::Busy(held), actions);
+            return;
+        }
+
+        self.phase = Phase::Waiting { expiry };
+        if self.vacated >= Some(held.fence) {
+            // The term in this answer ended while the request was in flight, so do not wait for its expiry.
+            let delay = if self.successor { Duration::ZERO } else { self.rank_delay() };
+            self.phase = Phase::InTurn { at: self.expiry(now, delay), seen: true };
+        }
+        if !self.enlisted {
+            self.enlisted = true;
+            actions.push(Action::Enlist);
+        }
+    }
+
+    fn on_store_error(
+        &mut self,
+        now: Moment,
+        error: StoreError,
+        attempt: LastAttempt,
+        actions: &mut Vec<Action>,
+    ) {
+        let unsettled = attempt == LastAttempt::Unsettled;
         // The error stands for the whole attempt, so a refused repetition must not hide that an answer was
         // lost.
         let error = if unsettled { error.with_unknown(true) } else { error };
@@ -292,36 +335,47 @@ impl Campaign {
         if !matches!(self.phase, Phase::Waiting { .. } | Phase::Reading | Phase::InTurn { .. }) {
             return;
         }
-        let (by, fence, reserved) = match &record.state {
-            LeaseState::Held { claim, .. } => (claim.replica.clone(), Some(claim.fence), false),
+        match &record.state {
+            LeaseState::Held { claim, .. } => {
+                self.wait_for_expiry(now, record, &claim.replica, Some(claim.fence));
+            }
             LeaseState::Reserved { successor, .. } if *successor != self.me => {
-                (successor.clone(), record.counter, true)
+                self.wait_for_expiry(now, record, successor, record.counter);
             }
             // Reserved for us: the store grants it to no other replica, so there is no order to keep.
-            LeaseState::Reserved { .. } => {
-                self.phase = Phase::InTurn { at: now, seen: true };
-                return;
-            }
-            LeaseState::Vacant => {
-                // An old counter: either this observation is outdated, or the store lost its counter. Reading
-                // the record settles which.
-                let seen = record.counter >= self.floor;
-                self.phase = match self.phase {
-                    // Observing the vacancy again must not delay our turn.
-                    Phase::InTurn { at, seen: was_seen } => Phase::InTurn { at, seen: seen || was_seen },
-                    // Our turn had already come; we were only reading the record.
-                    Phase::Reading => Phase::InTurn { at: now, seen: true },
-                    _ => Phase::InTurn { at: now.after(self.rank_delay()), seen },
-                };
-                return;
-            }
-        };
+            LeaseState::Reserved { .. } => self.phase = Phase::InTurn { at: now, seen: true },
+            LeaseState::Vacant => self.on_vacancy(now, record.counter),
+        }
+    }
 
+    /// Waits for the end of the claim or reservation of `owner`, which `record` shows.
+    fn wait_for_expiry(
+        &mut self,
+        now: Moment,
+        record: &LeaseRecord,
+        owner: &ReplicaId,
+        fence: Option<Fence>,
+    ) {
         let remaining = record.remaining();
         if let Some(fence) = fence {
-            self.last = Some(Obstacle::Held(Held { by, fence, remaining, reserved }));
+            let reserved = matches!(record.state, LeaseState::Reserved { .. });
+            self.last = Some(Obstacle::Held(Held { by: owner.clone(), fence, remaining, reserved }));
         }
         self.phase = Phase::Waiting { expiry: self.expiry(now, remaining) };
+    }
+
+    /// Schedules this candidate's turn to ask for a vacant lease, whose last fencing token was `counter`.
+    fn on_vacancy(&mut self, now: Moment, counter: Option<Fence>) {
+        // If the counter is below the floor, either this observation is outdated or the store lost its
+        // counter. The vacancy then does not count as seen, so the record is read before the next request.
+        let seen = counter >= self.floor;
+        self.phase = match self.phase {
+            // Observing the vacancy again must not delay our turn.
+            Phase::InTurn { at, seen: was_seen } => Phase::InTurn { at, seen: seen || was_seen },
+            // Our turn had already come; we were only reading the record.
+            Phase::Reading => Phase::InTurn { at: now, seen: true },
+            _ => Phase::InTurn { at: now.after(self.rank_delay()), seen },
+        };
     }
 
     fn on_invitation(&mut self, now: Moment) {
@@ -342,7 +396,7 @@ impl Campaign {
     /// a hot loop, so the delay grows. The first few delays are tiny, so that a lease about to expire is
     /// still taken promptly.
     fn expiry(&mut self, now: Moment, remaining: Duration) -> Moment {
-        if remaining >= Duration::from_millis(100).min(self.timing.ttl() / 4) {
+        if remaining >= IMMINENT_EXPIRY.min(self.timing.ttl() / 4) {
             self.expiry_backoff.reset();
             return now.after(remaining);
         }
@@ -380,8 +434,11 @@ impl Campaign {
         }
 
         match self.phase {
-            Phase::Pausing { until, unsettled } if now >= until => self.send_acquire(!unsettled, actions),
-            Phase::InTurn { at, seen: true } if now >= at => self.send_acquire(true, actions),
+            Phase::Pausing { until, unsettled } if now >= until => {
+                let last_attempt = if unsettled { LastAttempt::Unsettled } else { LastAttempt::Settled };
+                self.send_acquire(last_attempt, actions);
+            }
+            Phase::InTurn { at, seen: true } if now >= at => self.send_acquire(LastAttempt::Settled, actions),
             Phase::InTurn { at, seen: false } if now >= at => {
                 self.phase = Phase::Reading;
                 actions.push(Action::ReadRecord);
@@ -392,7 +449,8 @@ impl Campaign {
         self.schedule_wake(actions);
     }
 
-    fn send_acquire(&mut self, fresh: bool, actions: &mut Vec<Action>) {
+    fn send_acquire(&mut self, last_attempt: LastAttempt, actions: &mut Vec<Action>) {
+        let fresh = last_attempt == LastAttempt::Settled;
         self.phase = Phase::Acquiring { repeated: !fresh };
         self.vacated = None;
         self.successor = false;

@@ -1,4 +1,8 @@
 //! Grants and permits: what a holder knows about its own claim.
+//!
+//! A *claim* is the store's record that this replica holds a lease. The holder relies on it until the *end of
+//! trust*, a local deadline shortly before the claim can expire at the store. A [`GrantWriter`] moves that
+//! deadline, and any number of [`Grant`]s read it without a lock.
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
@@ -27,18 +31,21 @@ use std::{
 /// compares fencing tokens is safe then.
 #[derive(Clone)]
 pub struct Grant {
-    own: Arc<Shared>,
+    state: Arc<GrantState>,
     /// The grants of all leases, if the work runs under several.
     all: Option<Arc<[Self]>>,
 }
 
-struct Shared {
+/// The state that a writer shares with all clones of its grant.
+struct GrantState {
     claim: Claim,
+    /// The hash of the lease's name, computed once for all permits.
     name_hash: u64,
     clock: Arc<dyn Clock>,
-    // The end of trust, in nanoseconds on `clock`. It becomes `OVER` when the term ends, so that the hot path
-    // reads one word.
+    /// The end of trust, in nanoseconds on `clock`. It becomes [`OVER`] when the term ends, so that the hot
+    /// path reads one word.
     trusted_until: AtomicU64,
+    /// Why the term ended. Unset until [`GrantWriter::end`] is called, even if the deadline has passed.
     cause: OnceLock<LostCause>,
 }
 
@@ -60,10 +67,13 @@ fn hash_name(name: &LeaseName) -> u64 {
 }
 
 impl Permit {
+    /// Returns whether the lease is held in shared mode, so that other holders may have the same fencing
+    /// token.
     pub(crate) const fn is_of_sharer(self) -> bool {
         self.is_shared
     }
 
+    /// Returns whether the permit was issued for `lease`, judging by the hash of the name.
     pub(crate) fn is_from(self, lease: &LeaseName) -> bool {
         self.name_hash == hash_name(lease)
     }
@@ -124,14 +134,14 @@ impl GrantWriter {
     /// Creates the grant of `claim`, which is trusted until the given moment of `clock`.
     #[must_use]
     pub fn new(claim: Claim, trusted_until: Moment, clock: Arc<dyn Clock>) -> Self {
-        let own = Arc::new(Shared {
+        let state = Arc::new(GrantState {
             name_hash: hash_name(&claim.name),
             claim,
             clock,
             trusted_until: AtomicU64::new(trusted_until.as_nanos()),
             cause: OnceLock::new(),
         });
-        Self(Grant { own, all: None })
+        Self(Grant { state, all: None })
     }
 
     /// Returns the grant of this writer.
@@ -143,15 +153,19 @@ impl GrantWriter {
     /// Moves the deadline after a successful renewal. The deadline never moves back. A grant that has ended
     /// stays ended.
     pub fn extend(&self, until: Moment) {
-        let _ = self.0.own.trusted_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, |deadline| {
-            (deadline != OVER && deadline < until.as_nanos()).then(|| until.as_nanos())
-        });
+        let new_deadline = until.as_nanos();
+        // An error only means that the deadline was left as it is.
+        let _ =
+            self.grant().state.trusted_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, |deadline| {
+                if deadline != OVER && deadline < new_deadline { Some(new_deadline) } else { None }
+            });
     }
 
     /// Ends the grant. Every later check fails. If this is called again, the first cause stays.
     pub fn end(&self, cause: LostCause) {
-        let _ = self.0.own.cause.set(cause);
-        self.0.own.trusted_until.store(OVER, Ordering::Release);
+        // Set the cause first, so that a reader that sees `OVER` also sees the cause.
+        let _ = self.grant().state.cause.set(cause);
+        self.grant().state.trusted_until.store(OVER, Ordering::Release);
     }
 }
 
@@ -168,53 +182,56 @@ impl Grant {
     #[doc(hidden)]
     #[must_use]
     pub fn limited_by(&self, all: Arc<[Self]>) -> Self {
-        Self { own: self.own.clone(), all: Some(all) }
+        Self { state: self.state.clone(), all: Some(all) }
     }
 
     /// Returns the grant whose trust ends first. Among ended grants, a lost one comes before a released one,
     /// because the loss is the cause.
-    fn weakest(&self) -> &Shared {
-        let Some(all) = &self.all else { return &self.own };
+    fn weakest(&self) -> &GrantState {
+        let Some(all) = &self.all else { return &self.state };
         let order =
             |grant: &&Self| (grant.trusted_until(), grant.cause().is_some_and(LostCause::is_voluntary));
-        &all.iter().min_by_key(order).unwrap_or(self).own
+        &all.iter().min_by_key(order).unwrap_or(self).state
     }
 
     /// Returns the fencing token, to be sent with every write.
     #[must_use]
     pub fn fence(&self) -> Fence {
-        self.own.claim.fence
+        self.state.claim.fence
     }
 
     /// Returns the name of the lease.
     #[must_use]
     pub fn name(&self) -> &LeaseName {
-        &self.own.claim.name
+        &self.state.claim.name
     }
 
     /// Returns the replica that holds the lease, which is this one.
     #[must_use]
     pub fn replica(&self) -> &ReplicaId {
-        &self.own.claim.replica
+        &self.state.claim.replica
     }
 
     /// Returns the claim.
     #[must_use]
     pub fn claim(&self) -> &Claim {
-        &self.own.claim
+        &self.state.claim
     }
 
     /// Returns the present end of trust.
     #[must_use]
     pub fn trusted_until(&self) -> Moment {
-        let own = Moment::from_nanos(self.own.trusted_until.load(Ordering::Acquire));
-        self.all.as_ref().map_or(own, |all| all.iter().map(Self::trusted_until).fold(own, Moment::min))
+        let deadline = Moment::from_nanos(self.state.trusted_until.load(Ordering::Acquire));
+        match &self.all {
+            Some(all) => all.iter().map(Self::trusted_until).fold(deadline, Moment::min),
+            None => deadline,
+        }
     }
 
     /// Returns how long the claim can be trusted without another renewal. Zero if it is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.trusted_until().since(self.own.clock.now())
+        self.trusted_until().since(self.state.clock.now())
     }
 
     /// Checks that the claim can be trusted now. Call this before each unit of work, and send the fencing
@@ -224,11 +241,11 @@ impl Grant {
     /// [`Lost`] if the claim can no longer be trusted.
     pub fn check(&self) -> Result<Permit, Lost> {
         let until = self.trusted_until();
-        if self.own.clock.now() < until {
+        if self.state.clock.now() < until {
             Ok(Permit {
                 fence: self.fence(),
                 until,
-                name_hash: self.own.name_hash,
+                name_hash: self.state.name_hash,
                 is_shared: self.claim().attempt.is_shared(),
             })
         } else {
@@ -265,7 +282,7 @@ impl Grant {
 
     #[cold]
     fn to_lost(&self) -> Lost {
-        let Shared { claim, cause, .. } = self.weakest();
+        let GrantState { claim, cause, .. } = self.weakest();
         Lost {
             name: claim.name.clone(),
             fence: claim.fence,
@@ -276,6 +293,6 @@ impl Grant {
 
 impl fmt::Debug for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Grant({}, trusted until {:?})", self.own.claim, self.trusted_until())
+        write!(f, "Grant({}, trusted until {:?})", self.state.claim, self.trusted_until())
     }
 }

@@ -1,4 +1,7 @@
 //! The status of a term as its holder sees it, called its *standing*, and the reasons for losing a lease.
+//!
+//! The *end of trust* is the local deadline until which a holder may rely on its lease. It comes shortly
+//! before the lease can expire at the store, and each successful renewal moves it.
 
 use crate::{Fence, LeaseName, Moment, NotHolder, Stale, StoreError, machines::handoff::Step};
 use std::sync::Arc;
@@ -99,6 +102,7 @@ pub enum LostCause {
     Released,
 }
 
+/// Returns the end of the message of [`LostCause::NotHolder`], which names the new holder if there is one.
 fn holder_suffix(answer: &NotHolder) -> String {
     match &answer.holder {
         Some((replica, fence)) => format!("; replica {replica} holds it under fence {fence}"),

@@ -13,6 +13,10 @@
 //!
 //! The machine is pure: each event comes with the present time, and the answer is a list of actions. The
 //! renewer runs it.
+//!
+//! The *end of trust* is the local deadline until which the holder may rely on the lease. The lease is in
+//! *jeopardy* from a failed renewal to the next successful one. If only the grace period is left before the
+//! end of trust, the worker gets a *last call*, a request to stop.
 
 use crate::{
     Moment, NotHolder, StoreError, StoreErrorKind, Timing, Verb,
@@ -100,18 +104,20 @@ pub struct Tenure {
     trusted_until: Moment,
     next_attempt: Moment,
     in_flight: Option<Attempt>,
-    // Whether a recheck is pending. A renewal that was sent earlier does not answer it, so another one
-    // follows at once.
+    /// Whether a recheck is pending. A renewal that was sent earlier does not answer it, so another one
+    /// follows at once.
     recheck: bool,
+    /// Why the last renewal failed. `None` unless the lease is in jeopardy.
     trouble: Option<JeopardyCause>,
     last_call_made: bool,
-    // The lease is renewed only if the worker's last heartbeat is at most this old.
+    /// The lease is renewed only if the worker's last heartbeat is at most this old.
     max_silence: Option<Duration>,
     last_heartbeat: Moment,
     retry: Backoff,
     over: bool,
 }
 
+/// A renewal that awaits its answer.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Attempt {
     sent: Moment,
@@ -127,14 +133,17 @@ const MIN_RETRY_FLOOR: Duration = Duration::from_millis(5);
 /// A renewal may be sent up to 1/64 of its interval early, to join others. So a process sends at most 64
 /// requests per interval, however many leases it holds.
 const REQUESTS_PER_INTERVAL: u32 = 64;
+/// The limit of the initial back-off, so that the first retry comes soon even for a long lease.
+const MAX_BACKOFF_BASE: Duration = Duration::from_secs(1);
+/// The back-off grows to the renewal interval, but not beyond this.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 impl Tenure {
     /// Begins a tenure whose acquire was sent at `sent` and answered at `now`, with `remaining` left by the
     /// store's clock.
     ///
-    /// Trust is counted from the sending: in simulation, counting from the answer let two replicas trust
-    /// their claims at the same time. If the answer came too late to be trusted, the tenure is over
-    /// immediately, and only that is announced.
+    /// Trust is counted from `sent`, because the store may have started the ttl at any time after it. If the
+    /// answer came too late to be trusted, the tenure is over immediately, and only that is announced.
     #[must_use]
     pub fn begin(
         timing: Timing,
@@ -143,9 +152,8 @@ impl Tenure {
         now: Moment,
         seed: u64,
     ) -> (Self, Vec<Action>) {
-        // The second attempt comes soon, even for a long lease.
-        let base = (timing.renew_every() / 8).min(Duration::from_secs(1));
-        let retry = Backoff::new(base, timing.renew_every().min(Duration::from_secs(60)), seed);
+        let base = (timing.renew_every() / 8).min(MAX_BACKOFF_BASE);
+        let retry = Backoff::new(base, timing.renew_every().min(MAX_BACKOFF), seed);
         let mut tenure = Self {
             timing,
             trusted_until: Moment::ORIGIN,
@@ -229,31 +237,34 @@ impl Tenure {
             }
             Event::Outranked(stale) => self.end(LostCause::Stale(stale), actions),
             Event::Recheck => self.recheck = true,
-            Event::Answered { sent, answer } => {
-                let is_current = self.in_flight.is_some_and(|attempt| attempt.sent == sent);
-                if is_current {
-                    self.in_flight = None;
-                }
-                match answer {
-                    // This includes the answer to an attempt that timed out: the store did renew the claim,
-                    // counted from when that attempt was sent. But if it does not extend trust, it is
-                    // outdated, and must not clear a later failure.
-                    Answer::Renewed { remaining } => {
-                        let until = self.timing.trusted_until(sent, remaining);
-                        if is_current || until > self.trusted_until {
-                            self.next_attempt = self.next_attempt.max(sent.after(self.timing.renew_every()));
-                            self.retry.reset();
-                            self.trouble = None;
-                            self.on_renewed(until, remaining, actions);
-                        }
-                    }
-                    Answer::NotHolder(answer) => self.end(LostCause::NotHolder(answer), actions),
-                    Answer::Failed(error) if is_current => {
-                        self.on_failure(now, JeopardyCause::Store(error), actions);
-                    }
-                    Answer::Failed(_) => {}
+            Event::Answered { sent, answer } => self.on_answer(now, sent, answer, actions),
+        }
+    }
+
+    fn on_answer(&mut self, now: Moment, sent: Moment, answer: Answer, actions: &mut Vec<Action>) {
+        let is_current = self.in_flight.is_some_and(|attempt| attempt.sent == sent);
+        if is_current {
+            self.in_flight = None;
+        }
+        match answer {
+            // This includes the answer to an attempt that timed out: the store did renew the claim,
+            // counted from when that attempt was sent. But if it does not extend trust, it is
+            // outdated, and must not clear a later failure.
+            Answer::Renewed { remaining } => {
+                let until = self.timing.trusted_until(sent, remaining);
+                if is_current || until > self.trusted_until {
+                    self.next_attempt = self.next_attempt.max(sent.after(self.timing.renew_every()));
+                    self.retry.reset();
+                    self.trouble = None;
+                    self.on_renewed(until, remaining, actions);
                 }
             }
+            Answer::NotHolder(answer) => self.end(LostCause::NotHolder(answer), actions),
+            Answer::Failed(error) if is_current => {
+                self.on_failure(now, JeopardyCause::Store(error), actions);
+            }
+            // The attempt was already counted as a failure when it timed out.
+            Answer::Failed(_) => {}
         }
     }
 
@@ -295,7 +306,17 @@ impl Tenure {
             return;
         }
 
-        // Time out the renewal in flight.
+        self.time_out_renewal(now, actions);
+        self.renew_if_due(now, actions);
+        if self.last_call_at().is_some_and(|at| now >= at) {
+            self.last_call_made = true;
+            actions.push(Action::LastCall { within: self.trusted_until.since(now) });
+        }
+        actions.push(Action::WakeAt(self.next_deadline()));
+    }
+
+    /// Fails the renewal in flight if its timeout has passed.
+    fn time_out_renewal(&mut self, now: Moment, actions: &mut Vec<Action>) {
         if let Some(attempt) = self.in_flight
             && now >= attempt.give_up_at
         {
@@ -304,40 +325,45 @@ impl Tenure {
             let error = StoreError::new(StoreErrorKind::TimedOut(waited), Verb::Renew, "its store");
             self.on_failure(now, JeopardyCause::Store(error), actions);
         }
+    }
 
-        // Send the next renewal, if one is due.
+    /// Sends a renewal if one is due or a recheck is pending, unless another is in flight.
+    fn renew_if_due(&mut self, now: Moment, actions: &mut Vec<Action>) {
         let is_due = now >= self.next_attempt;
-        if self.in_flight.is_none() && (is_due || self.recheck) {
-            self.recheck = false;
-            if self.max_silence.is_some_and(|max| now.since(self.last_heartbeat) > max) {
-                // Send no request: any renewal would extend the lease of a stuck worker.
-                if is_due {
-                    self.on_failure(now, JeopardyCause::NoHeartbeat, actions);
-                }
-            } else {
-                // Time out after a third of the remaining trust, so that more attempts fit; all of it if a
-                // third would be too short.
-                let remaining_trust = self.trusted_until.since(now);
-                let give_up_after = (remaining_trust / 3).max(MIN_ATTEMPT_TIMEOUT).min(remaining_trust);
-                self.in_flight = Some(Attempt { sent: now, give_up_at: now.after(give_up_after) });
-                actions.push(Action::Renew { sent: now, give_up_after });
+        let needs_renewal = is_due || self.recheck;
+        if self.in_flight.is_some() || !needs_renewal {
+            return;
+        }
+        self.recheck = false;
+
+        let is_worker_stuck = self.max_silence.is_some_and(|max| now.since(self.last_heartbeat) > max);
+        if is_worker_stuck {
+            // Send no request: any renewal would extend the lease of a stuck worker.
+            if is_due {
+                self.on_failure(now, JeopardyCause::NoHeartbeat, actions);
             }
+            return;
         }
 
-        // Ask the worker to stop once only the grace period is left.
-        let last_call_at = self.trusted_until.before(self.timing.grace());
-        let needs_last_call = !self.timing.grace().is_zero() && !self.last_call_made;
-        if needs_last_call && now >= last_call_at {
-            self.last_call_made = true;
-            actions.push(Action::LastCall { within: self.trusted_until.since(now) });
-        }
+        // Time out after a third of the remaining trust, so that more attempts fit.
+        let remaining_trust = self.trusted_until.since(now);
+        let give_up_after = (remaining_trust / 3).max(MIN_ATTEMPT_TIMEOUT).min(remaining_trust);
+        self.in_flight = Some(Attempt { sent: now, give_up_at: now.after(give_up_after) });
+        actions.push(Action::Renew { sent: now, give_up_after });
+    }
 
+    /// Returns when to ask the worker to stop, or `None` if it was already asked or has no grace period.
+    fn last_call_at(&self) -> Option<Moment> {
+        if self.timing.grace().is_zero() || self.last_call_made {
+            return None;
+        }
+        Some(self.trusted_until.before(self.timing.grace()))
+    }
+
+    fn next_deadline(&self) -> Moment {
         let next_try = self.in_flight.map_or(self.next_attempt, |attempt| attempt.give_up_at);
-        let mut wake = next_try.min(self.trusted_until);
-        if needs_last_call && !self.last_call_made {
-            wake = wake.min(last_call_at);
-        }
-        actions.push(Action::WakeAt(wake));
+        let deadline = next_try.min(self.trusted_until);
+        self.last_call_at().map_or(deadline, |at| deadline.min(at))
     }
 
     fn end(&mut self, cause: LostCause, actions: &mut Vec<Action>) {
@@ -347,7 +373,8 @@ impl Tenure {
     }
 }
 
-/// Compares only the kind, because each timeout names another duration.
+/// Returns whether two failures are of the same kind. Their details are ignored, or each timeout would be
+/// announced again because its duration differs.
 fn same_kind(a: &JeopardyCause, b: &JeopardyCause) -> bool {
     match (a, b) {
         (JeopardyCause::Store(a), JeopardyCause::Store(b)) => {

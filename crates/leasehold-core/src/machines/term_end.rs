@@ -46,6 +46,7 @@ pub struct TermEnd {
     state: State,
 }
 
+/// The facts about the term that no transition changes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Term {
     me: ReplicaId,
@@ -61,13 +62,29 @@ impl Term {
         let id = match state {
             State::Searching(search) => match search.proposal_to(from) {
                 Some(index) => Some(search.proposals[index].id),
-                None => search.is_looking_for(from).then_some(search.handoff.id),
+                None if search.is_looking_for(from) => Some(search.handoff.id),
+                None => None,
             },
-            state if state.partner() == Some(from) => state.handoff().map(|handoff| handoff.proposal),
+            state if state.successor() == Some(from) => state.handoff().map(|handoff| handoff.proposal),
             _ => None,
         };
         id == Some(message.handoff) && message.lease == self.lease && message.fence == self.fence
     }
+}
+
+/// Whether the renewer, the actor that renews the lease, still runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Renewer {
+    Running,
+    Ended,
+}
+
+/// What [`Transition::stop_working`] found.
+enum Worker {
+    /// The worker was running. Contains the handoff in progress, if any.
+    WasRunning(Option<Box<Handoff>>),
+    /// The worker had already ended or been killed. Contains the unchanged state.
+    AlreadyStopped(State),
 }
 
 /// One step of the machine, which collects its actions.
@@ -108,9 +125,10 @@ impl TermEnd {
     /// Call it before the [`Event::Observed`] of a later term.
     pub fn observed_failure(&mut self, fence: Fence) {
         if let State::Assuming(assuming) = &mut self.state
-            && let Some(taken) = assuming.taken.as_mut().filter(|taken| taken.fence == fence)
+            && let Some(takeover) = &mut assuming.taken
+            && takeover.fence == fence
         {
-            taken.start = Start::Doubtful;
+            takeover.start = Start::Doubtful;
         }
     }
 
@@ -126,7 +144,7 @@ impl TermEnd {
             Event::Resumed => transition.on_resumed(state),
             Event::WorkerEnded => transition.on_worker_ended(state),
             Event::WorkerJoined => transition.on_worker_joined(state),
-            Event::Lost => transition.on_lost(state, true),
+            Event::Lost => transition.on_lost(state, Renewer::Running),
             Event::RenewerEnded => transition.on_renewer_ended(state),
             Event::Released(answer) => transition.on_released(state, &answer),
             Event::Observed(holder) => transition.on_observed(state, holder),
@@ -199,6 +217,7 @@ impl TermEnd {
         self.term.expects(&self.state, from, message)
     }
 
+    /// Runs `change` on the state, handles the deadlines that have passed, and returns the actions of both.
     fn apply(
         &mut self,
         now: Moment,
@@ -215,7 +234,7 @@ impl TermEnd {
 impl Transition<'_> {
     /// Handles what is due at this time. Each iteration moves to another state or to a later deadline.
     fn handle_deadlines(&mut self, mut state: State) -> State {
-        while let Some(due) = state.due() {
+        while let Some(due) = state.next_deadline() {
             if self.now < due {
                 self.actions.push(Action::WakeAt(due));
                 break;
@@ -229,7 +248,7 @@ impl Transition<'_> {
                 // forever without work.
                 State::Quiescing { handoff, .. } => self.kill(handoff),
                 State::Resuming { handoff, .. } => self.kill(Some(handoff)),
-                State::Reporting { handoff, .. } => self.stop_renewer_and_release(true, handoff),
+                State::Reporting { handoff, .. } => self.stop_renewer_and_release(Renewer::Running, handoff),
                 State::Joining { since, renewing, handoff, .. } => {
                     self.on_join_timeout(since, renewing, handoff)
                 }
@@ -272,7 +291,7 @@ impl Transition<'_> {
             // The worker was asked before, so the earlier deadline applies.
             State::Quiescing { until, handoff } => State::Quiescing { until: end.min(until), handoff },
             State::Assuming(assuming) => self.await_start(assuming),
-            ending => ending,
+            state => state,
         }
     }
 
@@ -300,67 +319,76 @@ impl Transition<'_> {
     fn on_worker_ended(&mut self, state: State) -> State {
         match self.stop_working(state) {
             // Tasks that the worker started are killed and joined too.
-            Ok(handoff) => self.kill(handoff),
-            Err(State::Reporting { handoff, .. }) => self.stop_renewer_and_release(true, handoff),
-            Err(state) => state,
+            Worker::WasRunning(handoff) => self.kill(handoff),
+            Worker::AlreadyStopped(State::Reporting { handoff, .. }) => {
+                self.stop_renewer_and_release(Renewer::Running, handoff)
+            }
+            Worker::AlreadyStopped(state) => state,
         }
     }
 
     fn on_worker_joined(&mut self, state: State) -> State {
         match self.stop_working(state) {
-            Ok(handoff) => State::Reporting { until: self.now.after(self.term.plan.join), handoff },
-            Err(State::Joining { renewing, handoff, .. }) => self.stop_renewer_and_release(renewing, handoff),
-            Err(state) => state,
+            Worker::WasRunning(handoff) => {
+                State::Reporting { until: self.now.after(self.term.plan.join), handoff }
+            }
+            Worker::AlreadyStopped(State::Joining { renewing, handoff, .. }) => {
+                let renewer = if renewing { Renewer::Running } else { Renewer::Ended };
+                self.stop_renewer_and_release(renewer, handoff)
+            }
+            Worker::AlreadyStopped(state) => state,
         }
     }
 
     /// Handles the loss of the claim. The worker must end, whether or not the renewer still runs.
-    fn on_lost(&mut self, state: State, renewer_runs: bool) -> State {
+    fn on_lost(&mut self, state: State, renewer: Renewer) -> State {
+        let renewer_runs = renewer == Renewer::Running;
         let join_deadline = self.now.after(self.term.plan.join_after_loss);
         match self.stop_working(state) {
-            Ok(handoff) => {
+            Worker::WasRunning(handoff) => {
                 self.fail_handoff(handoff);
                 self.actions.push(Action::KillWorker);
                 let until = Some(join_deadline);
                 State::Joining { since: self.now, until, renewing: renewer_runs, handoff: None }
             }
-            Err(State::Joining { since, until, renewing, handoff }) => {
+            Worker::AlreadyStopped(State::Joining { since, until, renewing, handoff }) => {
                 self.fail_handoff(handoff);
                 let until = until.map(|until| until.min(join_deadline));
                 State::Joining { since, until, renewing: renewing && renewer_runs, handoff: None }
             }
-            Err(State::Reporting { handoff, until }) => {
+            Worker::AlreadyStopped(State::Reporting { handoff, until }) => {
                 self.fail_handoff(handoff);
                 if renewer_runs {
                     State::Reporting { until, handoff: None }
                 } else {
-                    self.stop_renewer_and_release(false, None)
+                    self.stop_renewer_and_release(Renewer::Ended, None)
                 }
             }
             // The worker has ended. The release is conditional on the claim, so the store's answer decides.
-            Err(state) => state,
+            Worker::AlreadyStopped(state) => state,
         }
     }
 
     fn on_renewer_ended(&mut self, state: State) -> State {
         match state {
             State::StoppingRenewer { handoff } => self.release(handoff),
-            state => self.on_lost(state, false),
+            state => self.on_lost(state, Renewer::Ended),
         }
     }
 
-    /// If the worker runs, returns the handoff in progress, which asks no more candidates. Otherwise returns
-    /// the state.
-    fn stop_working(&mut self, state: State) -> Result<Option<Box<Handoff>>, State> {
+    /// Leaves any state in which the worker runs. A search for a successor ends, and its proposals are
+    /// withdrawn.
+    fn stop_working(&mut self, state: State) -> Worker {
         match state {
-            State::Leading => Ok(None),
-            State::Searching(search) => Ok(Some(self.end_search(*search))),
-            State::Quiescing { handoff, .. } => Ok(handoff),
-            State::Resuming { handoff, .. } => Ok(Some(handoff)),
-            state => Err(state),
+            State::Leading => Worker::WasRunning(None),
+            State::Searching(search) => Worker::WasRunning(Some(self.end_search(*search))),
+            State::Quiescing { handoff, .. } => Worker::WasRunning(handoff),
+            State::Resuming { handoff, .. } => Worker::WasRunning(Some(handoff)),
+            state => Worker::AlreadyStopped(state),
         }
     }
 
+    /// Kills the worker and begins to join it. Renewals continue meanwhile.
     fn kill(&mut self, handoff: Option<Box<Handoff>>) -> State {
         self.actions.push(Action::KillWorker);
         let until = Some(self.now.after(self.term.plan.join));
@@ -380,11 +408,11 @@ impl Transition<'_> {
 
     /// Stops the renewer, and then releases. This is the only path to a release, and is reached only after
     /// the worker was joined.
-    fn stop_renewer_and_release(&mut self, renewing: bool, handoff: Option<Box<Handoff>>) -> State {
+    fn stop_renewer_and_release(&mut self, renewer: Renewer, handoff: Option<Box<Handoff>>) -> State {
         if handoff.is_some() {
             self.report(Step::Joined);
         }
-        if renewing {
+        if renewer == Renewer::Running {
             self.actions.push(Action::StopRenewer);
             State::StoppingRenewer { handoff }
         } else {

@@ -1,4 +1,7 @@
 //! The entries of the store in memory, and their subscriptions.
+//!
+//! No timer removes entries. Each read checks for expiry, and an occasional write sweeps the expired entries
+//! away. Entries of permanent collections, such as leases, are kept after they expire.
 
 use crate::{
     LeaseName, Moment, ReplicaId,
@@ -10,9 +13,13 @@ use std::{
 };
 use tokio::sync::Notify;
 
+/// Keeps a nearly empty store from being swept on every write.
+const MIN_WRITES_BETWEEN_SWEEPS: u64 = 1_024;
+
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     stored: BTreeMap<Key, StoredEntry>,
+    /// The time by which expiry is judged. The driver sets it whenever it takes the lock.
     pub(super) now: Moment,
     /// Counts the writes. It supplies the versions and the order of creation.
     writes: u64,
@@ -25,10 +32,14 @@ pub(super) struct Entries {
 struct StoredEntry {
     value: Arc<str>,
     version: u64,
+    /// The number of the write that created the entry. Listings are sorted by it.
     created: u64,
     attachment: Option<Arc<[u8]>>,
-    until: Option<Moment>,
+    /// `None` if the entry was written without a ttl, in which case it is never live.
+    expires_at: Option<Moment>,
+    /// Whether the entry stops being live when its writer crashes.
     is_ephemeral: bool,
+    /// Whether such a crash was reported.
     is_orphaned: bool,
 }
 
@@ -39,6 +50,7 @@ pub(super) struct Listener {
     /// The changed keys that were not reported yet, in order. Each key occurs once, however often it is
     /// written.
     changed: VecDeque<Key>,
+    /// The keys in `changed`, for finding duplicates.
     pending: HashSet<Key>,
     /// Wakes the subscription. The reference dangles once the subscription is dropped.
     pub(super) waker: Weak<Notify>,
@@ -63,13 +75,13 @@ impl Listener {
         topic.is_ok_and(|topic| self.topics.contains(&topic))
     }
 
-    fn notify(&mut self, key: &Key) {
+    fn push_change(&mut self, key: &Key) {
         if self.pending.insert(key.clone()) {
             self.changed.push_back(key.clone());
         }
     }
 
-    pub(super) fn next(&mut self) -> Option<Key> {
+    pub(super) fn pop_change(&mut self) -> Option<Key> {
         let key = self.changed.pop_front()?;
         self.pending.remove(&key);
         Some(key)
@@ -78,9 +90,9 @@ impl Listener {
 
 impl StoredEntry {
     fn liveness(&self, now: Moment) -> Liveness {
-        match self.until {
-            Some(until) if until > now && self.is_orphaned => Liveness::Orphaned,
-            Some(until) if until > now => Liveness::Live(until.since(now)),
+        match self.expires_at {
+            Some(expires_at) if expires_at > now && self.is_orphaned => Liveness::Orphaned,
+            Some(expires_at) if expires_at > now => Liveness::Live(expires_at.since(now)),
             _ => Liveness::Expired,
         }
     }
@@ -90,15 +102,18 @@ impl Entries {
     pub(super) fn get(&self, key: &Key) -> Option<Entry> {
         let stored = self.stored.get(key)?;
         let liveness = stored.liveness(self.now);
+        // An expired entry that is not permanent counts as absent, even before it is removed.
+        if !key.collection.is_permanent() && !liveness.is_live() {
+            return None;
+        }
+        // This store has no real sessions, so all ephemeral entries report the same placeholder.
         let session = stored.is_ephemeral.then(|| "a replica".into());
-        let entry = Entry {
+        Some(Entry {
             version: stored.version.to_string().into(),
             value: stored.value.clone(),
             liveness,
             session,
-        };
-        // An expired entry that is not permanent counts as absent, even before it is removed.
-        (key.collection.is_permanent() || liveness.is_live()).then_some(entry)
+        })
     }
 
     pub(super) fn attachment(&self, key: &Key) -> Option<Arc<[u8]>> {
@@ -111,17 +126,20 @@ impl Entries {
             return Swapped::Conflict(current_entry);
         }
 
-        let until = swap.ttl.map(|ttl| self.now.after(ttl));
+        let expires_at = swap.ttl.map(|ttl| self.now.after(ttl));
         self.writes += 1;
         match &swap.write {
             Write::Extend => {
                 let Some(stored) = self.stored.get_mut(&swap.key) else { return Swapped::Conflict(None) };
-                stored.until = until;
+                stored.expires_at = expires_at;
                 return Swapped::Done(stored.version.to_string().into());
             }
-            Write::Delete => _ = self.stored.remove(&swap.key),
+            Write::Delete => {
+                self.stored.remove(&swap.key);
+            }
             Write::Put(value) => {
                 let previous = self.stored.remove(&swap.key);
+                // An entry that counts as absent passes nothing on to its replacement.
                 let (created, old_attachment) = match previous {
                     Some(previous) if current_entry.is_some() => (previous.created, previous.attachment),
                     _ => (self.writes, None),
@@ -137,7 +155,7 @@ impl Entries {
                     version: self.writes,
                     created,
                     attachment,
-                    until,
+                    expires_at,
                     is_ephemeral: swap.ephemeral,
                     is_orphaned: false,
                 };
@@ -149,12 +167,12 @@ impl Entries {
         Swapped::Done(self.writes.to_string().into())
     }
 
-    /// Notifies the subscriptions that cover an entry.
+    /// Notifies the subscriptions that cover an entry, and removes those that were dropped.
     fn notify(&mut self, key: &Key) {
         self.listeners.retain_mut(|listener| {
             let Some(waker) = listener.waker.upgrade() else { return false };
             if listener.covers(key) {
-                listener.notify(key);
+                listener.push_change(key);
                 waker.notify_one();
             }
             true
@@ -166,7 +184,7 @@ impl Entries {
         if self.writes >= self.sweep_at {
             let now = self.now;
             self.stored.retain(|key, stored| key.collection.is_permanent() || stored.liveness(now).is_live());
-            self.sweep_at = self.writes + self.stored.len() as u64 + 1_024;
+            self.sweep_at = self.writes + self.stored.len() as u64 + MIN_WRITES_BETWEEN_SWEEPS;
         }
     }
 
@@ -181,16 +199,19 @@ impl Entries {
         entries.into_iter().filter_map(|(key, _)| Some((key.clone(), self.get(key)?))).collect()
     }
 
-    /// Marks live ephemeral entries as orphaned, and returns their keys.
-    pub(super) fn orphan(&mut self, is_ended: impl Fn(&Key, &str) -> bool) -> Vec<Key> {
+    /// Marks the live ephemeral entries as orphaned for whose key and value `has_crashed` is true, and
+    /// returns their keys.
+    pub(super) fn orphan(&mut self, has_crashed: impl Fn(&Key, &str) -> bool) -> Vec<Key> {
         let mut orphaned_keys = Vec::new();
         for (key, stored) in &mut self.stored {
-            if stored.is_ephemeral && stored.liveness(self.now).is_live() && is_ended(key, &stored.value) {
+            if stored.is_ephemeral && stored.liveness(self.now).is_live() && has_crashed(key, &stored.value) {
                 stored.is_orphaned = true;
                 orphaned_keys.push(key.clone());
             }
         }
-        orphaned_keys.iter().for_each(|key| self.notify(key));
+        for key in &orphaned_keys {
+            self.notify(key);
+        }
         orphaned_keys
     }
 }

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 #[derive(Debug)]
 pub struct MemorySubscription {
     driver: MemoryDriver,
+    /// Notified when a writer queues a change. Its address also identifies this subscription's [`Listener`].
     news: Arc<Notify>,
 }
 
@@ -19,7 +20,8 @@ impl MemorySubscription {
         Self { driver, news }
     }
 
-    /// Runs `act` on the writers' side of this subscription.
+    /// Runs `act` under the store's lock on this subscription's [`Listener`], which has its topics and queued
+    /// changes. The listener stays registered for as long as the subscription exists.
     fn with_listener<T>(&self, act: impl FnOnce(&mut Listener) -> T) -> Option<T> {
         let mut entries = self.driver.entries();
         let listener =
@@ -32,18 +34,20 @@ impl Subscription for MemorySubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
         self.with_listener(|listener| {
             listener.topics.extend(add.iter().cloned());
-            remove.iter().for_each(|topic| _ = listener.topics.remove(topic));
+            for topic in remove {
+                listener.topics.remove(topic);
+            }
         });
         Ok(())
     }
 
     async fn next(&mut self) -> Result<Event, DriverError> {
         loop {
-            if let Some(key) = self.with_listener(Listener::next).flatten() {
+            while let Some(key) = self.with_listener(Listener::pop_change).flatten() {
+                // An entry that was deleted or has expired since its change is skipped.
                 if let Some(entry) = self.driver.entries().get(&key) {
                     return Ok(Event::Changed(key, entry));
                 }
-                continue;
             }
             self.news.notified().await;
         }

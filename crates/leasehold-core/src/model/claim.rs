@@ -20,8 +20,11 @@ pub struct AttemptId([u8; 16]);
 #[error("an attempt id must have 32 hexadecimal digits")]
 pub struct AttemptIdError;
 
-/// The suffix that marks the id of a sharer's attempt or roster entry.
-const SHARED_MARK: [u8; 3] = *b"shr";
+/// The suffix of the ids of a *sharer*, which holds or awaits a lease in shared mode, like the reader of a
+/// read-write lock.
+const SHARED_SUFFIX: [u8; 3] = *b"shr";
+/// How many bytes of an id `Display` and `Debug` show. The rest stays secret.
+const DISPLAYED_BYTES: usize = 4;
 
 impl AttemptId {
     /// Creates a fresh id from the operating system's random number generator.
@@ -30,6 +33,7 @@ impl AttemptId {
     /// If that generator fails, which no supported system does after boot.
     #[must_use]
     pub fn random() -> Self {
+        // Draw again if the id happens to end with the suffix that is reserved for sharers.
         loop {
             let id = Self(nonce::random().to_be_bytes());
             if !id.is_shared() {
@@ -42,7 +46,8 @@ impl AttemptId {
     #[doc(hidden)]
     #[must_use]
     pub fn into_shared(mut self) -> Self {
-        self.0[16 - SHARED_MARK.len()..].copy_from_slice(&SHARED_MARK);
+        let suffix_start = self.0.len() - SHARED_SUFFIX.len();
+        self.0[suffix_start..].copy_from_slice(&SHARED_SUFFIX);
         self
     }
 
@@ -51,7 +56,7 @@ impl AttemptId {
     #[doc(hidden)]
     #[must_use]
     pub fn is_shared(&self) -> bool {
-        self.0.ends_with(&SHARED_MARK)
+        self.0.ends_with(&SHARED_SUFFIX)
     }
 
     /// Creates an id from its 16 bytes, as stored.
@@ -100,7 +105,10 @@ impl Serialize for AttemptId {
 
 impl fmt::Display for AttemptId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0[..4].iter().try_for_each(|b| write!(f, "{b:02x}"))
+        for byte in &self.0[..DISPLAYED_BYTES] {
+            write!(f, "{byte:02x}")?;
+        }
+        Ok(())
     }
 }
 

@@ -49,7 +49,10 @@ impl Fence {
     /// # Errors
     /// [`FenceRangeError`] for 0 and for numbers above [`Fence::MAX`].
     pub fn new(number: u64) -> Result<Self, FenceRangeError> {
-        NonZeroU64::new(number).map(Self).filter(|f| *f <= Self::MAX).ok_or(FenceRangeError(number))
+        match NonZeroU64::new(number) {
+            Some(token) if number <= Self::MAX.get() => Ok(Self(token)),
+            _ => Err(FenceRangeError(number)),
+        }
     }
 
     /// Returns the token as a number.
@@ -60,7 +63,7 @@ impl Fence {
 
     /// Returns the next fencing token above both `counter` (the highest that the store knows) and `floor`
     /// (the highest that the candidate knows). `None` at [`Fence::MAX`]: the store then refuses the request.
-    /// Tokens never start again.
+    /// Tokens never wrap around.
     #[must_use]
     pub fn after(counter: Option<Self>, floor: Option<Self>) -> Option<Self> {
         match counter.max(floor) {

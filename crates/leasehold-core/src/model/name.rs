@@ -54,6 +54,7 @@ pub enum NameError {
 
 crate::debug_as_message!(NameError);
 
+/// Checks the length and the characters of a name. `what` is the kind of name, for the error.
 fn validate_name(what: &'static str, text: &str) -> Result<(), NameError> {
     if text.is_empty() {
         return Err(NameError::Empty { what });
@@ -67,6 +68,8 @@ fn validate_name(what: &'static str, text: &str) -> Result<(), NameError> {
     }
 }
 
+/// Defines a validated name type. `$what` is the kind of name in error messages. The optional `$context` is
+/// the type of a second field, which must not affect comparisons or hashes.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $what:literal $(, $context:ty)?) => {
         $(#[$doc])*
@@ -213,7 +216,7 @@ impl From<std::convert::Infallible> for NameError {
     }
 }
 
-/// The name under which the sharers of a term hold its lease.
+/// The placeholder that is stored as the holder of a lease while it is held in shared mode.
 const SHARED: &str = "(shared)";
 
 impl ReplicaId {
@@ -224,6 +227,7 @@ impl ReplicaId {
         Self(SHARED.into())
     }
 
+    /// Returns whether this is the [placeholder](Self::shared) of a shared term.
     #[doc(hidden)]
     #[must_use]
     pub fn is_shared(&self) -> bool {
@@ -237,8 +241,8 @@ impl ReplicaId {
     /// [`AttemptId::random`](crate::AttemptId::random).
     #[must_use]
     pub fn generate() -> Self {
-        let attempt = crate::AttemptId::random().to_hex();
-        Self(format!("{}-{}", std::process::id(), &attempt[..8]).into())
+        let random_hex = crate::AttemptId::random().to_hex();
+        Self(format!("{}-{}", std::process::id(), &random_hex[..8]).into())
     }
 }
 

@@ -1,7 +1,9 @@
 //! A set of names that can change while it is watched.
+//!
+//! The set keeps a bounded history of its changes, so that a watcher can catch up without comparing all
+//! names.
 
-use crate::LeaseName;
-use crate::sync::lock;
+use crate::{LeaseName, sync::lock};
 use std::{
     collections::{HashSet, VecDeque},
     fmt,
@@ -15,9 +17,10 @@ pub struct NameSet(Arc<Mutex<Names>>);
 #[derive(Default)]
 struct Names {
     present: HashSet<LeaseName>,
+    /// The number of insertions and removals so far.
     changes: u64,
-    /// The names that were added or removed last.
-    latest: VecDeque<LeaseName>,
+    /// The name that each recent change added or removed, the oldest first.
+    history: VecDeque<LeaseName>,
 }
 
 /// At least this many changes are remembered. Larger sets remember as many changes as they have names; beyond
@@ -27,10 +30,10 @@ const MIN_HISTORY: usize = 1_024;
 impl Names {
     fn record_change(&mut self, name: LeaseName) {
         self.changes += 1;
-        if self.latest.len() >= self.present.len().max(MIN_HISTORY) {
-            self.latest.pop_front();
+        if self.history.len() >= self.present.len().max(MIN_HISTORY) {
+            self.history.pop_front();
         }
-        self.latest.push_back(name);
+        self.history.push_back(name);
     }
 }
 
@@ -74,8 +77,8 @@ impl NameSet {
     pub fn changed_since(&self, version: u64) -> (u64, Option<Vec<LeaseName>>) {
         let names = lock(&self.0);
         let missed_count = usize::try_from(names.changes.saturating_sub(version)).unwrap_or(usize::MAX);
-        let first = names.latest.len().checked_sub(missed_count);
-        (names.changes, first.map(|first| names.latest.range(first..).cloned().collect()))
+        let first = names.history.len().checked_sub(missed_count);
+        (names.changes, first.map(|first| names.history.range(first..).cloned().collect()))
     }
 
     /// Returns the present names, in no particular order.

@@ -6,7 +6,7 @@ static HEX_PAIRS: [[u8; 2]; 256] = {
     let mut pairs = [[0; 2]; 256];
     let mut byte = 0;
     while byte < pairs.len() {
-        pairs[byte] = [digits[byte >> 4], digits[byte & 15]];
+        pairs[byte] = [digits[byte >> 4], digits[byte & 0xf]];
         byte += 1;
     }
     pairs
@@ -24,10 +24,12 @@ pub(crate) fn random() -> u128 {
 
 /// Writes all 32 lower-case hex digits into `buffer`.
 pub(crate) fn hex(nonce: u128, buffer: &mut [u8; 32]) -> &str {
-    // Avoid `format!`, which takes several times as long: a short hold needs seven of these.
-    for (pair, byte) in buffer.as_chunks_mut().0.iter_mut().zip(&nonce.to_be_bytes()) {
+    // Ids are formatted several times for each acquisition, and a table is much faster than `format!`.
+    let (pairs, _) = buffer.as_chunks_mut::<2>();
+    for (pair, byte) in pairs.iter_mut().zip(&nonce.to_be_bytes()) {
         *pair = HEX_PAIRS[usize::from(*byte)];
     }
+    // Hex digits are ASCII, so this cannot fail.
     std::str::from_utf8(buffer).unwrap_or_default()
 }
 

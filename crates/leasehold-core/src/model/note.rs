@@ -39,14 +39,14 @@ pub struct Note {
 pub struct NoteTooLarge {
     /// The note's size in bytes.
     pub size: usize,
-    /// The largest size that the store of the lease takes.
+    /// The store's size limit in bytes. Zero if this term may not leave a note at all.
     pub most: usize,
 }
 
 crate::debug_as_message!(NoteTooLarge);
 
-impl std::fmt::Display for NoteTooLarge {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for NoteTooLarge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { size, most } = self;
         if *most == 0 {
             return f.write_str("this term cannot leave a note: only the exclusive holder of a lease can");

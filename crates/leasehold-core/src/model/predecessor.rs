@@ -17,7 +17,7 @@ pub struct Ended {
     /// How the term's work ended.
     #[serde(default, skip_serializing_if = "WorkEnd::is_finished")]
     pub work: WorkEnd,
-    /// The trace in which the lease was acquired or released, for links.
+    /// The trace in which the lease was acquired or released, so that later spans can link to it.
     #[serde(default, skip_serializing_if = "TraceContext::is_none")]
     pub trace: TraceContext,
 }
@@ -135,15 +135,18 @@ impl Predecessor {
     pub const fn ended(&self) -> Option<&Ended> {
         match self {
             Self::None => None,
-            Self::Released(e) | Self::HandedOff(e) | Self::Expired(e) | Self::Crashed(e) => Some(e),
-            Self::Forced { ended, .. } => Some(ended),
+            Self::Released(ended)
+            | Self::HandedOff(ended)
+            | Self::Expired(ended)
+            | Self::Crashed(ended)
+            | Self::Forced { ended, .. } => Some(ended),
         }
     }
 
     /// Returns the fencing token of the previous term, if there was one.
     #[must_use]
     pub fn fence(&self) -> Option<Fence> {
-        self.ended().map(|e| e.fence)
+        self.ended().map(|ended| ended.fence)
     }
 
     /// Returns how the previous term ended, without details.

@@ -9,11 +9,17 @@ use std::{
 
 /// The longest `tracestate` that is carried, in bytes. W3C Trace Context asks for at least this much.
 pub const MAX_TRACESTATE_BYTES: usize = 512;
-/// The limits of W3C Trace Context: the most entries, and the length above which an entry is the first to be
-/// dropped.
+/// The most entries that W3C Trace Context allows in a `tracestate`.
 const MAX_ENTRIES: usize = 32;
+/// If a `tracestate` is too long, entries above this length are dropped first.
 const LONG_ENTRY_BYTES: usize = 128;
+const MAX_KEY_OR_VALUE_BYTES: usize = 256;
+
+/// The length of a `traceparent`, which is `00-{trace id}-{span id}-{flags}`.
 const TRACEPARENT_BYTES: usize = 55;
+const TRACE_ID_DIGITS: usize = 32;
+const SPAN_ID_DIGITS: usize = 16;
+const FLAGS_DIGITS: usize = 2;
 
 /// A W3C `traceparent` with its `tracestate`, or nothing. This crate only checks their form, and depends on
 /// no telemetry crate.
@@ -46,9 +52,9 @@ impl TraceContext {
         let mut parts = text.split('-');
         let is_valid = text.len() == TRACEPARENT_BYTES
             && parts.next() == Some("00")
-            && parts.next().is_some_and(|p| is_valid_id(p, 32))
-            && parts.next().is_some_and(|p| is_valid_id(p, 16))
-            && parts.next().is_some_and(|p| is_hex(p, 2))
+            && parts.next().is_some_and(|trace_id| is_valid_id(trace_id, TRACE_ID_DIGITS))
+            && parts.next().is_some_and(|span_id| is_valid_id(span_id, SPAN_ID_DIGITS))
+            && parts.next().is_some_and(|flags| is_hex(flags, FLAGS_DIGITS))
             && parts.next().is_none();
         Self(is_valid.then(|| text.into()))
     }
@@ -66,7 +72,9 @@ impl TraceContext {
 
         let mut entries = Vec::<&str>::new();
         for entry in text.split(',').map(|entry| entry.trim_matches([' ', '\t'])).take(MAX_ENTRIES) {
-            if key_of(entry).is_some_and(|key| entries.iter().all(|earlier| key_of(earlier) != Some(key))) {
+            let Some(key) = key_of(entry) else { continue };
+            let is_duplicate = entries.iter().any(|earlier| key_of(earlier) == Some(key));
+            if !is_duplicate {
                 entries.push(entry);
             }
         }
@@ -101,10 +109,10 @@ impl TraceContext {
 /// Returns the key of a well-formed entry of a `tracestate`.
 fn key_of(entry: &str) -> Option<&str> {
     let (key, value) = entry.split_once('=')?;
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_valid = [key, value].iter().all(|part| (1..=256).contains(&part.len()))
-        && key.starts_with(is_plain)
-        && key.chars().all(|c| is_plain(c) || "_-*/@".contains(c))
+    let is_lower_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_valid = [key, value].iter().all(|part| (1..=MAX_KEY_OR_VALUE_BYTES).contains(&part.len()))
+        && key.starts_with(is_lower_alphanumeric)
+        && key.chars().all(|c| is_lower_alphanumeric(c) || "_-*/@".contains(c))
         && value.chars().all(|c| matches!(c, ' '..='~') && c != '=');
     is_valid.then_some(key)
 }

@@ -1,4 +1,11 @@
 //! The changes of a ledger: by runs, by claims of single slots, and by operators and deploys.
+//!
+//! A *slot* is one time at which a schedule is due, and the *ledger* is the stored record of which slots have
+//! run. A run is *open* from when its slot is claimed until it succeeds or is given up. It covers a *window*,
+//! the time since the previous run's slot. It belongs to a *lane*, and only the holder of that lane's lease
+//! may execute it.
+//!
+//! These functions only change the ledger in memory. The caller stores it by compare-and-swap.
 
 use super::{
     Definition, LANES, Ledger, OpenRun, Overlap, PastRun, Paused, Promise, Skipped, Slot, SlotOutcome,
@@ -51,6 +58,16 @@ pub enum Claimed {
     Paused,
 }
 
+/// What a lane's new holder may do after the lane's open run was examined.
+enum LaneStatus {
+    /// Run this attempt.
+    Run(Begun),
+    /// Do nothing for now.
+    Blocked,
+    /// The lane has no open run, so a new slot may be claimed.
+    Free,
+}
+
 impl Ledger {
     /// Claims the next due slot for the new holder of a lane's lease; the previous holder is gone. Reports
     /// the slots that are skipped, and the run that the previous holder did not finish. If called again under
@@ -60,56 +77,10 @@ impl Ledger {
         let mut reports = Vec::new();
 
         // An open run of this lane takes precedence over new slots.
-        if let Some(index) = self.runs.iter().position(|run| run.lane == lane) {
-            let promise = self.definition.promise;
-            let run = &self.runs[index];
-            if run.fence == Some(fence) && run.retry_at.is_none() {
-                return (Some(run.to_begun()), reports);
-            }
-            if run.fence > Some(fence) || run.retry_at.is_some_and(|at| at > now) {
-                return (None, reports);
-            }
-
-            // A run without a retry time was still in progress when its holder lost the lease.
-            let has_crashed = run.retry_at.is_none();
-            let is_open = run.attempts < promise.attempts();
-            let slot = run.slot;
-            let attempt = run.attempts;
-            if has_crashed {
-                reports.push(SlotReport { slot, attempt, outcome: SlotOutcome::Crashed, is_open });
-            }
-            if has_crashed && is_open {
-                self.remember(self.runs[index].to_past(SlotOutcome::Crashed, author));
-            }
-
-            let run = &mut self.runs[index];
-            if is_open && self.paused.is_none() {
-                run.attempts += 1;
-                run.fence = Some(fence);
-                run.retry_at = None;
-                let begun = run.to_begun();
-                self.skip_due_slots(now, &mut reports);
-                self.become_busy(now);
-                return (Some(begun), reports);
-            }
-            if is_open {
-                // The run waits until the schedule is resumed.
-                run.retry_at = Some(now);
-                return (None, reports);
-            }
-
-            // No attempts are left.
-            if has_crashed {
-                self.close_run(index, SlotOutcome::Crashed, author);
-            } else {
-                let outcome = SlotOutcome::Failed("a new definition allows no further attempt".into());
-                reports.push(SlotReport { slot, attempt, outcome: outcome.clone(), is_open });
-                self.close_run(index, outcome, author);
-            }
-            if self.runs.iter().any(|run| run.lane == lane) {
-                // Slots of an earlier timetable come first.
-                return (None, reports);
-            }
+        match self.resume_open_run(author, &mut reports) {
+            LaneStatus::Run(begun) => return (Some(begun), reports),
+            LaneStatus::Blocked => return (None, reports),
+            LaneStatus::Free => {}
         }
 
         // The lane is free, so claim the next due slot.
@@ -123,23 +94,87 @@ impl Ledger {
         (self.runs.last().map(OpenRun::to_begun), reports)
     }
 
+    /// Begins the next attempt of the first open run in the author's lane, or closes that run if it has no
+    /// attempts left.
+    fn resume_open_run(&mut self, author: &Author, reports: &mut Vec<SlotReport>) -> LaneStatus {
+        let Author { lane, fence, now, .. } = *author;
+        let Some(index) = self.runs.iter().position(|run| run.lane == lane) else { return LaneStatus::Free };
+        let run = &self.runs[index];
+        if run.fence == Some(fence) && run.retry_at.is_none() {
+            return LaneStatus::Run(run.to_begun());
+        }
+        if run.fence > Some(fence) || run.retry_at.is_some_and(|at| at > now) {
+            return LaneStatus::Blocked;
+        }
+
+        if run.attempts >= self.definition.promise.attempts() {
+            reports.push(self.give_up_run(index, "a new definition allows no further attempt", author));
+            // A change of timetable may have queued more runs in this lane. They come before new slots.
+            let has_more = self.runs.iter().any(|other| other.lane == lane);
+            return if has_more { LaneStatus::Blocked } else { LaneStatus::Free };
+        }
+
+        // A run without a retry time was still in progress when its holder lost the lease.
+        if run.retry_at.is_none() {
+            reports.push(SlotReport {
+                slot: run.slot,
+                attempt: run.attempts,
+                outcome: SlotOutcome::Crashed,
+                is_open: true,
+            });
+            let crashed_attempt = run.to_past(SlotOutcome::Crashed, author);
+            self.remember(crashed_attempt);
+        }
+
+        let run = &mut self.runs[index];
+        if self.paused.is_some() {
+            // The run waits until the schedule is resumed.
+            run.retry_at = Some(now);
+            return LaneStatus::Blocked;
+        }
+        run.attempts += 1;
+        run.fence = Some(fence);
+        run.retry_at = None;
+        let begun = run.to_begun();
+        self.skip_due_slots(now, reports);
+        self.become_busy(now);
+        LaneStatus::Run(begun)
+    }
+
+    /// Closes an open run without a further attempt. It counts as crashed if it was in progress, and as
+    /// failed for `reason` if it was waiting for a retry.
+    fn give_up_run(&mut self, index: usize, reason: &str, author: &Author) -> SlotReport {
+        let OpenRun { slot, attempts, retry_at, .. } = self.runs[index];
+        let outcome = match retry_at {
+            Some(_) => SlotOutcome::Failed(reason.into()),
+            None => SlotOutcome::Crashed,
+        };
+        self.close_run(index, outcome.clone(), author);
+        SlotReport { slot, attempt: attempts, outcome, is_open: false }
+    }
+
     /// Records in `busy` that an attempt begins. The attempt extends the last series of runs, unless a slot
     /// fell due after that series ended: nothing was running then, so the slot was missed. A series with
     /// queued slots survives such a gap for up to `MAX_QUEUE_GAP_SECS`.
     fn become_busy(&mut self, now: Slot) {
-        let next = |after: Slot| self.definition.timetable.next(after.max(self.through));
-        let continues = |(from, to): &(Slot, Slot)| {
-            let has_queue =
-                self.definition.overlap != Overlap::Skip && next(*from).is_some_and(|slot| slot <= *to);
-            next(*to).is_none_or(|slot| slot > now || (has_queue && now <= slot.plus(MAX_QUEUE_GAP_SECS)))
+        self.busy = match self.busy {
+            Some((from, to)) if self.series_continues(from, to, now) && !self.was_only_late((from, to)) => {
+                Some((from, to.max(now)))
+            }
+            _ => Some((now, now)),
         };
-        self.busy = Some(
-            self.busy
-                .filter(|busy| continues(busy) && !self.was_only_late(*busy))
-                .map_or((now, now), |(from, to)| (from, to.max(now))),
-        );
     }
 
+    /// Returns whether an attempt at `now` continues the series of runs that lasted from `from` to `to`.
+    fn series_continues(&self, from: Slot, to: Slot, now: Slot) -> bool {
+        let next_undecided = |after: Slot| self.definition.timetable.next(after.max(self.through));
+        let has_queue =
+            self.definition.overlap != Overlap::Skip && next_undecided(from).is_some_and(|slot| slot <= to);
+        let Some(next_slot) = next_undecided(to) else { return true };
+        next_slot > now || (has_queue && now <= next_slot.plus(MAX_QUEUE_GAP_SECS))
+    }
+
+    /// Extends the latest series of runs to at least `until`.
     fn stay_busy(&mut self, until: Slot) {
         if let Some((_, to)) = &mut self.busy {
             *to = until.max(*to);
@@ -174,7 +209,8 @@ impl Ledger {
         reports
     }
 
-    /// Skips due slots until it finds one to run.
+    /// Skips and reports due slots up to the first one that should run, and returns that one without claiming
+    /// it.
     fn skip_due_slots(&mut self, now: Slot, reports: &mut Vec<SlotReport>) -> Option<Slot> {
         let due = self.due(now);
         if let Some((last, _)) = due.skipped.last() {
@@ -223,14 +259,14 @@ impl Ledger {
         let mut reports =
             vec![SlotReport { slot, attempt, outcome: outcome.clone(), is_open: retry_at.is_some() }];
         run.retry_at = retry_at;
-        if retry_at.is_some() {
-            self.remember(self.runs[index].to_past(outcome.clone(), author));
-        }
-        match retry_at {
-            // A queue waits for the retry, too.
-            Some(at) if self.definition.overlap == Overlap::Queue => self.stay_busy(at),
-            Some(_) => {}
-            None => self.close_run(index, outcome, author),
+        if let Some(at) = retry_at {
+            self.remember(self.runs[index].to_past(outcome, author));
+            // Queued slots also wait during the pause before the retry, so they must not count as missed.
+            if self.definition.overlap == Overlap::Queue {
+                self.stay_busy(at);
+            }
+        } else {
+            self.close_run(index, outcome, author);
         }
 
         self.skip_due_slots(author.now, &mut reports);
@@ -241,9 +277,11 @@ impl Ledger {
     /// Attaches output to the failure of `slot` that `author` has just recorded. Only its end is kept.
     #[doc(hidden)]
     pub fn keep_output(&mut self, author: &Author, slot: Slot, output: &str) {
-        let is_own =
-            |run: &&PastRun| (run.slot, &run.replica, run.ended) == (slot, &author.replica, author.now);
-        if let Some(run) = self.past.iter().find(is_own).filter(|run| run.has_failed()) {
+        let is_just_recorded =
+            |run: &&PastRun| run.slot == slot && run.replica == author.replica && run.ended == author.now;
+        if let Some(run) = self.past.iter().find(is_just_recorded)
+            && run.has_failed()
+        {
             self.details.add_output(run, output);
         }
     }
@@ -298,12 +336,9 @@ impl Ledger {
     /// Clears the overdue report once the schedule has caught up. The reported slot must be decided too,
     /// because a replica whose clock is behind does not find it overdue yet.
     fn rearm_overdue(&mut self, now: Slot) {
-        if self
-            .details
-            .overdue()
-            .is_some_and(|slot| self.oldest_undecided().is_none_or(|oldest| oldest > slot))
-            && self.overdue(now).is_none()
-        {
+        let Some(reported_slot) = self.details.overdue() else { return };
+        let is_decided = self.oldest_undecided().is_none_or(|oldest| oldest > reported_slot);
+        if is_decided && self.overdue(now).is_none() {
             self.details.set_overdue(None);
         }
     }
@@ -318,10 +353,10 @@ impl Ledger {
     /// undecided slots from before the retirement are reported as missed. A replica that has served the
     /// schedule all along passes `None`, which decides no slot.
     pub fn reinstate(&mut self, until: Option<Slot>) -> Vec<SlotReport> {
-        let gap = self.retired_at().zip(until);
+        let retired_at = self.retired_at();
         self.details.set_retired(None);
-        let Some((retired, until)) = gap else { return Vec::new() };
-        let missed = self.undecided_slots(retired.min(until));
+        let (Some(retired_at), Some(until)) = (retired_at, until) else { return Vec::new() };
+        let missed = self.undecided_slots(retired_at.min(until));
         self.through = self.through.max(until);
         missed.into_iter().map(|slot| SlotReport::skipped(slot, Skipped::Missed)).collect()
     }
@@ -329,7 +364,8 @@ impl Ledger {
     /// Moves an open run into the history, and pauses the schedule after too many failures.
     fn close_run(&mut self, index: usize, outcome: SlotOutcome, author: &Author) {
         let run = self.runs.remove(index);
-        // With at most once, the window may have had its effect, and must not have it again.
+        // The next run covers the window of a failed one, except with `AtMostOnce`: the failed run may have
+        // had its effect, which must not be repeated.
         if outcome != SlotOutcome::Done && self.definition.promise != Promise::AtMostOnce {
             self.carry_window_forward(&run);
         }
@@ -340,8 +376,8 @@ impl Ledger {
             SlotOutcome::Interrupted => self.failures,
             _ => self.failures.saturating_add(1),
         };
-        if let Some(max_failures) =
-            self.definition.pause_after.filter(|max_failures| self.failures >= *max_failures)
+        if let Some(max_failures) = self.definition.pause_after
+            && self.failures >= max_failures
         {
             let reason = format!("{max_failures} slots failed in a row");
             self.pause(&author.replica, &reason, author.now);
@@ -380,6 +416,7 @@ impl Ledger {
         }
 
         self.remember(PastRun::skipped(slot, Skipped::Missed, by, now));
+        // Move the new entry behind those of later slots, to keep the history in order.
         self.past.make_contiguous()[..=later_count].rotate_left(1);
         Some(SlotReport::skipped(slot, Skipped::Missed))
     }
@@ -403,15 +440,8 @@ impl Ledger {
             }
 
             // Give up the older runs that are still open.
-            while let Some(abandoned) = self.runs.first() {
-                let slot = abandoned.slot;
-                let attempt = abandoned.attempts;
-                let outcome = match abandoned.retry_at {
-                    Some(_) => SlotOutcome::Failed("no replica tried it again".into()),
-                    None => SlotOutcome::Crashed,
-                };
-                reports.push(SlotReport { slot, attempt, outcome: outcome.clone(), is_open: false });
-                self.close_run(0, outcome, author);
+            while !self.runs.is_empty() {
+                reports.push(self.give_up_run(0, "no replica tried it again", author));
             }
 
             self.through = slot;
@@ -430,11 +460,15 @@ impl Ledger {
         if self.paused.is_some() {
             return (Claimed::Paused, reports);
         }
-        let (begun, more) = self.begin(author);
-        reports.extend(more);
+        let (begun, begin_reports) = self.begin(author);
+        reports.extend(begin_reports);
         let retry_at = self.runs.first().and_then(|run| run.retry_at);
-        let claimed = begun.map(Claimed::Begun).or_else(|| retry_at.map(Claimed::RetryAt));
-        (claimed.unwrap_or(Claimed::Decided), reports)
+        let claimed = match (begun, retry_at) {
+            (Some(begun), _) => Claimed::Begun(begun),
+            (None, Some(at)) => Claimed::RetryAt(at),
+            (None, None) => Claimed::Decided,
+        };
+        (claimed, reports)
     }
 
     /// Starts no more slots until the schedule is [resumed](Self::unpause). A run in progress continues. If
@@ -516,22 +550,14 @@ impl Ledger {
         let is_abandoned = |run: &OpenRun| run.lane == author.lane && run.fence < Some(author.fence);
         let mut reports = Vec::new();
         while let Some(index) = self.runs.iter().position(|run| is_abandoned(run) && is_foreign(run.slot)) {
-            let OpenRun { slot, attempts: attempt, retry_at, .. } = self.runs[index];
-            if attempt == 0 {
+            if self.runs[index].attempts == 0 {
                 let run = self.runs.remove(index);
                 self.carry_window_forward(&run);
-                reports.push(SlotReport::skipped(slot, Skipped::Missed));
-                continue;
+                reports.push(SlotReport::skipped(run.slot, Skipped::Missed));
+            } else {
+                let reason = "the job and its timetable have changed, so it is not tried again";
+                reports.push(self.give_up_run(index, reason, author));
             }
-
-            let outcome = match retry_at {
-                Some(_) => SlotOutcome::Failed(
-                    "the job and its timetable have changed, so it is not tried again".into(),
-                ),
-                None => SlotOutcome::Crashed,
-            };
-            reports.push(SlotReport { slot, attempt, outcome: outcome.clone(), is_open: false });
-            self.close_run(index, outcome, author);
         }
         reports
     }
@@ -559,7 +585,8 @@ impl Ledger {
             return Begun { slot: now, previous, attempt: 1 };
         }
 
-        // Under the name of a slot that has yet to run, the job would mark that slot as done.
+        // If `now` is a slot that has yet to run, the job would mark that slot as done. Use the second before
+        // the oldest undecided slot instead.
         let is_pending =
             timetable.latest(self.through, now) == Some(now) || self.runs.iter().any(|run| run.slot == now);
         let slot = match self.oldest_undecided() {
@@ -642,14 +669,24 @@ fn truncate_reason(text: &str) -> Arc<str> {
 
 /// The pauses before retries stop growing at this many seconds.
 const MAX_RETRY_DELAY_SECS: i64 = 300;
+/// The growth factor of a configured first pause, and of the default pauses of a frequent job.
+const SLOW_RETRY_GROWTH: i64 = 2;
+/// By default, pauses grow by this factor, up to the period divided by [`FAST_RETRY_PERIOD_DIVISOR`].
+const FAST_RETRY_GROWTH: i64 = 8;
+const FAST_RETRY_PERIOD_DIVISOR: i64 = 30;
 
 /// Returns the pause before a failed slot is retried, in seconds. By default it grows faster if slots are a
 /// long `period` apart: the retries of a nightly job must outlast the restart of a database, and those of a
 /// frequent job should not hold up its next slot.
-fn retry_delay_secs(attempt: u32, period: i64, first: Option<Duration>) -> i64 {
+fn retry_delay_secs(attempt: u32, period: i64, first_pause: Option<Duration>) -> i64 {
     let growth = |factor: i64| factor.saturating_pow(attempt.saturating_sub(1));
-    match first.map(|first| first.as_secs_f64().ceil() as i64) {
-        Some(first) => first.saturating_mul(growth(2)).min(MAX_RETRY_DELAY_SECS).max(first),
-        None => growth(8).min(period / 30).max(growth(2)).min(MAX_RETRY_DELAY_SECS),
+    if let Some(first_pause) = first_pause {
+        let first_secs = first_pause.as_secs_f64().ceil() as i64;
+        return first_secs
+            .saturating_mul(growth(SLOW_RETRY_GROWTH))
+            .min(MAX_RETRY_DELAY_SECS)
+            .max(first_secs);
     }
+    let fast_delay = growth(FAST_RETRY_GROWTH).min(period / FAST_RETRY_PERIOD_DIVISOR);
+    fast_delay.max(growth(SLOW_RETRY_GROWTH)).min(MAX_RETRY_DELAY_SECS)
 }

@@ -1,4 +1,7 @@
 //! Proof that the effect of a slot is committed.
+//!
+//! A *slot* is one time at which a schedule is due. Its *mark* is a record in the job's own database, by
+//! which a repeated attempt sees that the effect was already made.
 
 use super::SlotId;
 

@@ -1,4 +1,5 @@
-//! The definition of a schedule: when it is due, and which slots run.
+//! The definition of a schedule: when it is due, and which slots run. A *slot* is one time at which the
+//! schedule is due.
 
 use super::Timetable;
 use serde::{Deserialize, Serialize};
@@ -130,9 +131,14 @@ impl fmt::Display for Definition {
         if f.alternate() {
             let Self { missed, overlap, pause_after, .. } = self;
             write!(f, ", attempts {}, missed {missed:?}, overlap {overlap:?}", self.promise.attempts())?;
-            pause_after.map_or(Ok(()), |failures| write!(f, ", pause after {failures}"))?;
+            if let Some(failures) = pause_after {
+                write!(f, ", pause after {failures}")?;
+            }
         }
-        if self.revision > 0 { write!(f, ", revision {}", self.revision) } else { Ok(()) }
+        if self.revision > 0 {
+            write!(f, ", revision {}", self.revision)?;
+        }
+        Ok(())
     }
 }
 

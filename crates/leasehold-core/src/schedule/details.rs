@@ -22,14 +22,19 @@ const MAX_EARLIER: usize = 24;
 /// Up to this many earlier attempts are kept in preference to the latest output. That covers the retries of
 /// one slot with default settings.
 const PREFERRED_EARLIER: usize = 4;
+/// How much one call of [`Details::shrink`] cuts from the start of the last remaining output.
+const SHRINK_STEP_BYTES: usize = 128;
 
+/// The extra entries of the stored list `past`, separated from the finished runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Details {
     /// Failed attempts that a later one of the same slot has replaced in `past`, the last one first.
     earlier: Vec<PastRun>,
     /// The output of failed attempts, the last one first.
     outputs: Vec<(PastRun, Arc<str>)>,
+    /// The marker that a replica has dropped the schedule on purpose. Its `slot` is the time of that.
     retired: Option<PastRun>,
+    /// The marker that its `slot` was reported as overdue, so that no other replica reports it again.
     overdue: Option<PastRun>,
 }
 
@@ -76,17 +81,24 @@ impl Details {
         past.iter().chain(earlier).chain(&self.retired).chain(&self.overdue).map(with_output).collect()
     }
 
-    /// Drops the least useful attempt or output. Returns false if none is left.
+    /// Frees some space in a ledger that is too large. Older outputs go first, then the attempts beyond
+    /// [`PREFERRED_EARLIER`], then the latest output piece by piece, and then the other attempts. Returns
+    /// `false` if nothing was left to drop.
     pub(super) fn shrink(&mut self) -> bool {
-        match &mut self.outputs[..] {
-            [_, _, ..] => _ = self.outputs.pop(),
-            [(_, output)] if self.earlier.len() <= PREFERRED_EARLIER => {
-                *output = tail(output, output.len().saturating_sub(128)).into();
-                self.outputs.retain(|(_, output)| !output.is_empty());
-            }
-            _ => return self.earlier.pop().is_some(),
+        if self.outputs.len() > 1 {
+            self.outputs.pop();
+            return true;
         }
-        true
+        if self.earlier.len() <= PREFERRED_EARLIER
+            && let Some((_, output)) = self.outputs.first_mut()
+        {
+            *output = tail(output, output.len().saturating_sub(SHRINK_STEP_BYTES)).into();
+            if output.is_empty() {
+                self.outputs.clear();
+            }
+            return true;
+        }
+        self.earlier.pop().is_some()
     }
 
     /// Keeps an entry that a later attempt replaces in `past`.
@@ -101,6 +113,7 @@ impl Details {
         &mut self.earlier
     }
 
+    /// Keeps the end of `output` for `run`, unless the run has an output already.
     pub(super) fn add_output(&mut self, run: &PastRun, output: &str) {
         let output = tail(output, FailedAttempt::MAX_OUTPUT_BYTES);
         if !output.is_empty() && self.output_of(run).is_none() {
@@ -120,10 +133,13 @@ impl Details {
 
     /// Returns the failed attempts of the run that has this entry in `past`, the last one first.
     pub(super) fn failed_attempts(&self, last: &PastRun) -> Vec<FailedAttempt> {
-        let earlier = self.earlier.iter().filter(|run| run.is_same_slot(last));
-        let mut runs: Vec<_> = Some(last).filter(|run| run.has_failed()).into_iter().chain(earlier).collect();
-        // A slot that is closed without a further attempt has two entries with one fencing token. The older
-        // one has the cause.
+        let mut runs = Vec::new();
+        if last.has_failed() {
+            runs.push(last);
+        }
+        runs.extend(self.earlier.iter().filter(|run| run.is_same_slot(last)));
+        // A slot that is closed without a further attempt has two entries with one fencing token. Keep only
+        // the older one, which has the cause of the failure.
         if matches!(runs[..], [closing, cause, ..] if closing.fence == cause.fence) {
             runs.remove(0);
         }
@@ -136,6 +152,7 @@ impl Details {
         self.retired.as_ref().map(|mark| mark.slot)
     }
 
+    /// Records when and by which replica the schedule was retired. `None` removes the marker.
     pub(super) fn set_retired(&mut self, mark: Option<(Slot, &ReplicaId)>) {
         self.retired = mark.map(|(at, by)| PastRun::skipped(at, Skipped::Paused, by, at));
     }
@@ -144,6 +161,7 @@ impl Details {
         self.overdue.as_ref().map(|mark| mark.slot)
     }
 
+    /// Records which slot was reported as overdue, and by which replica. `None` removes the marker.
     pub(super) fn set_overdue(&mut self, mark: Option<(Slot, &ReplicaId)>) {
         self.overdue = mark.map(|(slot, by)| PastRun::skipped(slot, Skipped::Overlap, by, slot));
     }

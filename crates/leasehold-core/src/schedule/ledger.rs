@@ -1,4 +1,8 @@
 //! The stored state of a schedule: which slots are decided, which are running, and which are due.
+//!
+//! A *slot* is one time at which a schedule is due. A run's *window* is the time since the previous run's
+//! slot. Concurrent runs use different *lanes*, each with a lease of its own. A *backfill* is a manual run
+//! for a past slot.
 
 use super::{
     Definition, FailedAttempt, LATE, Missed, Overlap, PastRun, QUEUED, Skipped, Slot, SlotOutcome,
@@ -159,7 +163,11 @@ impl Ledger {
         loop {
             stored.past = details.merged_with(&past);
             let text = self.format.write(&stored);
-            if text.len() <= MAX_BYTES || !(details.shrink() || drop_oldest(&mut past, backfilled)) {
+            if text.len() <= MAX_BYTES {
+                return text.into();
+            }
+            let has_shrunk = details.shrink() || drop_oldest(&mut past, backfilled);
+            if !has_shrunk {
                 return text.into();
             }
         }
@@ -230,7 +238,8 @@ impl Ledger {
     /// Returns when the schedule was [retired](Self::retire), unless a replica has served it since.
     #[must_use]
     pub fn retired_at(&self) -> Option<Slot> {
-        // Earlier releases decide slots without removing the mark.
+        // Earlier releases decide slots without removing the marker, so ignore it once a later slot is
+        // decided.
         self.details.retired_slot().filter(|at| self.through <= *at)
     }
 
@@ -242,11 +251,13 @@ impl Ledger {
         let mut wake_at = |at: Slot| outlook.next = Some(outlook.next.map_or(at, |next| next.min(at)));
 
         for (index, run) in self.runs.iter().enumerate() {
+            let waits_for_earlier_run = self.runs[..index].iter().any(|earlier| earlier.lane == run.lane);
+            if waits_for_earlier_run {
+                continue;
+            }
             match run.retry_at {
-                // This run waits for an earlier run of its lane.
-                _ if self.runs[..index].iter().any(|earlier| earlier.lane == run.lane) => {}
                 Some(at) if at > now => wake_at(at),
-                // The run waits until the schedule is resumed, which only the ledger shows.
+                // The run waits until the schedule is resumed. Only the ledger shows that, so poll it.
                 Some(_) if self.paused.is_some() => wake_at(now.plus(PAUSED_POLL_SECS)),
                 Some(_) => due = due.or(Some(run.lane)),
                 None => outlook.under_way.push(run.lane),
@@ -274,20 +285,25 @@ impl Ledger {
     /// their own: all but the latest thousand.
     #[must_use]
     pub fn skipped_range(&self, next: &Self, now: Slot) -> Option<SkippedRange> {
-        if next.through <= self.through
-            || (self.retired_at().is_some() && next.details.retired_slot().is_none())
-        {
+        // The slots that pass during a retirement count as never due, not as skipped.
+        let is_reinstated = self.retired_at().is_some() && next.details.retired_slot().is_none();
+        if next.through <= self.through || is_reinstated {
             return None;
         }
 
         let timetable = &self.definition.timetable;
-        let examined = Some(self.undecided_slots(now)).filter(|slots| slots.len() == MAX_EXAMINED)?;
+        let examined = self.undecided_slots(now);
+        if examined.len() < MAX_EXAMINED {
+            return None;
+        }
         let last = timetable.latest(self.through, examined[0].plus(-1))?;
         let first = timetable.next(self.through)?;
+        // The slots after `first` were not all counted, so treat their number as above every limit.
         let why = self.skip_reason(first, usize::MAX, now)?;
         Some(SkippedRange { first, last, count: timetable.count(self.through, last), why })
     }
 
+    /// Returns the lowest lane without an open run.
     pub(super) fn free_lane(&self) -> Option<u8> {
         (0..self.definition.overlap.lanes()).find(|lane| self.runs.iter().all(|run| run.lane != *lane))
     }
@@ -305,34 +321,46 @@ impl Ledger {
         due
     }
 
-    /// Returns the latest undecided slots, the oldest first, each with the reason to skip it.
+    /// Returns the latest undecided slots, the oldest first, each with the reason to skip it, or `None` if it
+    /// should run.
     pub(super) fn verdicts(&self, now: Slot) -> Vec<(Slot, Option<Skipped>)> {
         let slots = self.undecided_slots(now);
-        // A slot that is skipped for overlap does not take the place of a missed one.
-        let counts = |slot: Slot| self.definition.overlap != Overlap::Skip || !self.was_busy(slot);
-        let mut newer = slots.iter().filter(|slot| counts(**slot)).count();
-        let judge = |slot| {
-            newer -= usize::from(counts(slot));
-            (slot, self.skip_reason(slot, newer, now))
-        };
-        slots.into_iter().map(judge).collect()
+        // The limits on late slots count the newer slots that could run instead. A slot that is skipped for
+        // overlap cannot, so it is left out.
+        let is_eligible = |slot: Slot| self.definition.overlap != Overlap::Skip || !self.was_busy(slot);
+        let mut newer = slots.iter().filter(|slot| is_eligible(**slot)).count();
+        let mut verdicts = Vec::with_capacity(slots.len());
+        for slot in slots {
+            if is_eligible(slot) {
+                newer -= 1;
+            }
+            verdicts.push((slot, self.skip_reason(slot, newer, now)));
+        }
+        verdicts
     }
 
+    /// Returns whether `slot` fell due during the latest series of runs, so that the overlap policy applies
+    /// to it.
     fn was_busy(&self, slot: Slot) -> bool {
         self.busy.is_some_and(|(from, to)| from < slot && slot <= to && !self.was_only_late((from, to)))
     }
 
-    /// Returns whether a run would have ended before the next slot, had it begun on time. Catching up must
-    /// not cost the slots that fall due meanwhile. The slots during a longer run are skipped, or the backlog
-    /// would never end.
+    /// Returns whether the run from `from` to `to` would have ended before the next slot, had it begun on
+    /// time. Always `false` unless the schedule catches up on missed slots and skips overlapping ones.
+    ///
+    /// Slots that fall due during such a run do not count as overlapping, because catching up would otherwise
+    /// cause new skips. Slots during a longer run do, or the backlog would never end.
     pub(super) fn was_only_late(&self, (from, to): (Slot, Slot)) -> bool {
         let Definition { timetable, missed: Missed::CatchUp { .. }, overlap: Overlap::Skip, .. } =
             &self.definition
         else {
             return false;
         };
-        let adjacent_slots = timetable.latest(Slot::from_unix(i64::MIN), from).zip(timetable.next(from));
-        adjacent_slots.is_some_and(|(last, next)| to.unix() - from.unix() <= next.unix() - last.unix())
+        let Some(last) = timetable.latest(Slot::from_unix(i64::MIN), from) else { return false };
+        let Some(next) = timetable.next(from) else { return false };
+        let run_secs = to.unix() - from.unix();
+        let period_secs = next.unix() - last.unix();
+        run_secs <= period_secs
     }
 
     /// Returns the latest undecided slots, the oldest first.
@@ -362,7 +390,7 @@ impl Ledger {
                 Overlap::Queue => newer < QUEUED,
                 Overlap::Allow => true,
             };
-            return (!should_run).then_some(Skipped::Overlap);
+            return if should_run { None } else { Some(Skipped::Overlap) };
         }
 
         let should_run = match self.definition.missed {
@@ -371,7 +399,7 @@ impl Ledger {
             Missed::RunLatest => newer == 0,
             Missed::CatchUp { max, window } => newer < max as usize && delay <= window,
         };
-        (!should_run).then_some(Skipped::Missed)
+        if should_run { None } else { Some(Skipped::Missed) }
     }
 
     /// Returns when the last successful run ended, if the ledger remembers one.
@@ -427,8 +455,8 @@ impl Ledger {
     }
 }
 
-/// Drops the oldest run. The last success goes last, because alerts ask for it, and so does the backfill of
-/// the slot `backfilled`. Returns false if there is no run.
+/// Drops the oldest run, and returns `false` if there is none. Two runs are kept until no other is left: the
+/// manual run of the slot `backfilled` and, longest, the last success, which alerts depend on.
 fn drop_oldest(past: &mut VecDeque<PastRun>, backfilled: Option<Slot>) -> bool {
     let success = past.iter().position(|run| run.outcome == SlotOutcome::Done);
     let backfill = past.iter().position(|run| run.is_manual() && Some(run.slot) == backfilled);

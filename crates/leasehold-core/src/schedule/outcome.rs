@@ -89,6 +89,7 @@ impl PastRun {
         self.fence.is_none() && self.attempts > 0
     }
 
+    /// Creates the history entry for a slot that was not run. `by` is the replica that recorded it.
     pub(super) fn skipped(slot: Slot, why: Skipped, by: &ReplicaId, ended: Slot) -> Self {
         Self {
             slot,

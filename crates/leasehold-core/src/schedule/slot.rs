@@ -8,7 +8,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+/// The time from the Windows epoch to the Unix epoch.
 const FROM_1601_TO_1970: Duration = Duration::from_secs(11_644_473_600);
+/// How much of an invalid text an error quotes.
+const MAX_QUOTED_CHARS: usize = 60;
 
 /// A time at which a schedule is due: a whole second of UTC, from the year −9999 to 9999.
 ///
@@ -42,8 +45,9 @@ impl Slot {
     pub fn at(time: SystemTime) -> Self {
         let seconds = match time.duration_since(SystemTime::UNIX_EPOCH) {
             Ok(since) => i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
-            Err(before) => {
-                let before = before.duration();
+            Err(error) => {
+                // Before 1970, rounding down moves away from zero.
+                let before = error.duration();
                 let partial_second = i64::from(before.subsec_nanos() > 0);
                 -i64::try_from(before.as_secs()).unwrap_or(i64::MAX - 1) - partial_second
             }
@@ -67,12 +71,12 @@ impl Slot {
     /// year for an earlier slot.
     #[must_use]
     pub fn time(self) -> SystemTime {
-        let at = SystemTime::UNIX_EPOCH;
-        let since = Duration::from_secs(self.unix().unsigned_abs());
+        let epoch = SystemTime::UNIX_EPOCH;
+        let distance = Duration::from_secs(self.unix().unsigned_abs());
         if self.unix() < 0 {
-            at.checked_sub(since).unwrap_or_else(|| at - FROM_1601_TO_1970)
+            epoch.checked_sub(distance).unwrap_or_else(|| epoch - FROM_1601_TO_1970)
         } else {
-            at + since
+            epoch + distance
         }
     }
 
@@ -113,18 +117,31 @@ impl FromStr for Slot {
     type Err = SlotError;
 
     fn from_str(text: &str) -> Result<Self, SlotError> {
-        let invalid = || SlotError { text: text.chars().take(60).collect() };
-        let text = text.trim();
-        // Numbers of other lengths are more likely dates or milliseconds.
-        let unix = text.strip_prefix('@').or_else(|| (9..=10).contains(&text.len()).then_some(text));
-        let at = match (unix.and_then(|seconds| seconds.parse().ok()), text.rsplit_once(' ')) {
-            (Some(seconds), _) => Timestamp::from_second(seconds),
-            (_, Some((time, "UTC" | "GMT" | "Z"))) => format!("{time}Z").parse(),
-            (_, Some((time, offset))) if offset.starts_with(['+', '-']) => format!("{time}{offset}").parse(),
-            _ => text.parse(),
-        };
-        let at = at.map_err(|_| invalid())?;
-        if at.subsec_nanosecond() == 0 { Ok(Self(at)) } else { Err(invalid()) }
+        let invalid = || SlotError { text: text.chars().take(MAX_QUOTED_CHARS).collect() };
+        let timestamp = parse_timestamp(text.trim()).ok_or_else(invalid)?;
+        if timestamp.subsec_nanosecond() == 0 { Ok(Self(timestamp)) } else { Err(invalid()) }
+    }
+}
+
+fn parse_timestamp(text: &str) -> Option<Timestamp> {
+    if let Some(seconds) = parse_unix_seconds(text) {
+        return Timestamp::from_second(seconds).ok();
+    }
+    // Rewrite a zone or an offset that follows a space into the form of RFC 3339.
+    match text.rsplit_once(' ') {
+        Some((time, "UTC" | "GMT" | "Z")) => format!("{time}Z").parse().ok(),
+        Some((time, offset)) if offset.starts_with(['+', '-']) => format!("{time}{offset}").parse().ok(),
+        _ => text.parse().ok(),
+    }
+}
+
+/// Parses `@SECONDS`, or a bare number of nine or ten digits. Bare numbers of other lengths are refused,
+/// because they are more likely dates or milliseconds.
+fn parse_unix_seconds(text: &str) -> Option<i64> {
+    match text.strip_prefix('@') {
+        Some(seconds) => seconds.parse().ok(),
+        None if matches!(text.len(), 9 | 10) => text.parse().ok(),
+        None => None,
     }
 }
 

@@ -1,9 +1,10 @@
-//! Reading and changing ledgers in a store.
+//! Reading and changing ledgers in a store. A *ledger* records which of a schedule's due times, its *slots*,
+//! have run.
 
 use super::Ledger;
 use crate::{
     BoxFuture, LeaseName, Retry, StoreError, StoreErrorKind, Verb,
-    driver::{Version, link::backoff},
+    driver::{Version, link},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ pub enum WriteLedger {
     Unknown(StoreError),
 }
 
-/// Ledgers by schedule. An unreadable ledger is an error in its own place.
+/// Ledgers by schedule. Each has its own result, so that one unreadable ledger does not fail the listing.
 pub type NamedLedgers = Vec<(LeaseName, Result<Ledger, StoreError>)>;
 
 /// Stores that keep the ledgers of schedules.
@@ -62,8 +63,10 @@ pub trait Ledgers: Send + Sync + 'static {
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>>;
 }
 
-/// The first and the longest pause between two attempts.
-const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+/// The first pause between two attempts.
+const BACKOFF_BASE: Duration = Duration::from_millis(20);
+/// The longest pause between two attempts.
+const BACKOFF_CAP: Duration = Duration::from_secs(1);
 /// How often a write is repeated if too few copies of the store confirm it. The retries take a few seconds in
 /// all.
 const MAX_UNKNOWN_WRITES: u32 = 8;
@@ -83,7 +86,7 @@ pub async fn change<A>(
     begin: impl Fn() -> Ledger + Send,
     mut decide: impl FnMut(&mut Ledger) -> A + Send,
 ) -> Result<(A, StoredLedger), StoreError> {
-    let mut backoff = backoff(BACKOFF_RANGE[0], BACKOFF_RANGE[1]);
+    let mut backoff = link::backoff(BACKOFF_BASE, BACKOFF_CAP);
     let mut is_fresh = cached_ledger.is_none();
     let mut current = match cached_ledger {
         Some(cached_ledger) => Some(cached_ledger),
@@ -95,19 +98,22 @@ pub async fn change<A>(
     let mut unknown_writes = 0_u32;
 
     loop {
-        let applied_write = pending_write.take_if(|(pending_write, _)| {
-            current.as_ref().is_some_and(|current| current.ledger.to_text() == pending_write.to_text())
+        // If the store shows the pending write, repeat that write. Deciding again would apply the change
+        // twice.
+        let applied_write = pending_write.take_if(|(ledger, _)| {
+            current.as_ref().is_some_and(|stored| stored.ledger.to_text() == ledger.to_text())
         });
         let is_applied = applied_write.is_some();
         let (next, answer) = applied_write.unwrap_or_else(|| {
-            let mut next = current.as_ref().map_or_else(&begin, |current| (*current.ledger).clone());
+            let mut next = current.as_ref().map_or_else(&begin, |stored| (*stored.ledger).clone());
             let answer = decide(&mut next);
             (next, answer)
         });
 
         // A decision that changes nothing needs no write, but must not rest on a cached ledger.
-        if let Some(stored) =
-            current.as_ref().filter(|current| unknown_writes == 0 && *current.ledger == next)
+        if unknown_writes == 0
+            && let Some(stored) = &current
+            && *stored.ledger == next
         {
             if is_fresh {
                 return Ok((answer, stored.clone()));
@@ -141,7 +147,9 @@ pub async fn change<A>(
 
         if is_applied || is_unknown {
             pending_write = Some((next, answer));
-            unknown_writes = unknown_writes.saturating_add(is_unknown.into());
+        }
+        if is_unknown {
+            unknown_writes = unknown_writes.saturating_add(1);
         }
     }
 }

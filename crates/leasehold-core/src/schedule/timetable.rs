@@ -1,4 +1,4 @@
-//! Timetables: when a schedule is due.
+//! Timetables: when a schedule is due. Each such time is called a *slot*.
 
 mod dialect;
 mod error;
@@ -33,6 +33,7 @@ use zoned_cron::ZonedCron;
 /// `every 5m`. Two timetables are equal if their texts are.
 #[derive(Clone)]
 pub struct Timetable {
+    /// The stored form, by which timetables are compared.
     text: Arc<str>,
     rule: Rule,
     ambiguity: Option<&'static str>,
@@ -47,6 +48,8 @@ enum Rule {
 
 /// The text of a timetable without slots of its own.
 const EXTERNAL: &str = "external";
+/// Counting the slots of a cron expression stops at this number.
+const MAX_COUNTED_SLOTS: usize = 100_000;
 
 impl Timetable {
     /// Creates a timetable from a cron expression, in the local time of a time zone.
@@ -99,9 +102,9 @@ impl Timetable {
     /// matches, such as `0 0 30 2 *`, is an error too.
     pub fn cron(expression: &str, zone: &str) -> Result<Self, TimetableError> {
         let (expression, zone) = dialect::split_zone(expression, zone)?;
-        match dialect::interval(expression)? {
+        match dialect::parse_interval(expression)? {
             Some(interval) => Self::every(interval),
-            None => Self::from_standard(&dialect::standard(expression)?, expression, zone),
+            None => Self::from_standard(&dialect::to_standard(expression)?, expression, zone),
         }
     }
 
@@ -109,9 +112,9 @@ impl Timetable {
     /// `original_text` is the expression as the user wrote it, or empty if that is not known.
     fn from_standard(expression: &str, original_text: &str, zone: &str) -> Result<Self, TimetableError> {
         let cron = expression::parse(expression)?;
-        let (zoned, zone) = ZonedCron::new(cron, zone)?;
+        let (zoned, canonical_zone) = ZonedCron::new(cron, zone)?;
         let words: Vec<_> = expression.split_ascii_whitespace().collect();
-        let text = format!("{} in {zone}", words.join(" ")).into();
+        let text = format!("{} in {canonical_zone}", words.join(" ")).into();
         Ok(Self {
             text,
             rule: Rule::Cron(Arc::new(zoned)),
@@ -174,7 +177,7 @@ impl Timetable {
     pub(super) fn count(&self, after: Slot, until: Slot) -> u64 {
         match &self.rule {
             Rule::Every(interval) => interval.count(after.timestamp(), until.timestamp()),
-            _ => self.between(after, until).take(100_000).count() as u64,
+            _ => self.between(after, until).take(MAX_COUNTED_SLOTS).count() as u64,
         }
     }
 
@@ -187,7 +190,7 @@ impl Timetable {
             Rule::Every(interval) => interval.next(after),
             Rule::External => None,
         };
-        next.map(slot)
+        next.map(to_slot)
     }
 
     /// Returns the last slot that is later than `after` and not later than `until`. The cost does not depend
@@ -200,7 +203,7 @@ impl Timetable {
             Rule::Every(interval) => interval.latest(until),
             Rule::External => None,
         };
-        latest.map(slot).filter(|latest| *latest > after)
+        latest.map(to_slot).filter(|latest| *latest > after)
     }
 
     /// Returns the slots later than `after` and not later than `until`, the oldest first. They are computed
@@ -214,7 +217,7 @@ impl Timetable {
     }
 }
 
-fn slot(at: Timestamp) -> Slot {
+fn to_slot(at: Timestamp) -> Slot {
     Slot::from_unix(at.as_second())
 }
 
@@ -247,7 +250,9 @@ impl FromStr for Timetable {
             return Ok(Self::external());
         }
         if let Some(interval) = text.strip_prefix("every ") {
-            return Self::every(interval::duration(interval).ok_or_else(|| TimetableError::text(text))?);
+            return Self::every(
+                interval::parse_duration(interval).ok_or_else(|| TimetableError::text(text))?,
+            );
         }
         let (expression, zone) = text.rsplit_once(" in ").ok_or_else(|| TimetableError::text(text))?;
         Self::from_standard(expression, "", zone)

@@ -26,8 +26,8 @@ impl Backoff {
     /// Returns the next delay.
     #[must_use]
     pub fn next_delay(&mut self) -> Duration {
-        let step =
-            self.base.saturating_mul(1u32.checked_shl(self.failures).unwrap_or(u32::MAX)).min(self.cap);
+        let factor = 2_u32.saturating_pow(self.failures);
+        let step = self.base.saturating_mul(factor).min(self.cap);
         self.failures = self.failures.saturating_add(1);
         let half = step / 2;
         half + self.jitter(half)
@@ -36,13 +36,18 @@ impl Backoff {
     /// Returns a delay between zero and `max`, drawn from the same seed.
     #[must_use]
     pub fn jitter(&mut self, max: Duration) -> Duration {
-        // SplitMix64 (Steele, Lea, Flood 2014): one multiplication chain, good enough to spread clients.
+        // Keep as many random bits as an `f64` represents exactly, which gives a fraction in `[0, 1)`.
+        let bits = self.next_random() >> (u64::BITS - f64::MANTISSA_DIGITS);
+        max.mul_f64(bits as f64 / (1_u64 << f64::MANTISSA_DIGITS) as f64)
+    }
+
+    /// Advances the generator, SplitMix64 (Steele, Lea, Flood 2014), which is good enough to spread clients.
+    const fn next_random(&mut self) -> u64 {
         self.seed = self.seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.seed;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        let fraction = ((z ^ (z >> 31)) >> 11) as f64 / (1u64 << 53) as f64;
-        max.mul_f64(fraction)
+        z ^ (z >> 31)
     }
 
     /// Starts over from `base`, after a success.

@@ -22,6 +22,12 @@ pub struct Stalls {
 const MAX_STALLS: usize = 32;
 /// With fewer samples, rare events cannot be estimated.
 const MIN_SAMPLES: usize = 100;
+/// At most one in this many samples belongs to the tail.
+const SAMPLES_PER_TAIL_ENTRY: usize = 10;
+/// The lower bound of the power law's exponent. Below it, the distribution would have no mean.
+const MIN_EXPONENT: f64 = 1.0;
+/// The upper bound of the exponent. A steeper tail makes no practical difference to the estimate.
+const MAX_EXPONENT: f64 = 10.0;
 /// The interval, in seconds, beyond which an event counts as never occurring.
 const MAX_INTERVAL_SECS: f64 = 100.0 * 365.0 * 86_400.0;
 /// Timers have a resolution of a millisecond, so shorter delays are not stalls.
@@ -65,18 +71,18 @@ impl Stalls {
             return None;
         }
 
-        let tail = &self.longest[..self.longest.len().min(self.samples / 10)];
+        let tail = &self.longest[..self.longest.len().min(self.samples / SAMPLES_PER_TAIL_ENTRY)];
         let threshold = tail.last()?.as_secs_f64();
         let count = tail.len() as f64;
-        let length = length.as_secs_f64().max(threshold);
+        let length_secs = length.as_secs_f64().max(threshold);
 
-        // Hill's estimator of the exponent. Below 1 there would be no mean, and above 10 it makes no
-        // difference.
+        // Fit the exponent with Hill's estimator.
         let log_sum: f64 = tail.iter().map(|stall| (stall.as_secs_f64() / threshold).ln()).sum();
-        let exponent = (count / log_sum).clamp(1.0, 10.0);
+        let exponent = (count / log_sum).clamp(MIN_EXPONENT, MAX_EXPONENT);
 
-        let expected_count = count * (length / threshold).powf(-exponent);
-        let observed_count = tail.iter().filter(|stall| stall.as_secs_f64() >= length).count() as f64;
+        let expected_count = count * (length_secs / threshold).powf(-exponent);
+        let observed_count = tail.iter().filter(|stall| stall.as_secs_f64() >= length_secs).count() as f64;
+        // Never predict fewer stalls than have actually occurred.
         let seconds = self.watched.as_secs_f64() / expected_count.max(observed_count);
         (seconds < MAX_INTERVAL_SECS).then(|| Duration::from_secs_f64(seconds))
     }
@@ -94,13 +100,24 @@ impl Stalls {
     #[must_use]
     pub fn ttl(&self, min_ttl: Duration, min_loss_interval: Duration) -> Duration {
         let ttls = RECOMMENDED_TTLS_MS.map(Duration::from_millis);
+        for ttl in ttls {
+            if ttl >= min_ttl && self.is_long_enough(ttl, min_loss_interval) {
+                return ttl;
+            }
+        }
+        let [.., longest_ttl] = ttls;
+        min_ttl.max(longest_ttl)
+    }
+
+    /// Returns whether stalls give no reason to choose a longer ttl than `ttl`.
+    fn is_long_enough(&self, ttl: Duration, min_loss_interval: Duration) -> bool {
         let max_stall = self.longest().saturating_mul(MAX_EXTRAPOLATION);
-        let fits = |ttl: &Duration| {
-            let timing = Timing::new(*ttl).ok().filter(|timing| timing.longest_stall() < max_stall);
-            let loss_interval = timing.and_then(|timing| self.loses(&timing));
-            *ttl >= min_ttl && loss_interval.is_none_or(|interval| interval >= min_loss_interval)
-        };
-        ttls.into_iter().find(fits).unwrap_or_else(|| min_ttl.max(ttls[ttls.len() - 1]))
+        match Timing::new(ttl) {
+            Ok(timing) if timing.longest_stall() < max_stall => {
+                self.loses(&timing).is_none_or(|interval| interval >= min_loss_interval)
+            }
+            _ => true,
+        }
     }
 }
 

@@ -1,4 +1,7 @@
 //! The durations of a lease, and the rule that they must fit into its ttl.
+//!
+//! A *claim* is the store's record that a replica holds the lease. The holder *trusts* its claim, that is, it
+//! acts as the holder, until a local deadline that comes before the claim can expire at the store.
 
 use crate::Moment;
 use std::time::Duration;

@@ -1,17 +1,24 @@
 //! The stored part of a shared term: its seats, and the ttl that they need.
+//!
+//! In a shared term, several *sharers* hold a lease together, like the readers of a read-write lock. Each has
+//! an entry in the record, called its *seat*. The store expires the term as a whole, so the term's ttl must
+//! be the longest that any sharer relies on.
 
 use crate::{AttemptId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The sharers of a term, each with an entry that is called its *seat*. Release 0.1.8 carries `own`, `visits`
-/// and `crowded` along unchanged.
+/// The sharers of a term. The field names are part of the stored format.
+///
+/// Version 0.1.8, which may use the same store, preserves `records`, `visits` and `crowded` but does not
+/// update them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::lease) struct SharedTerm {
     /// At least the ttl of each sharer that has not left.
     ttl_ms: u64,
     /// Counts the writes of this term.
     pub(super) writes: u64,
+    /// The replica of each seat, by the id of the attempt with which it joined.
     pub(super) seats: BTreeMap<AttemptId, ReplicaId>,
     /// Whether a sharer has joined without a seat. The term then ends only by expiry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -36,8 +43,8 @@ struct SeatRecord {
 }
 
 impl SeatRecord {
-    const fn is_overdue(self, stamp: u64) -> bool {
-        stamp.abs_diff(self.at) > self.ttl
+    const fn is_overdue(self, now_ms: u64) -> bool {
+        now_ms.abs_diff(self.at) > self.ttl
     }
 }
 
@@ -58,35 +65,38 @@ impl SharedTerm {
 
     /// Returns whether no seat has written within its ttl. That is a guess: clocks differ, and a renewal need
     /// not write.
-    pub(super) fn is_overdue(&self, stamp: u64) -> bool {
-        self.seats
-            .keys()
-            .all(|seat| self.records.get(seat).map_or(self.crowded, |record| record.is_overdue(stamp)))
+    pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
+        self.seats.keys().all(|seat| match self.records.get(seat) {
+            Some(record) => record.is_overdue(now_ms),
+            // A seat without a record counts as overdue only if the records were dropped.
+            None => self.crowded,
+        })
     }
 
     /// Returns the replicas of the seats whose records are overdue, in order.
-    pub(super) fn overdue_seats(&self, stamp: u64) -> Vec<ReplicaId> {
-        let overdue = self.records.iter().filter(|(_, record)| record.is_overdue(stamp));
+    pub(super) fn overdue_seats(&self, now_ms: u64) -> Vec<ReplicaId> {
+        let overdue = self.records.iter().filter(|(_, record)| record.is_overdue(now_ms));
         let mut replicas: Vec<_> = overdue.filter_map(|(seat, _)| self.seats.get(seat).cloned()).collect();
         replicas.sort();
         replicas
     }
 
-    /// Adds a sharer's seat, or renews it if it exists. `stamp` is the current time in milliseconds.
-    pub(super) fn join(&mut self, attempt: AttemptId, replica: &ReplicaId, ttl: Duration, stamp: u64) {
+    /// Adds a sharer's seat, or renews it if it exists. `now_ms` is the current time in milliseconds.
+    pub(super) fn join(&mut self, attempt: AttemptId, replica: &ReplicaId, ttl: Duration, now_ms: u64) {
         self.visits = self.visits.saturating_add(1);
         if self.seats.insert(attempt, replica.clone()).is_none() {
-            self.records.insert(attempt, SeatRecord { ttl: 0, at: stamp });
+            // Start at zero, so that `renew` records the sharer's ttl instead of the term's.
+            self.records.insert(attempt, SeatRecord { ttl: 0, at: now_ms });
         }
-        self.renew(attempt, ttl, stamp);
+        self.renew(attempt, ttl, now_ms);
     }
 
-    /// Records a sharer's write at `stamp`. Neither the seat's ttl nor the term's is lowered.
-    pub(super) fn renew(&mut self, attempt: AttemptId, ttl: Duration, stamp: u64) {
-        let ttl = millis_rounded_up(ttl.max(self.ttl_of(attempt)));
-        self.ttl_ms = self.ttl_ms.max(ttl);
+    /// Records a sharer's write at `now_ms`. Neither the seat's ttl nor the term's is lowered.
+    pub(super) fn renew(&mut self, attempt: AttemptId, ttl: Duration, now_ms: u64) {
+        let ttl_ms = millis_rounded_up(ttl.max(self.ttl_of(attempt)));
+        self.ttl_ms = self.ttl_ms.max(ttl_ms);
         if self.seats.contains_key(&attempt) {
-            self.records.insert(attempt, SeatRecord { ttl, at: stamp });
+            self.records.insert(attempt, SeatRecord { ttl: ttl_ms, at: now_ms });
         }
     }
 
@@ -101,11 +111,13 @@ impl SharedTerm {
     pub(super) fn prepare_write(&mut self) {
         self.writes = self.writes.saturating_add(1);
         self.records.retain(|seat, _| self.seats.contains_key(seat));
-        if !self.more && !self.crowded && self.records.len() == self.seats.len() {
+        let knows_every_ttl = !self.more && !self.crowded && self.records.len() == self.seats.len();
+        if knows_every_ttl {
             self.ttl_ms = self.records.values().map(|record| record.ttl).max().unwrap_or(self.ttl_ms);
         }
     }
 
+    /// Drops the seats' records to shrink the entry. From then on, the term's ttl is never lowered.
     pub(super) fn drop_records(&mut self) {
         self.records.clear();
         self.crowded = true;

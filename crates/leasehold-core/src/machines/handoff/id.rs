@@ -25,6 +25,7 @@ impl HandoffId {
     }
 
     /// Derives the id of a proposal to a candidate that has already had `earlier` proposals in this handoff.
+    /// A candidate ignores an id that it has declined, so each proposal needs a new one.
     pub(crate) const fn of_repetition(self, earlier: usize) -> Self {
         Self(self.0.wrapping_add(earlier as u128))
     }

@@ -1,4 +1,8 @@
 //! Time limits for the steps that end a term.
+//!
+//! In a handoff, the leader looks for a successor in the *roster*, the store's list of candidates. It then
+//! asks its worker to finish (*quiesce*), joins it, and releases the lease (*commit*). The request's `within`
+//! limits the search and the quiescing together. The later steps have only the limits given here.
 
 use std::time::Duration;
 
@@ -28,6 +32,7 @@ pub struct Plan {
     pub window: Duration,
 }
 
+/// The lower bound of each step.
 const SHORTEST: Duration = Duration::from_millis(1);
 /// The upper bound of each step, and of a handoff's `within`. A worker may need hours to finish its batch,
 /// but no step may wait forever.
@@ -52,7 +57,7 @@ impl Plan {
     /// Returns `plan` with every value clamped to between a millisecond and a day.
     #[must_use]
     pub fn new(plan: Self) -> Self {
-        let clamp = |d: Duration| d.clamp(SHORTEST, LONGEST);
+        let clamp = |limit: Duration| limit.clamp(SHORTEST, LONGEST);
         Self {
             enlist: clamp(plan.enlist),
             answer: clamp(plan.answer),

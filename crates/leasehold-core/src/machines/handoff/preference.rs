@@ -3,6 +3,9 @@
 //! A candidate's priority decides who leads next. With a [`Preference`] it also decides who leads now: the
 //! leader hands over to a candidate of higher priority, but with delays that prevent flapping. Each rule
 //! needs only what one process observes, so replicas need no shared history.
+//!
+//! The leader learns of candidates by polling the *roster*, the store's ordered list of those that wait for
+//! the lease.
 
 use crate::{AttemptId, Candidacy, Moment, ReplicaId};
 use std::{collections::HashMap, time::Duration};
@@ -33,6 +36,7 @@ impl Default for Preference {
     }
 }
 
+/// The upper bound of a cool-down and of a stay.
 const MAX_DELAY: Duration = Duration::from_hours(24 * 7);
 
 impl Preference {
@@ -47,10 +51,11 @@ impl Preference {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preferring {
     preference: Preference,
+    /// The leader's priority.
     priority: i32,
-    // Until this moment, no candidate is preferred.
+    /// The earliest time for a handoff: the end of the current cool-down or stay.
     from: Moment,
-    // The candidates in the last roster, and since when each has been there without a break.
+    /// The candidates in the last roster, and since when each has been there without a break.
     line: HashMap<AttemptId, Moment>,
 }
 
@@ -70,10 +75,10 @@ impl Preferring {
     /// Takes the latest roster, in its order. Returns the replica to hand over to now, if there is one. It is
     /// not returned again before a cool-down has passed, whatever came of the handoff.
     pub fn preferred(&mut self, now: Moment, roster: &[Candidacy]) -> Option<ReplicaId> {
-        let line = std::mem::take(&mut self.line);
+        let first_seen = std::mem::take(&mut self.line);
         self.line = roster
             .iter()
-            .map(|candidate| (candidate.id, line.get(&candidate.id).copied().unwrap_or(now)))
+            .map(|candidate| (candidate.id, first_seen.get(&candidate.id).copied().unwrap_or(now)))
             .collect();
         if now < self.from {
             return None;

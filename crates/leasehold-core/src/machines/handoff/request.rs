@@ -10,10 +10,12 @@
 pub use self::{decode as open, decode_news as open_news, encode as seal, encode_news as seal_news};
 use super::{
     Ending, HandoffId, Step, To,
-    wire::{MAX_BODY_BYTES, MAX_REMAINING, OLDEST_READER, Unreadable, VERSION, truncate_reason},
+    wire::{
+        MAX_BODY_BYTES, MAX_REMAINING, OLDEST_READER, Unreadable, VERSION, check_version, truncate_reason,
+    },
 };
 use crate::{Fence, LeaseName, Message, ReplicaId, TraceContext};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{sync::Arc, time::Duration};
 
 /// The kind of a [`Request`] message.
@@ -38,7 +40,8 @@ pub struct Request {
     pub trace: TraceContext,
 }
 
-/// One step of a requested handoff. The last one has an [`outcome`](News::outcome).
+/// A progress report, which the leader sends for each step of a requested handoff. The last one has an
+/// [`outcome`](News::outcome).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct News {
     /// The id of the request.
@@ -119,17 +122,22 @@ pub fn refusal(id: HandoffId, why: &str) -> News {
     }
 }
 
+/// The JSON body of a [`Request`].
 #[derive(Serialize, Deserialize)]
-struct Body {
+struct RequestBody {
+    /// The sender's protocol version.
     v: u32,
+    /// The oldest protocol version that can read the message.
     min: u32,
     handoff: String,
+    /// The requested successor, or `None` for any candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     to: Option<String>,
     within_ms: u64,
     reason: String,
 }
 
+/// The JSON body of a progress report, with the same version fields as [`RequestBody`].
 #[derive(Serialize, Deserialize)]
 struct NewsBody {
     v: u32,
@@ -145,7 +153,7 @@ pub fn encode(request: &Request, from: &ReplicaId) -> Message {
         To::Anyone => None,
         To::Replica(replica) => Some(replica.to_string()),
     };
-    let body = Body {
+    let body = RequestBody {
         v: VERSION,
         min: OLDEST_READER,
         handoff: request.id.to_string(),
@@ -161,7 +169,7 @@ pub fn encode(request: &Request, from: &ReplicaId) -> Message {
 /// # Errors
 /// [`Unreadable`]. Ignore the message then.
 pub fn decode(message: &Message) -> Result<Request, Unreadable> {
-    let body: Body = parse_body(message, ASK)?;
+    let body: RequestBody = parse_body(message, ASK)?;
     let to = match body.to {
         None => To::Anyone,
         Some(to) => To::Replica(
@@ -216,14 +224,15 @@ fn build_message(
     }
 }
 
-fn parse_body<T: for<'a> Deserialize<'a>>(message: &Message, kind: &str) -> Result<T, Unreadable> {
+/// Checks the kind, size and protocol version of a message, and then parses its body.
+fn parse_body<T: DeserializeOwned>(message: &Message, kind: &str) -> Result<T, Unreadable> {
     if &*message.kind != kind {
         return Err(Unreadable::NotOurs);
     }
     if message.body.len() > MAX_BODY_BYTES {
         return Err(Unreadable::TooLarge(message.body.len()));
     }
-    super::wire::check_version(&message.body)?;
+    check_version(&message.body)?;
     serde_json::from_slice(&message.body)
         .map_err(|_| Unreadable::Damaged("a field is missing, or out of its range"))
 }

@@ -9,10 +9,11 @@
 //!          until the worker has started (Assumed is sent), or has failed to (NotStarted)
 //! ```
 //!
-//! This machine never acquires the lease. Only the campaign does, with a request of its own, because trust is
-//! counted from when that request was sent. This machine warms up when asked to, and reports when a request
-//! is likely to be granted. `Yours` is one such hint, not a grant; the reservation in the record is another,
-//! in case `Yours` is lost. If this replica crashes, the others lose only the timeouts.
+//! This machine never acquires the lease. That is left to the *campaign*, the machine that sends acquire
+//! requests, because a lease's local deadline is counted from when its request was sent. This machine warms
+//! up when asked to, and tells the campaign when a request is likely to be granted: when the leader's `Yours`
+//! message arrives or, in case that is lost, when the record shows a reservation. If this replica crashes,
+//! the other replicas are only delayed until their timeouts.
 
 mod event;
 
@@ -44,16 +45,17 @@ pub enum Readiness {
 pub struct Successor {
     me: ReplicaId,
     lease: LeaseName,
+    /// Whether this replica accepts proposals.
     willing: bool,
-    // The highest fencing token in any observed record. A handoff of a term below it is over.
+    /// The highest fencing token in any observed record. A handoff of a term below it is over.
     highest: Option<Fence>,
-    // The observed holder and its fencing token. A proposal for that term from any other replica is forged.
+    /// The observed holder and its fencing token. A proposal for that term from any other replica is forged.
     holder: Option<(ReplicaId, Fence)>,
     engaged: Option<Engagement>,
-    // The last handoff that ended here. Its late messages are ignored.
+    /// The last handoff that ended here. Its late messages are ignored.
     over: Option<HandoffId>,
-    // The fencing token of the term whose reservation was last reported. There is one hint for each
-    // reservation.
+    /// The fencing token of the term whose reservation was last reported. There is one hint for each
+    /// reservation.
     hinted: Option<Fence>,
 }
 
@@ -63,8 +65,10 @@ struct Engagement {
     handoff: HandoffId,
     /// The leader that proposed the handoff.
     with: ReplicaId,
+    /// The fencing token of the leader's term.
     fence: Fence,
     trace: TraceContext,
+    /// When the leader stops waiting for this replica.
     until: Moment,
     warm_up: WarmUp,
     /// Whether the lease was released in favour of this replica.
@@ -75,11 +79,14 @@ struct Engagement {
     starting: Option<(Fence, Moment)>,
 }
 
+/// The progress of the warm-up, the user's code that prepares this replica to lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum WarmUp {
     /// If the warm-up still runs at this time, the leader is told so.
     ReportAt(Moment),
+    /// The warm-up still runs, and `WarmingUp` was sent to the leader.
     Reported,
+    /// The warm-up has finished, and `Ready` was sent to the leader.
     Done,
 }
 
@@ -163,7 +170,9 @@ impl Successor {
     /// starts at once.
     pub fn acquired(&mut self, now: Moment, fence: Fence) -> Vec<Action> {
         let mut actions = Vec::new();
-        if let Some(engagement) = self.engaged.as_mut().filter(|engagement| fence > engagement.fence) {
+        if let Some(engagement) = &mut self.engaged
+            && fence > engagement.fence
+        {
             engagement.starting = Some((fence, now.after(SLOW_START)));
             // Apply the stay now, because the worker's start may outlast the handoff.
             let at_least = std::mem::take(&mut engagement.stay);
@@ -189,7 +198,7 @@ impl Successor {
     fn handle_deadlines(&mut self, now: Moment, actions: &mut Vec<Action>) {
         let Some(engagement) = &mut self.engaged else { return };
         match engagement.starting {
-            // The leader no longer waits for the start.
+            // The leader no longer waits for the start, so stop reporting. The worker is kept.
             Some(_) if now >= engagement.until => {
                 self.over = self.engaged.take().map(|engagement| engagement.handoff);
             }
@@ -213,6 +222,15 @@ impl Successor {
         }
     }
 
+    fn should_ignore(&self, from: &ReplicaId, message: &HandoffMessage) -> bool {
+        let is_misdirected = message.lease != self.lease || *from == self.me;
+        let is_stale = self.highest.is_some_and(|highest| message.fence < highest);
+        let is_forged =
+            self.holder.as_ref().is_some_and(|(holder, fence)| *fence == message.fence && holder != from);
+        let has_ended = self.over == Some(message.handoff);
+        is_misdirected || is_stale || is_forged || has_ended
+    }
+
     fn on_message(
         &mut self,
         now: Moment,
@@ -220,20 +238,15 @@ impl Successor {
         message: &HandoffMessage,
         actions: &mut Vec<Action>,
     ) {
-        let is_stale = self.highest.is_some_and(|highest| message.fence < highest);
-        let is_forged =
-            self.holder.as_ref().is_some_and(|(holder, fence)| *fence == message.fence && *holder != from);
-        if message.lease != self.lease
-            || from == self.me
-            || is_stale
-            || is_forged
-            || self.over == Some(message.handoff)
-        {
+        if self.should_ignore(&from, message) {
             return;
         }
 
         let is_idle = self.engaged.is_none();
-        let current = self.engaged.as_mut().filter(|e| e.handoff == message.handoff && e.with == from);
+        let current = self
+            .engaged
+            .as_mut()
+            .filter(|engagement| engagement.handoff == message.handoff && engagement.with == from);
         match (&message.kind, current) {
             // The leader asks again, because the answer may have been lost, or because a stop has given the
             // handoff more time.
@@ -299,7 +312,10 @@ impl Successor {
     }
 
     fn on_warmed_up(&mut self, now: Moment, handoff: HandoffId, actions: &mut Vec<Action>) {
-        if let Some(engagement) = self.engaged.as_mut().filter(|e| e.handoff == handoff && now < e.until) {
+        if let Some(engagement) = &mut self.engaged
+            && engagement.handoff == handoff
+            && now < engagement.until
+        {
             engagement.warm_up = WarmUp::Done;
             self.reply(now, MessageKind::Ready, actions);
         }
@@ -330,7 +346,7 @@ impl Successor {
         self.highest = self.highest.max(Some(fence));
         if self.engaged.as_ref().is_some_and(|engagement| fence > engagement.fence) {
             self.reply(now, MessageKind::Assumed { fence }, actions);
-            // The warmed-up worker is now in use.
+            // End the handoff without `StandDown`, because the warmed-up worker is now in use.
             if let Some(engagement) = self.engaged.take() {
                 self.over = Some(engagement.handoff);
                 if !engagement.stay.is_zero() {
@@ -340,6 +356,7 @@ impl Successor {
         }
     }
 
+    /// Leaves the handoff in progress if `fence` belongs to a later term than the one being handed over.
     fn stand_down_if_superseded(&mut self, fence: Fence, actions: &mut Vec<Action>) {
         if self.engaged.as_ref().is_some_and(|engagement| fence > engagement.fence) {
             self.stand_down(actions);
@@ -362,20 +379,21 @@ impl Successor {
         self.stand_down(actions);
     }
 
+    /// Sends a message to the leader of the handoff in progress, if there is one.
     fn reply(&self, now: Moment, kind: MessageKind, actions: &mut Vec<Action>) {
-        actions.extend(self.engaged.as_ref().map(|engagement| Action::Send {
-            to: engagement.with.clone(),
-            message: HandoffMessage {
-                handoff: engagement.handoff,
-                lease: self.lease.clone(),
-                fence: engagement.fence,
-                remaining: engagement.until.since(now),
-                trace: engagement.trace.clone(),
-                kind,
-            },
-        }));
+        let Some(engagement) = &self.engaged else { return };
+        let message = HandoffMessage {
+            handoff: engagement.handoff,
+            lease: self.lease.clone(),
+            fence: engagement.fence,
+            remaining: engagement.until.since(now),
+            trace: engagement.trace.clone(),
+            kind,
+        };
+        actions.push(Action::Send { to: engagement.with.clone(), message });
     }
 
+    /// Leaves the handoff in progress without a takeover, so that the caller can discard the warm-up.
     fn stand_down(&mut self, actions: &mut Vec<Action>) {
         if let Some(engagement) = self.engaged.take() {
             self.over = Some(engagement.handoff);

@@ -72,9 +72,12 @@ pub enum Unreadable {
     ),
 }
 
+/// The JSON body of every kind of message.
 #[derive(Serialize, Deserialize)]
 struct Body {
+    /// The sender's protocol version.
     v: u32,
+    /// The oldest protocol version that can read the message.
     min: u32,
     handoff: String,
     fence: u64,
@@ -83,8 +86,10 @@ struct Body {
     why: Option<String>,
     #[serde(default, skip_serializing_if = "is_zero")]
     stay_ms: u64,
+    /// The fencing token of the successor's term, once it has acquired the lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     assumed: Option<u64>,
+    /// Distinguishes [`MessageKind::ReadyToStart`] from [`MessageKind::Ready`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     starts: bool,
 }
@@ -103,18 +108,17 @@ struct Preface {
 /// Encodes the message, with `from` as its sender.
 #[must_use]
 pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
-    let (kind, why, assumed) = match &message.kind {
-        MessageKind::Propose { .. } => ("handoff.propose", None, None),
-        MessageKind::Ready | MessageKind::ReadyToStart => ("handoff.ready", None, None),
-        MessageKind::Decline { why } => ("handoff.decline", Some(truncate_reason(why).to_owned()), None),
-        MessageKind::WarmingUp => (WARMING_UP, None, None),
-        MessageKind::Yours => ("handoff.yours", None, None),
-        MessageKind::Assumed { fence } => ("handoff.assumed", None, Some(fence.get())),
-        MessageKind::Abort => ("handoff.abort", None, None),
-        MessageKind::Starting { fence } => ("handoff.ready", None, Some(fence.get())),
-        MessageKind::NotStarted { fence, why } => {
-            ("handoff.decline", Some(truncate_reason(why).to_owned()), Some(fence.get()))
+    let why = match &message.kind {
+        MessageKind::Decline { why } | MessageKind::NotStarted { why, .. } => {
+            Some(truncate_reason(why).to_owned())
         }
+        _ => None,
+    };
+    let assumed = match &message.kind {
+        MessageKind::Assumed { fence }
+        | MessageKind::Starting { fence }
+        | MessageKind::NotStarted { fence, .. } => Some(fence.get()),
+        _ => None,
     };
     let stay_ms = match &message.kind {
         MessageKind::Propose { stay } => u64::try_from(stay.min(&MAX_STAY).as_millis()).unwrap_or(u64::MAX),
@@ -132,14 +136,26 @@ pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
         assumed,
         starts: message.kind == MessageKind::ReadyToStart,
     };
-    let body = serde_json::to_vec(&body).expect("numbers and strings are always JSON");
+    let json = serde_json::to_vec(&body).expect("numbers and strings are always JSON");
 
     Message {
         from: from.clone(),
         lease: message.lease.clone(),
-        kind: kind.into(),
-        body: body.into(),
+        kind: encode_kind(&message.kind).into(),
+        body: json.into(),
         trace: message.trace.clone(),
+    }
+}
+
+const fn encode_kind(kind: &MessageKind) -> &'static str {
+    match kind {
+        MessageKind::Propose { .. } => "handoff.propose",
+        MessageKind::Ready | MessageKind::ReadyToStart | MessageKind::Starting { .. } => "handoff.ready",
+        MessageKind::Decline { .. } | MessageKind::NotStarted { .. } => "handoff.decline",
+        MessageKind::WarmingUp => WARMING_UP,
+        MessageKind::Yours => "handoff.yours",
+        MessageKind::Assumed { .. } => "handoff.assumed",
+        MessageKind::Abort => "handoff.abort",
     }
 }
 
@@ -148,48 +164,55 @@ pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
 /// # Errors
 /// [`Unreadable`]. Ignore the message then.
 pub fn decode(message: &Message) -> Result<HandoffMessage, Unreadable> {
-    let kind = match &*message.kind {
+    let kind_name = match &*message.kind {
         WARMING_UP => WARMING_UP,
         kind => kind.strip_prefix(PREFIX).ok_or(Unreadable::NotOurs)?,
     };
     if message.body.len() > MAX_BODY_BYTES {
         return Err(Unreadable::TooLarge(message.body.len()));
     }
-    // Checks the version first, because a newer body may have other fields.
+    // Check the version and the kind before parsing, because a newer body may have other fields.
     check_version(&message.body)?;
-    if !matches!(kind, "propose" | "ready" | "decline" | "yours" | "assumed" | "abort" | WARMING_UP) {
+    if !matches!(kind_name, "propose" | "ready" | "decline" | "yours" | "assumed" | "abort" | WARMING_UP) {
         return Err(Unreadable::UnknownKind);
     }
 
     let body: Body =
         serde_json::from_slice(&message.body).map_err(|_| Unreadable::Damaged("a field is missing"))?;
-    let fence = |number| Fence::new(number).map_err(|_| Unreadable::Damaged("a fence is out of its range"));
-    let why = || Arc::from(truncate_reason(body.why.as_deref().unwrap_or_default()));
-
-    let kind = match (kind, body.assumed) {
-        ("propose", _) => MessageKind::Propose { stay: Duration::from_millis(body.stay_ms).min(MAX_STAY) },
-        ("ready", None) if body.starts => MessageKind::ReadyToStart,
-        ("ready", None) => MessageKind::Ready,
-        ("ready", Some(new_fence)) => MessageKind::Starting { fence: fence(new_fence)? },
-        ("decline", None) => MessageKind::Decline { why: why() },
-        ("decline", Some(new_fence)) => MessageKind::NotStarted { fence: fence(new_fence)?, why: why() },
-        (WARMING_UP, _) => MessageKind::WarmingUp,
-        ("yours", _) => MessageKind::Yours,
-        ("assumed", None) => return Err(Unreadable::Damaged("the new fence is missing")),
-        ("assumed", Some(new_fence)) => MessageKind::Assumed { fence: fence(new_fence)? },
-        _ => MessageKind::Abort,
-    };
-
+    let kind = decode_kind(kind_name, &body)?;
     let handoff = HandoffId::from_hex(&body.handoff)
         .ok_or(Unreadable::Damaged("the id does not have 32 hex digits"))?;
     Ok(HandoffMessage {
         handoff,
         lease: message.lease.clone(),
-        fence: fence(body.fence)?,
+        fence: decode_fence(body.fence)?,
         remaining: Duration::from_millis(body.remaining_ms).min(MAX_REMAINING),
         trace: message.trace.clone(),
         kind,
     })
+}
+
+/// Decodes the content of a message from the name of its kind, without the prefix, and its body.
+fn decode_kind(name: &str, body: &Body) -> Result<MessageKind, Unreadable> {
+    let why = || Arc::from(truncate_reason(body.why.as_deref().unwrap_or_default()));
+    Ok(match (name, body.assumed) {
+        ("propose", _) => MessageKind::Propose { stay: Duration::from_millis(body.stay_ms).min(MAX_STAY) },
+        ("ready", None) if body.starts => MessageKind::ReadyToStart,
+        ("ready", None) => MessageKind::Ready,
+        ("ready", Some(fence)) => MessageKind::Starting { fence: decode_fence(fence)? },
+        ("decline", None) => MessageKind::Decline { why: why() },
+        ("decline", Some(fence)) => MessageKind::NotStarted { fence: decode_fence(fence)?, why: why() },
+        (WARMING_UP, _) => MessageKind::WarmingUp,
+        ("yours", _) => MessageKind::Yours,
+        ("assumed", None) => return Err(Unreadable::Damaged("the new fence is missing")),
+        ("assumed", Some(fence)) => MessageKind::Assumed { fence: decode_fence(fence)? },
+        ("abort", _) => MessageKind::Abort,
+        _ => return Err(Unreadable::UnknownKind),
+    })
+}
+
+fn decode_fence(number: u64) -> Result<Fence, Unreadable> {
+    Fence::new(number).map_err(|_| Unreadable::Damaged("a fence is out of its range"))
 }
 
 /// Checks that this version may read a body.
@@ -199,6 +222,7 @@ pub(super) fn check_version(body: &[u8]) -> Result<(), Unreadable> {
     if min > VERSION { Err(Unreadable::TooNew { min }) } else { Ok(()) }
 }
 
+/// Cuts `text` to at most [`MAX_WHY_BYTES`], at a character boundary.
 pub(super) fn truncate_reason(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_WHY_BYTES)]
 }

@@ -1,5 +1,10 @@
 //! What a handoff adds to the end of a term once its successor is chosen: the release in its favour, and the
 //! wait for its takeover.
+//!
+//! In [`State::Committing`], the leader repeats the release until the store confirms it. The lease is then
+//! reserved for the successor. In [`State::Assuming`], the leader waits for the successor to acquire the
+//! lease and to start its worker. It learns of that from the successor's messages and from the lease's
+//! record. Either may be lost, or arrive before the store has answered the release.
 
 use super::{
     Action, Transition,
@@ -11,6 +16,9 @@ use crate::{
         Ending, HandoffMessage, Kept, MessageKind, Otherwise, Step, Vacated, successor::REPORT_EVERY,
     },
 };
+
+/// A successor counts as silent after this many intervals without a report, so two reports may be lost.
+const SILENT_AFTER_INTERVALS: u32 = 3;
 
 impl Transition<'_> {
     pub(super) fn on_message(
@@ -61,6 +69,7 @@ impl Transition<'_> {
         self.report(Step::Ready(from.clone()));
     }
 
+    /// Handles the withdrawal of the chosen successor.
     fn on_declined(&mut self, mut state: State) -> State {
         match &mut state {
             State::Quiescing { handoff: Some(handoff), .. }
@@ -72,10 +81,7 @@ impl Transition<'_> {
         }
 
         match state {
-            State::Quiescing { until, handoff: Some(handoff) }
-                if handoff.ask.otherwise == Otherwise::LeadOn
-                    || handoff.is_departure && self.now < handoff.search_until =>
-            {
+            State::Quiescing { until, handoff: Some(handoff) } if self.should_resume(&handoff) => {
                 self.report(Step::Resuming);
                 self.actions.push(Action::Resume);
                 State::Resuming { until, handoff }
@@ -92,6 +98,13 @@ impl Transition<'_> {
             }
             state => state,
         }
+    }
+
+    /// Returns whether the worker should continue after the successor has withdrawn: either the handoff is
+    /// optional, or a stopping leader still has time to find another successor.
+    fn should_resume(&self, handoff: &Handoff) -> bool {
+        let can_search_again = handoff.is_departure && self.now < handoff.search_until;
+        handoff.ask.otherwise == Otherwise::LeadOn || can_search_again
     }
 
     pub(super) fn on_resumed(&mut self, state: State) -> State {
@@ -116,22 +129,23 @@ impl Transition<'_> {
             State::Committing(mut committing) => {
                 // The successor was faster than the store's answer. Its message does not replace that answer,
                 // but is a reason to ask again at once.
-                if committing
-                    .taken
-                    .is_none_or(|takeover| !matches!(takeover.start, Start::Done | Start::Failed))
-                {
+                let has_final_report =
+                    matches!(committing.taken, Some(Takeover { start: Start::Done | Start::Failed, .. }));
+                if !has_final_report {
                     committing.taken = Some(Takeover { fence, start });
                 }
-                committing.retry_at = committing.retry_at.map(|_| self.now);
+                if committing.retry_at.is_some() {
+                    committing.retry_at = Some(self.now);
+                }
                 State::Committing(committing)
             }
             state => state,
         }
     }
 
-    /// Returns when a successor that reports on its start counts as silent. Two reports may be lost.
+    /// Returns when a successor that reports on its start counts as silent.
     fn silent_at(&self) -> Moment {
-        self.now.after(self.term.plan.answer.max(REPORT_EVERY) * 3)
+        self.now.after(self.term.plan.answer.max(REPORT_EVERY) * SILENT_AFTER_INTERVALS)
     }
 
     /// Returns the deadline of the whole handoff. It is earlier for a process that is about to exit.
@@ -168,6 +182,7 @@ impl Transition<'_> {
         State::Committing(Box::new(committing))
     }
 
+    /// Repeats the release, or ends the handoff if the time for the release is over.
     pub(super) fn on_commit_deadline(&mut self, committing: Box<Committing>) -> State {
         if self.now < committing.until {
             return self.commit(*committing);
@@ -195,11 +210,19 @@ impl Transition<'_> {
             Release::Released => None,
         };
 
-        let Committing { handoff, successor, taken, is_declined, .. } = *committing;
+        self.on_committed(*committing, holder)
+    }
+
+    /// Begins to wait for the takeover, and applies what was learned about the successor during the release.
+    /// `holder` is the lease's new holder, if the store's answer named one.
+    fn on_committed(&mut self, committing: Committing, holder: Option<(ReplicaId, Fence)>) -> State {
+        let Committing { handoff, successor, taken, is_declined, .. } = committing;
         self.report(Step::Released(Some(successor.clone())));
         let until = self.now.after(self.term.plan.window);
         let assuming = Assuming { handoff, successor, until, is_read: false, taken: None };
-        if let Some(Takeover { fence, start }) = taken.filter(|taken| taken.start != Start::Unknown) {
+        if let Some(Takeover { fence, start }) = taken
+            && start != Start::Unknown
+        {
             return self.on_takeover(State::Assuming(Box::new(assuming)), fence, start);
         }
 
@@ -223,38 +246,23 @@ impl Transition<'_> {
     /// does not show whether the successor's worker has started. So that message is still awaited, for a
     /// short time.
     pub(super) fn on_observed(&mut self, state: State, holder: Option<(ReplicaId, Fence)>) -> State {
-        // An outdated record, of this term or an earlier one.
+        // Ignore an outdated record, of this term or an earlier one.
         if holder.as_ref().is_some_and(|(_, fence)| *fence <= self.term.fence) {
             return state;
         }
 
         match (state, holder) {
-            (State::Committing(mut committing), Some((to, fence))) if to == committing.successor => {
+            (State::Committing(mut committing), Some((replica, fence)))
+                if replica == committing.successor =>
+            {
                 // The takeover was observed before the store answered the release. Keep waiting, because only
                 // that answer settles the release.
                 committing.taken.get_or_insert(Takeover { fence, start: Start::Unknown });
                 State::Committing(committing)
             }
-            (State::Assuming(mut assuming), Some((to, fence))) => match assuming.taken {
-                None if to == assuming.successor => {
-                    assuming.taken = Some(Takeover { fence, start: Start::Unknown });
-                    assuming.until = match assuming.handoff.has_start {
-                        true => self.silent_at().min(self.deadline_of(&assuming.handoff)),
-                        false => assuming.until.min(self.now.after(self.term.plan.answer)),
-                    };
-                    State::Assuming(assuming)
-                }
-                None => {
-                    self.end_handoff(&assuming.handoff, Ending::Released(Vacated::TakenByAnother));
-                    self.end_term()
-                }
-                // The successor has acquired the lease, even if another replica holds it by now, and nothing
-                // suggests that its worker failed to start.
-                Some(takeover) if takeover.fence != fence && takeover.start == Start::Unknown => {
-                    self.on_takeover_deadline(assuming)
-                }
-                Some(_) => State::Assuming(assuming),
-            },
+            (State::Assuming(assuming), Some((replica, fence))) => {
+                self.on_new_holder(assuming, &replica, fence)
+            }
             (State::Assuming(assuming), None) if assuming.is_read && assuming.taken.is_none() => {
                 self.end_handoff(&assuming.handoff, Ending::Released(Vacated::NotTaken));
                 self.end_term()
@@ -263,10 +271,37 @@ impl Transition<'_> {
         }
     }
 
+    /// Handles a record that shows a later term, while the takeover is awaited.
+    fn on_new_holder(&mut self, mut assuming: Box<Assuming>, holder: &ReplicaId, fence: Fence) -> State {
+        match assuming.taken {
+            None if *holder == assuming.successor => {
+                assuming.taken = Some(Takeover { fence, start: Start::Unknown });
+                assuming.until = if assuming.handoff.has_start {
+                    self.silent_at().min(self.deadline_of(&assuming.handoff))
+                } else {
+                    assuming.until.min(self.now.after(self.term.plan.answer))
+                };
+                State::Assuming(assuming)
+            }
+            None => {
+                self.end_handoff(&assuming.handoff, Ending::Released(Vacated::TakenByAnother));
+                self.end_term()
+            }
+            // The successor's term is already over. It did acquire the lease, and nothing suggests that its
+            // worker failed to start, so the handoff counts as done.
+            Some(takeover) if takeover.fence != fence && takeover.start == Start::Unknown => {
+                self.on_takeover_deadline(assuming)
+            }
+            Some(_) => State::Assuming(assuming),
+        }
+    }
+
+    /// Ends the handoff with what is known about the takeover. If nothing is known, the record is read once
+    /// first. Also called before the deadline, when no further report is expected.
     pub(super) fn on_takeover_deadline(&mut self, mut assuming: Box<Assuming>) -> State {
         if let Some(Takeover { fence, start }) = assuming.taken {
             let ending = match start {
-                // Without any report, the message that the worker has started was lost.
+                // The successor has acquired the lease, so assume success unless there is a sign of failure.
                 Start::Done | Start::Unknown | Start::Overdue => {
                     Ending::Done { to: assuming.successor.clone(), fence }
                 }
@@ -281,7 +316,7 @@ impl Transition<'_> {
             return self.end_term();
         }
 
-        // The successor's message and the watch event may both have been lost.
+        // The successor's message and the watch event may both have been lost, so read the record.
         assuming.is_read = true;
         assuming.until = self.now.after(self.term.plan.answer);
         self.actions.push(Action::ReadRecord);

@@ -4,7 +4,8 @@
 //! If it is silent or slow, the next is asked *as well*, and the first that is ready takes over. A slow
 //! warm-up looks like one that hangs, so none is cancelled before that.
 //!
-//! A *departure* is the handoff of a leader that is stopping, which accepts any candidate.
+//! A *departure* is the handoff of a leader that is stopping, which accepts any candidate. The *roster* is
+//! the store's list of candidates, in order of rank.
 
 use super::{
     Action, Transition,
@@ -24,8 +25,8 @@ const MAX_TURN: Duration = Duration::from_secs(30);
 /// after this many failed reads of the roster. A fault that all candidates share must not delay it for
 /// longer.
 const MAX_ATTEMPTS: usize = 3;
-/// The pause before a departing leader looks for more candidates. One that has declined because it stops
-/// leaves the roster meanwhile.
+/// The pause before a departing leader looks for more candidates. It gives a candidate that has declined
+/// because it is stopping the time to leave the roster.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The time limits of a departing leader's search.
@@ -41,38 +42,30 @@ pub struct SearchLimits {
 }
 
 impl Transition<'_> {
+    /// Handles a request for a handoff. It begins a search, joins the handoff in progress, or is refused. The
+    /// deadline of a process that is about to exit applies in each case.
     pub(super) fn hand_off(&mut self, state: State, id: HandoffId, ask: Ask) -> State {
         if matches!(state, State::Leading) {
             let within = ask.within.min(LONGEST);
             let plan = self.term.plan;
-            // A replica that was just started, or has just led, appears in the roster a moment later. Most of
-            // the time must be left to ask it. A process that is about to exit does not wait for one.
+            // A replica that has just started, or has just led, appears in the roster with a delay. Wait for
+            // it for a quarter of the time, which leaves enough to ask it. A process that is about to exit
+            // does not wait.
             let enlist = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
             let limits = SearchLimits { within: within - plan.reserve(within), answer: plan.answer, enlist };
             return self.begin_search(id, ask, limits);
         }
 
         let is_leaving = ask.otherwise == Otherwise::Leave;
-        let why = match state.handoff() {
-            None => Some(Refusal::Over),
-            // A process that is about to exit accepts the handoff in progress. A request for another
-            // successor is refused.
-            Some(current_handoff) => {
-                let is_resuming = matches!(state, State::Resuming { .. });
-                let is_compatible =
-                    !is_resuming && (ask.to == current_handoff.ask.to || ask.to == To::Anyone);
-                (!is_leaving && !is_compatible).then_some(Refusal::Busy(current_handoff.id))
-            }
-        };
-        self.actions.extend(why.map(|why| Action::Refuse { id, why }));
+        if let Some(why) = refusal_of(&ask, &state) {
+            self.actions.push(Action::Refuse { id, why });
+        }
 
         match state {
             State::Searching(mut search) if is_leaving => {
                 search.handoff.must_end_by(self.now.after(ask.within));
-                search.handoff.search_until = search
-                    .handoff
-                    .search_until
-                    .min(search.handoff.until.before(self.term.plan.reserve(ask.within)));
+                let quiesce_at = search.handoff.until.before(self.term.plan.reserve(ask.within));
+                search.handoff.search_until = search.handoff.search_until.min(quiesce_at);
                 State::Searching(search)
             }
             state if is_leaving => self.leave(state, ask.within),
@@ -80,6 +73,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Begins a departure, or turns the handoff in progress into one.
     pub(super) fn depart(&mut self, state: State, id: HandoffId, ask: Ask, limits: SearchLimits) -> State {
         let limits = SearchLimits { within: limits.within.min(LONGEST / 2), ..limits };
         let mut state = match state {
@@ -137,6 +131,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Creates a search that polls a roster without candidates for at most `enlist`.
     fn new_search(&self, handoff: Box<Handoff>, enlist: Duration) -> Box<Search> {
         let reads = self.term.plan.enlist.min(enlist).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
         Box::new(Search {
@@ -170,7 +165,7 @@ impl Transition<'_> {
             // Repeat the proposals, because the candidates would otherwise stand down at the previous
             // deadline.
             for proposal in &search.proposals {
-                self.propose(&search.handoff, proposal);
+                self.send_proposal(&search.handoff, proposal);
             }
         }
 
@@ -185,6 +180,7 @@ impl Transition<'_> {
         State::Searching(search)
     }
 
+    /// Handles the result of reading the roster, which is `None` if the read failed.
     pub(super) fn on_candidates(&mut self, state: State, roster: Option<Vec<ReplicaId>>) -> State {
         let State::Searching(mut search) = state else { return state };
         if search.roster != Roster::Reading || self.now >= search.handoff.search_until {
@@ -193,18 +189,23 @@ impl Transition<'_> {
 
         search.roster = Roster::Read;
         let has_roster = roster.is_some();
-        search.failed_reads += usize::from(!has_roster);
+        if !has_roster {
+            search.failed_reads += 1;
+        }
         search.line = self.candidates_to_ask(&search, roster);
         if !search.line.is_empty() {
             return self.continue_search(search);
         }
 
         // There is no new candidate to ask. Read the roster again later, or give up.
+        let should_retry_read =
+            !has_roster && search.handoff.is_departure && search.failed_reads < MAX_ATTEMPTS;
+        let should_await_candidate = has_roster && search.reads_left > 0 && self.now < search.read_until;
         if !search.proposals.is_empty() {
             search.roster = Roster::Due(self.now.after(search.handoff.answer / 4));
-        } else if !has_roster && search.handoff.is_departure && search.failed_reads < MAX_ATTEMPTS {
+        } else if should_retry_read {
             search.roster = Roster::Due(self.now.after(RETRY_AFTER));
-        } else if has_roster && search.reads_left > 0 && self.now < search.read_until {
+        } else if should_await_candidate {
             search.reads_left -= 1;
             search.roster = Roster::Due(self.now.after(ROSTER_POLL_INTERVAL));
         } else if search.handoff.ask.to == To::Anyone {
@@ -234,9 +235,9 @@ impl Transition<'_> {
 
         let mut queue = VecDeque::new();
         for replica in roster {
-            let is_worth_asking =
-                search.times_asked(&replica) == 0 || queue.is_empty() && proposal_count < MAX_ATTEMPTS;
-            // Two processes with the same id share one inbox.
+            let may_ask_again = queue.is_empty() && proposal_count < MAX_ATTEMPTS;
+            let is_worth_asking = search.times_asked(&replica) == 0 || may_ask_again;
+            // Two processes with the same id share one inbox, so each id is queued once.
             if is_worth_asking && !queue.contains(&replica) {
                 queue.push_back(replica);
             }
@@ -250,7 +251,7 @@ impl Transition<'_> {
             return State::Searching(search);
         }
         if let Some(next) = search.line.pop_front() {
-            self.ask(&mut search, next);
+            self.open_proposal(&mut search, next);
         } else if search.handoff.is_departure {
             if search.roster != Roster::Reading {
                 search.roster = Roster::Due(self.now.after(RETRY_AFTER));
@@ -261,7 +262,8 @@ impl Transition<'_> {
         State::Searching(search)
     }
 
-    fn ask(&mut self, search: &mut Search, candidate: ReplicaId) {
+    /// Asks `candidate` to take over, and begins its turn.
+    fn open_proposal(&mut self, search: &mut Search, candidate: ReplicaId) {
         if search.handoff.asked.is_empty() {
             search.since = self.now;
         }
@@ -274,12 +276,12 @@ impl Transition<'_> {
         };
 
         self.report(Step::Proposed(candidate.clone()));
-        self.propose(&search.handoff, &proposal);
+        self.send_proposal(&search.handoff, &proposal);
         search.proposals.push(proposal);
         search.handoff.asked.push(candidate);
     }
 
-    fn propose(&mut self, handoff: &Handoff, proposal: &Proposal) {
+    fn send_proposal(&mut self, handoff: &Handoff, proposal: &Proposal) {
         let remaining = handoff.until.since(self.now) + self.term.plan.after_quiesce();
         self.send(
             handoff,
@@ -298,16 +300,27 @@ impl Transition<'_> {
             return self.read_candidates(search);
         }
 
-        // Repeat the proposals that are due, and end the turn of a slow or silent candidate.
-        let turn_end = search.turn_end();
-        let is_turn_over = turn_end.is_some_and(|end| end <= self.now);
+        let had_turn = search.turn_end().is_some();
+        self.follow_up_proposals(&mut search);
+        let has_turn_ended = had_turn && search.turn_end().is_none();
+        if search.handoff.is_departure && has_turn_ended {
+            // The ranking may have changed during the turn, so read the roster again.
+            search.line.clear();
+            return self.read_candidates(search);
+        }
+        self.continue_search(search)
+    }
+
+    /// Repeats the proposals that are due, and ends the turn of a slow or silent candidate.
+    fn follow_up_proposals(&mut self, search: &mut Search) {
+        let is_turn_over = search.turn_end().is_some_and(|end| end <= self.now);
         for proposal in &mut search.proposals {
             if proposal.repeat_at <= self.now {
                 proposal.repeat_at = self.now.after(search.handoff.answer);
                 let has_answered = proposal.contact == Contact::WarmingUp;
                 if has_answered || search.line.is_empty() {
-                    // A message may have been lost, and a candidate that lives answers each repetition.
-                    self.propose(&search.handoff, proposal);
+                    // Repeat the proposal in case a message was lost. A live candidate answers each time.
+                    self.send_proposal(&search.handoff, proposal);
                 } else if proposal.contact != Contact::Silent {
                     self.report(Step::Silent(proposal.to.clone()));
                 }
@@ -317,13 +330,6 @@ impl Transition<'_> {
                 proposal.turn_since = None;
             }
         }
-
-        if search.handoff.is_departure && turn_end.is_some() && search.turn_end().is_none() {
-            // Others may be the best candidates by now.
-            search.line.clear();
-            return self.read_candidates(search);
-        }
-        self.continue_search(search)
     }
 
     /// Handles the answer to an open proposal.
@@ -341,7 +347,7 @@ impl Transition<'_> {
                 let handoff = self.end_search(*search);
                 return self.quiesce_for_handoff(handoff);
             }
-            (MessageKind::Decline { why }, _) => return self.on_refusal(search, from, why.clone()),
+            (MessageKind::Decline { why }, _) => return self.on_proposal_declined(search, from, why.clone()),
             _ => {}
         }
         State::Searching(search)
@@ -355,10 +361,15 @@ impl Transition<'_> {
         } else if !search.is_looking_for(candidate) {
             return State::Searching(search);
         }
-        self.on_refusal(search, candidate, why)
+        self.on_proposal_declined(search, candidate, why)
     }
 
-    fn on_refusal(&mut self, mut search: Box<Search>, candidate: &ReplicaId, why: Arc<str>) -> State {
+    fn on_proposal_declined(
+        &mut self,
+        mut search: Box<Search>,
+        candidate: &ReplicaId,
+        why: Arc<str>,
+    ) -> State {
         self.report(Step::Declined(candidate.clone(), why));
         search.proposals.retain(|proposal| proposal.to != *candidate);
         if self.now >= search.handoff.search_until {
@@ -407,6 +418,19 @@ impl Transition<'_> {
     }
 }
 
+/// Returns why a request is refused when the term is already ending, or `None` if it joins the handoff in
+/// progress.
+fn refusal_of(ask: &Ask, state: &State) -> Option<Refusal> {
+    let Some(current) = state.handoff() else { return Some(Refusal::Over) };
+    // A process that is about to exit accepts any successor.
+    if ask.otherwise == Otherwise::Leave {
+        return None;
+    }
+    let is_resuming = matches!(state, State::Resuming { .. });
+    let accepts_target = ask.to == current.ask.to || ask.to == To::Anyone;
+    if accepts_target && !is_resuming { None } else { Some(Refusal::Busy(current.id)) }
+}
+
 impl Search {
     /// Returns the position of the open proposal to this replica.
     pub(super) fn proposal_to(&self, replica: &ReplicaId) -> Option<usize> {
@@ -433,8 +457,8 @@ impl Search {
         let (index, _) = if self.prefers_first {
             live.next()?
         } else {
-            // A free lease would go to the first candidate. It has had the most time, so it is the likeliest
-            // to hang.
+            // Skip the candidate that was asked first: it has had the most time, so it is the likeliest to
+            // hang. Of the others, prefer one that has answered, and then the one that was asked last.
             let others = live.filter(|(_, proposal)| Some(&proposal.to) != self.handoff.asked.first());
             others.max_by_key(|(index, proposal)| (proposal.is_alive(), *index))?
         };
@@ -451,14 +475,17 @@ impl Search {
     /// Returns when the latest candidate's turn ends, unless it turns out to be silent earlier. A turn lasts
     /// a third of the time that was left.
     fn turn_end(&self) -> Option<Moment> {
-        let since = self.proposals.last()?.turn_since?;
+        let turn_start = self.proposals.last()?.turn_since?;
         let third_from = |start: Moment| self.handoff.search_until.since(start) / 3;
         // Without a minimum, all candidates would be asked in the last moments.
         let shortest = third_from(self.since).min(self.handoff.answer);
-        Some(since.after(third_from(since.max(self.since)).min(MAX_TURN).max(shortest)))
+        let length = third_from(turn_start.max(self.since)).min(MAX_TURN).max(shortest);
+        Some(turn_start.after(length))
     }
 
-    pub(super) fn due(&self) -> Moment {
+    /// Returns the time of the next repetition, read of the roster or end of a turn, or else the end of the
+    /// search.
+    pub(super) fn next_deadline(&self) -> Moment {
         let read_at = if let Roster::Due(at) = self.roster { Some(at) } else { None };
         let repetitions = self.proposals.iter().map(|proposal| proposal.repeat_at);
         repetitions.chain(read_at).chain(self.turn_end()).fold(self.handoff.search_until, Moment::min)

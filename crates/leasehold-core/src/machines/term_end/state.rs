@@ -1,4 +1,8 @@
 //! The states of the [`TermEnd`](super::TermEnd) machine, and the data that each carries.
+//!
+//! A term ends in three steps: the worker is asked to finish (*quiesce*), it is joined, and the lease is
+//! released. A handoff first searches the *roster*, the store's list of candidates, for a successor. After
+//! the release, it waits for that successor to take over.
 
 use crate::{
     Fence, Moment, ReplicaId,
@@ -55,6 +59,7 @@ pub(super) enum State {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Handoff {
     pub(super) id: HandoffId,
+    /// The request that began the handoff.
     pub(super) ask: Ask,
     /// The candidate that the lease is released to, once that is chosen.
     pub(super) successor: Option<ReplicaId>,
@@ -106,6 +111,7 @@ pub(super) struct Search {
     pub(super) line: VecDeque<ReplicaId>,
     /// The open proposals, the oldest first.
     pub(super) proposals: Vec<Proposal>,
+    /// How many reads of the roster have failed.
     pub(super) failed_reads: usize,
     /// Whether the oldest proposal wins if no candidate is ready in time.
     pub(super) prefers_first: bool,
@@ -114,7 +120,9 @@ pub(super) struct Search {
 /// The progress of reading the roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Roster {
+    /// A read is in flight.
     Reading,
+    /// The last read has finished, and no further one is scheduled.
     Read,
     /// The roster is read again at this time.
     Due(Moment),
@@ -130,23 +138,28 @@ pub(super) struct Proposal {
     /// When this candidate's turn began, in which no further candidate is asked. `None` once the turn is
     /// over.
     pub(super) turn_since: Option<Moment>,
+    /// When the candidate's answer is overdue, and the proposal may be sent again.
     pub(super) repeat_at: Moment,
     pub(super) contact: Contact,
 }
 
 impl Proposal {
+    /// Returns whether the candidate has answered, and has not gone silent since.
     pub(super) const fn is_alive(&self) -> bool {
         matches!(self.contact, Contact::WarmingUp | Contact::AskedAgain)
     }
 }
 
-/// What was last heard of a candidate.
+/// How a candidate has responded to a proposal so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Contact {
+    /// The proposal was sent, and its first answer is pending.
     Asked,
+    /// The candidate has reported that it is warming up.
     WarmingUp,
     /// The candidate was warming up, and has not answered the repetition yet.
     AskedAgain,
+    /// The candidate did not answer in time.
     Silent,
 }
 
@@ -155,6 +168,7 @@ pub(super) enum Contact {
 pub(super) struct Committing {
     pub(super) handoff: Handoff,
     pub(super) successor: ReplicaId,
+    /// When to stop repeating the release.
     pub(super) until: Moment,
     /// `None` while a request is in flight.
     pub(super) retry_at: Option<Moment>,
@@ -185,7 +199,9 @@ pub(super) enum Start {
     /// The record shows that the successor's term has failed. The message that its worker had started may
     /// still come.
     Doubtful,
+    /// The successor has reported that its worker has started.
     Done,
+    /// The successor has reported that its worker did not start.
     Failed,
 }
 
@@ -194,8 +210,9 @@ pub(super) enum Start {
 pub(super) struct Assuming {
     pub(super) handoff: Handoff,
     pub(super) successor: ReplicaId,
+    /// When to stop waiting for the successor's next step.
     pub(super) until: Moment,
-    /// Whether the record was requested, at the end of the window.
+    /// Whether a last read of the lease's record was requested, after the successor's reservation had ended.
     pub(super) is_read: bool,
     /// Set once the successor is known to hold the lease. Only the start of its worker is still awaited.
     pub(super) taken: Option<Takeover>,
@@ -245,7 +262,7 @@ impl State {
     }
 
     /// Returns the successor, once it is chosen.
-    pub(super) fn partner(&self) -> Option<&ReplicaId> {
+    pub(super) fn successor(&self) -> Option<&ReplicaId> {
         match self {
             Self::Committing(committing) => Some(&committing.successor),
             Self::Assuming(assuming) => Some(&assuming.successor),
@@ -253,11 +270,11 @@ impl State {
         }
     }
 
-    /// Returns the next deadline.
-    pub(super) fn due(&self) -> Option<Moment> {
+    /// Returns the next deadline, or `None` if only an event can end this state.
+    pub(super) fn next_deadline(&self) -> Option<Moment> {
         match self {
             Self::Leading | Self::StoppingRenewer { .. } | Self::Releasing(None) | Self::Over => None,
-            Self::Searching(search) => Some(search.due()),
+            Self::Searching(search) => Some(search.next_deadline()),
             Self::Resuming { until, handoff } if handoff.is_departure => {
                 Some(handoff.search_until.min(*until))
             }

@@ -12,37 +12,53 @@ use std::{
     sync::Arc,
 };
 
-/// `Some` if the work never began, with a possibly empty description of the blockers.
-///
-/// The context is not part of the name: it is not compared, hashed, shown or stored. The box keeps the
-/// pointer thin, and so each name small.
+/// The error details that are attached to a name. They are not compared, hashed, shown or stored.
 #[derive(Clone, Default)]
-pub(super) struct ErrorContext(Option<Arc<Box<str>>>);
+pub(super) enum ErrorContext {
+    /// There is no error, or the work had begun.
+    #[default]
+    Empty,
+    /// The work never began.
+    NeverBegan {
+        /// Describes the callers that blocked the work, or is empty. The box keeps the pointer thin, and so
+        /// each name small.
+        blockers: Arc<Box<str>>,
+    },
+}
 
 #[doc(hidden)]
 impl LeaseName {
     /// Records whether the work of the failed hold never began.
     #[must_use]
     pub fn with_unbegun(self, is_unbegun: bool) -> Self {
-        Self(self.0, ErrorContext(is_unbegun.then(Arc::default)))
+        let Self(text, _) = self;
+        let context = if is_unbegun {
+            ErrorContext::NeverBegan { blockers: Arc::default() }
+        } else {
+            ErrorContext::Empty
+        };
+        Self(text, context)
     }
 
     /// Records that the work never began, and which callers blocked it.
     #[must_use]
     pub fn with_blockers(self, blockers: Box<str>) -> Self {
-        Self(self.0, ErrorContext(Some(Arc::new(blockers))))
+        let Self(text, _) = self;
+        Self(text, ErrorContext::NeverBegan { blockers: Arc::new(blockers) })
     }
 
     /// Returns the callers that blocked the hold, as a clause for an error message.
     #[must_use]
     pub fn blockers(&self) -> Option<&str> {
-        self.1.0.as_deref().map(AsRef::as_ref).filter(|text| !str::is_empty(text))
+        let Self(_, ErrorContext::NeverBegan { blockers }) = self else { return None };
+        let text: &str = blockers;
+        if text.is_empty() { None } else { Some(text) }
     }
 
     /// Returns whether the error with this name is about work that never began.
     #[must_use]
     pub const fn is_unbegun(&self) -> bool {
-        self.1.0.is_some()
+        matches!(self, Self(_, ErrorContext::NeverBegan { .. }))
     }
 }
 

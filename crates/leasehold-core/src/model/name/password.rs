@@ -1,8 +1,12 @@
 //! Finds and masks the password of an address that is part of a name, so that it reaches neither logs nor the
 //! store.
 //!
-//! A name that is refused by mistake breaks a program that worked. So only the addresses of stores are read
-//! leniently, as their clients read them, and all other URLs by RFC 3986.
+//! Names that contain a password are refused, so a false positive breaks a working program. Most URLs are
+//! therefore parsed strictly, by RFC 3986. Only the addresses of lease stores are parsed as leniently as
+//! their clients parse them, for example with a password that is not percent-encoded.
+//!
+//! The `find_in_*` functions take lower-case text, and return byte ranges within the text that they are
+//! given.
 
 use percent_encoding::percent_decode_str;
 use std::{borrow::Cow, ops::Range};
@@ -26,6 +30,9 @@ const STORE_SCHEMES: [&str; 12] = [
 const SCHEMES_WITHOUT_USER: [&str; 4] = ["redis", "valkey", "unix", "consul"];
 /// These stores take no login in their address, and their paths may contain anything.
 const SCHEMES_WITHOUT_LOGIN: [&str; 2] = ["s3", "kubernetes"];
+const REDIS_SCHEMES: [&str; 3] = ["redis", "valkey", "unix"];
+/// In the address of a store, a parameter whose name ends with one of these is a secret.
+const SECRET_SUFFIXES: [&str; 4] = ["password", "pass", "secret", "token"];
 
 /// Returns the text with `***` in place of the password of each address in it. It is borrowed if there is
 /// none.
@@ -43,13 +50,19 @@ pub fn masked(text: &str) -> Cow<'_, str> {
 #[doc(hidden)]
 #[must_use]
 pub fn masked_line(line: &str) -> Cow<'_, str> {
-    let mut ranges = find_passwords(line, true);
+    const ASSIGNMENT: &str = "password=";
+
+    let may_have_pairs = true;
+    let mut ranges = find_passwords(line, may_have_pairs);
     // Also match the assignment of an environment variable such as `PGPASSWORD`.
-    ranges.extend(line.to_ascii_lowercase().find("password=").map(|at| at + "password=".len()..line.len()));
+    if let Some(index) = line.to_ascii_lowercase().find(ASSIGNMENT) {
+        ranges.push(index + ASSIGNMENT.len()..line.len());
+    }
     ranges.retain(|password| !password.is_empty());
     mask(line, ranges)
 }
 
+/// Replaces each range with `***`. Overlapping ranges are merged.
 fn mask(text: &str, mut ranges: Vec<Range<usize>>) -> Cow<'_, str> {
     if ranges.is_empty() {
         return text.into();
@@ -79,43 +92,52 @@ fn has_pairs(text: &str) -> bool {
     text.match_indices('=').nth(1).is_some()
 }
 
-/// Returns the byte ranges of all passwords in a text.
-fn find_passwords(text: &str, has_pairs: bool) -> Vec<Range<usize>> {
+/// Returns the byte ranges of all passwords in a text. `may_have_pairs` says whether the text may be a list
+/// of `key=value` pairs.
+fn find_passwords(text: &str, may_have_pairs: bool) -> Vec<Range<usize>> {
     if !text.contains(['@', '=']) {
         return Vec::new();
     }
 
     let text = text.to_ascii_lowercase();
-    let mut ranges = Vec::from_iter(find_in_connection_string(&text, has_pairs));
-    for (at, _) in text.match_indices(":/") {
-        let is_scheme_char = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
-        let scheme = text[..at].rsplit(|c| !is_scheme_char(c)).next().unwrap_or_default();
-        let is_store = is_one_of(scheme, &STORE_SCHEMES);
-        let is_url = text[at..].starts_with("://");
-        let start = at + if is_url { 3 } else { 2 };
-        let rest = &text[start..];
-
-        let logins = if is_url {
-            // Within a sentence, an address ends at a blank.
-            let is_alone = !text[..at].trim_start_matches([' ', '"', '\'']).contains(' ');
-            let address = if is_alone { rest } else { rest.split(' ').next().unwrap_or_default() };
-            let store_password = if is_store { find_in_store_login(scheme, address) } else { None };
-            [find_in_authority(scheme, is_store, rest), store_password]
-        } else if is_store {
-            // A slash is missing.
-            [find_in_authority("", false, rest), None]
-        } else {
-            continue;
-        };
-
-        let relative_ranges = logins.into_iter().flatten().chain(find_in_parameters(is_store, rest));
-        ranges.extend(relative_ranges.map(|password| start + password.start..start + password.end));
+    let mut ranges = Vec::from_iter(find_in_connection_string(&text, may_have_pairs));
+    for (colon, _) in text.match_indices(":/") {
+        collect_from_address(&text, colon, &mut ranges);
     }
-
     ranges.retain(|password| !password.is_empty());
     ranges
 }
 
+/// Adds to `ranges` the passwords of the address whose scheme ends at the byte offset `colon`.
+fn collect_from_address(text: &str, colon: usize, ranges: &mut Vec<Range<usize>>) {
+    let is_scheme_char = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
+    let scheme = text[..colon].rsplit(|c| !is_scheme_char(c)).next().unwrap_or_default();
+    let is_url = text[colon..].starts_with("://");
+    if !is_url && !is_store(scheme) {
+        return;
+    }
+    let separator = if is_url { "://" } else { ":/" };
+    let start = colon + separator.len();
+    let rest = &text[start..];
+    let to_absolute = |password: Range<usize>| start + password.start..start + password.end;
+
+    // A store's address that lacks a slash is parsed strictly, as if its scheme were unknown.
+    let authority_scheme = if is_url { scheme } else { "" };
+    ranges.extend(find_in_authority(authority_scheme, rest).map(to_absolute));
+    if is_url && is_store(scheme) {
+        // Within a sentence, an address ends at a space.
+        let is_first_word = !text[..colon].trim_start_matches([' ', '"', '\'']).contains(' ');
+        let address = if is_first_word { rest } else { rest.split(' ').next().unwrap_or_default() };
+        ranges.extend(find_in_store_login(scheme, address).map(to_absolute));
+    }
+    ranges.extend(find_in_parameters(is_store(scheme), rest).map(to_absolute));
+}
+
+fn is_store(scheme: &str) -> bool {
+    is_one_of(scheme, &STORE_SCHEMES)
+}
+
+/// Returns whether `scheme` contains one of the names, so that variants such as `rediss` match too.
 fn is_one_of(scheme: &str, stores: &[&str]) -> bool {
     stores.iter().any(|store| scheme.contains(store))
 }
@@ -123,77 +145,96 @@ fn is_one_of(scheme: &str, stores: &[&str]) -> bool {
 /// Finds the password in a store's address. The drivers treat everything before the last `@` as the login,
 /// even if it looks like a port, a path or a fragment.
 fn find_in_store_login(scheme: &str, rest: &str) -> Option<Range<usize>> {
-    if is_one_of(scheme, &SCHEMES_WITHOUT_LOGIN) || scheme.contains("unix") && rest.starts_with('/') {
+    let is_socket_path = scheme.contains("unix") && rest.starts_with('/');
+    if is_one_of(scheme, &SCHEMES_WITHOUT_LOGIN) || is_socket_path {
         return None;
     }
 
     // An `@` in the value of a parameter does not end a login.
-    let values = rest.find('?').and_then(|query| Some(query + rest[query..].find('=')?));
-    let login = &rest[..rest[..values.unwrap_or(rest.len())].rfind('@')?];
+    let first_value = rest.find('?').and_then(|query| Some(query + rest[query..].find('=')?));
+    let before_values = &rest[..first_value.unwrap_or(rest.len())];
+    let (login, _) = before_values.rsplit_once('@')?;
 
     // For Redis, a slash ends the login. If the text before it can only be a list of hosts, it is not a
     // mistyped password.
     let are_hosts = |(hosts, _): (&str, &str)| !hosts.contains(':') || hosts.contains([',', '[']);
-    if is_one_of(scheme, &["redis", "valkey", "unix"]) && login.split_once('/').is_some_and(are_hosts) {
+    if is_one_of(scheme, &REDIS_SCHEMES) && login.split_once('/').is_some_and(are_hosts) {
         return None;
     }
 
-    let start = login
-        .find(':')
-        .map(|colon| colon + 1)
-        .or_else(|| is_one_of(scheme, &SCHEMES_WITHOUT_USER).then_some(0))?;
+    let start = match login.find(':') {
+        Some(colon) => colon + 1,
+        None if is_one_of(scheme, &SCHEMES_WITHOUT_USER) => 0,
+        None => return None,
+    };
     Some(start..login.len())
 }
 
 /// Finds the password in the authority of a URL. `rest` is the text after the `://`.
-fn find_in_authority(scheme: &str, is_store: bool, rest: &str) -> Option<Range<usize>> {
+fn find_in_authority(scheme: &str, rest: &str) -> Option<Range<usize>> {
     let rest = rest.split("://").next()?;
     let authority = rest.split(['/', '?', '#', ' ']).next()?;
     let Some(at) = authority.rfind('@') else {
         // A password that was not percent-encoded ends the authority early, and leaves no port after the
         // colon.
         let (_, port) = authority.rsplit_once(':')?;
-        if !is_store || authority.ends_with(']') {
+        let is_valid_host = authority.ends_with(']') || port.parse::<u16>().is_ok();
+        if !is_store(scheme) || is_valid_host {
             return None;
         }
-        return port.parse::<u16>().is_err().then_some(authority.find(':')? + 1..rest.rfind('@')?);
+        let start = authority.find(':')? + 1;
+        let end = rest.rfind('@')?;
+        return Some(start..end);
     };
 
     let start = match authority[..at].find(':') {
-        // `docker://image:tag@sha256:…`
+        // An image digest is not a host: `docker://image:tag@sha256:…`
         Some(_) if authority[at..].starts_with("@sha256:") => return None,
         Some(colon) => colon + 1,
         None if is_one_of(scheme, &SCHEMES_WITHOUT_USER) => 0,
         None => return None,
     };
-    // What looks like the host may be the middle of a password.
-    let end = if is_store && start < at { rest.split(' ').next()?.rfind('@')? } else { at };
+    // What looks like the host may be the middle of a password, so for a store take the last `@`.
+    let end = if is_store(scheme) && start < at { rest.split(' ').next()?.rfind('@')? } else { at };
     Some(start..end)
 }
 
-fn find_in_parameters(is_store: bool, rest: &str) -> impl Iterator<Item = Range<usize>> {
-    rest.match_indices('=').filter_map(move |(at, _)| {
-        let (_, name) = rest[..at].rsplit('=').next()?.rsplit_once(['?', '&', ';'])?;
-        let name = percent_decode_str(name).decode_utf8_lossy().to_ascii_lowercase();
-        let is_secret = is_password_parameter(&name)
-            || is_store && ["password", "pass", "secret", "token"].iter().any(|end| name.ends_with(end));
-        is_secret.then(|| at + 1..rest[at..].find('&').map_or(rest.len(), |end| at + end))
+/// Finds the values of the secret parameters in a URL's query.
+fn find_in_parameters(is_store_address: bool, rest: &str) -> impl Iterator<Item = Range<usize>> {
+    rest.match_indices('=').filter_map(move |(equals, _)| {
+        let (_, encoded_name) = rest[..equals].rsplit('=').next()?.rsplit_once(['?', '&', ';'])?;
+        let name = percent_decode_str(encoded_name).decode_utf8_lossy().to_ascii_lowercase();
+        let is_store_secret = is_store_address && SECRET_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+        if !is_password_parameter(&name) && !is_store_secret {
+            return None;
+        }
+        let end = rest[equals..].find('&').map_or(rest.len(), |length| equals + length);
+        Some(equals + 1..end)
     })
 }
 
 /// Finds the password in a connection string, such as libpq's `host=db password=…`, or .NET's
 /// `host:6379,password=…`. Each client has its own rules for where the value ends, so all the rest is taken.
-fn find_in_connection_string(text: &str, has_pairs: bool) -> Option<Range<usize>> {
+fn find_in_connection_string(text: &str, may_have_pairs: bool) -> Option<Range<usize>> {
+    for (equals, _) in text.match_indices('=') {
+        let before = text[..equals].trim_end();
+        if (may_have_pairs && ends_with_libpq_password_key(before)) || ends_with_dotnet_password_key(before) {
+            return Some(equals + 1..text.len());
+        }
+    }
+    None
+}
+
+fn ends_with_libpq_password_key(text: &str) -> bool {
+    let last_word = text.rsplit(|c: char| c.is_whitespace() || ";=\"'".contains(c)).next();
+    last_word.is_some_and(is_password_parameter)
+}
+
+fn ends_with_dotnet_password_key(text: &str) -> bool {
     let has_port =
         |server: &str| server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    let is_secret = |at: &usize| {
-        let before = text[..*at].trim_end();
-        let mut words = before.rsplit(|c: char| c.is_whitespace() || ";=\"'".contains(c));
-        let mut options = before.rsplit(',').map(str::trim);
-        has_pairs && words.next().is_some_and(is_password_parameter)
-            || options.next().is_some_and(is_password_parameter) && options.any(has_port)
-    };
-    Some(text.match_indices('=').map(|(at, _)| at).find(is_secret)? + 1..text.len())
+    let mut options = text.rsplit(',').map(str::trim);
+    options.next().is_some_and(is_password_parameter) && options.any(has_port)
 }
 
 fn is_password_parameter(parameter: &str) -> bool {

@@ -6,7 +6,10 @@
 
 use super::{Note, NoteTooLarge};
 use crate::Fence;
-use serde::{Deserialize, Serialize, de::DeserializeOwned, de::IgnoredAny};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
 /// The beginning of every typed note. It distinguishes typed notes from a program's own JSON. Trying to parse
 /// would not suffice, because a list of two numbers fits a struct with two fields.
@@ -94,8 +97,11 @@ impl Note {
     /// Returns the version of the schema. `None` if the note is plain bytes.
     #[must_use]
     pub fn version(&self) -> Option<u32> {
-        let bytes = self.bytes().starts_with(TYPED_PREFIX).then_some(self.bytes())?;
-        serde_json::from_slice::<Versioned<IgnoredAny>>(bytes).ok().map(|note| note.version)
+        if !self.bytes().starts_with(TYPED_PREFIX) {
+            return None;
+        }
+        let note: Versioned<IgnoredAny> = serde_json::from_slice(self.bytes()).ok()?;
+        Some(note.version)
     }
 
     /// Reads the value of a note whose schema has this version. A program that can read several versions
@@ -106,17 +112,15 @@ impl Note {
     /// `T`.
     pub fn decode<T: DeserializeOwned>(&self, version: u32) -> Result<T, UnreadableNote> {
         let unreadable = |fault| UnreadableNote { note: self.clone(), fault };
-        match self.version() {
-            None => Err(unreadable(NoteFault::Untyped)),
-            Some(found) if found != version => Err(unreadable(NoteFault::Version { found, wanted: version })),
-            Some(_) => match serde_json::from_slice::<Versioned<T>>(self.bytes()) {
-                Ok(note) => Ok(note.body),
-                Err(error) => {
-                    let line = error.line();
-                    let column = error.column();
-                    Err(unreadable(NoteFault::Body { version, line, column }))
-                }
-            },
+        let Some(found) = self.version() else { return Err(unreadable(NoteFault::Untyped)) };
+        if found != version {
+            return Err(unreadable(NoteFault::Version { found, wanted: version }));
+        }
+        match serde_json::from_slice::<Versioned<T>>(self.bytes()) {
+            Ok(note) => Ok(note.body),
+            Err(error) => {
+                Err(unreadable(NoteFault::Body { version, line: error.line(), column: error.column() }))
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use super::{TimetableError, expression, interval};
 use std::time::Duration;
 
 /// The range of a field's values, and their names, beginning with that of `first`.
-struct Values {
+struct FieldValues {
     first: u32,
     last: u32,
     names: &'static [&'static str],
@@ -14,17 +14,21 @@ struct Values {
 const MONTHS: &[&str] = &["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const WEEKDAYS: &[&str] = &["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
+/// The number of fields without the one for seconds.
+const CLASSIC_FIELD_COUNT: usize = 5;
+
 /// Second, minute, hour, day of the month, month, and day of the week.
-const FIELDS: [Values; 6] = [
-    Values { first: 0, last: 59, names: &[] },
-    Values { first: 0, last: 59, names: &[] },
-    Values { first: 0, last: 23, names: &[] },
-    Values { first: 1, last: 31, names: &[] },
-    Values { first: 1, last: 12, names: MONTHS },
-    Values { first: 0, last: 6, names: WEEKDAYS },
+const FIELDS: [FieldValues; 6] = [
+    FieldValues { first: 0, last: 59, names: &[] },
+    FieldValues { first: 0, last: 59, names: &[] },
+    FieldValues { first: 0, last: 23, names: &[] },
+    FieldValues { first: 1, last: 31, names: &[] },
+    FieldValues { first: 1, last: 12, names: MONTHS },
+    FieldValues { first: 0, last: 6, names: WEEKDAYS },
 ];
 
-/// Takes `CRON_TZ=…` from the front of an expression.
+/// Takes `CRON_TZ=…` or `TZ=…` from the front of an expression. Returns the remaining expression and the zone
+/// to use. With such a prefix, `zone` must be the same zone, `UTC` or empty.
 pub(super) fn split_zone<'a>(text: &'a str, zone: &'a str) -> Result<(&'a str, &'a str), TimetableError> {
     let Some(rest) = ["CRON_TZ=", "TZ="].iter().find_map(|name| text.trim_ascii().strip_prefix(name)) else {
         return Ok((text, zone));
@@ -38,7 +42,7 @@ pub(super) fn split_zone<'a>(text: &'a str, zone: &'a str) -> Result<(&'a str, &
 }
 
 /// Parses `@every 5m`. Returns `None` for any other kind of expression.
-pub(super) fn interval(text: &str) -> Result<Option<Duration>, TimetableError> {
+pub(super) fn parse_interval(text: &str) -> Result<Option<Duration>, TimetableError> {
     let mut words = text.split_ascii_whitespace();
     if !words.next().is_some_and(|first| first.eq_ignore_ascii_case("@every")) {
         return Ok(None);
@@ -46,28 +50,31 @@ pub(super) fn interval(text: &str) -> Result<Option<Duration>, TimetableError> {
     let invalid = || {
         TimetableError::expression(text, "@every needs whole numbers of d, h, m and s, as in @every 1h30m")
     };
-    let lengths = words.map(interval::duration).reduce(|sum, next| sum?.checked_add(next?));
-    lengths.flatten().map(Some).ok_or_else(invalid)
+    let mut durations = words.map(interval::parse_duration);
+    let mut total = durations.next().flatten().ok_or_else(invalid)?;
+    for duration in durations {
+        total = total.checked_add(duration.ok_or_else(invalid)?).ok_or_else(invalid)?;
+    }
+    Ok(Some(total))
 }
 
 /// Rewrites an expression in the standard syntax. Unrecognized parts are left for the parser to refuse.
-pub(super) fn standard(text: &str) -> Result<String, TimetableError> {
-    if text.len() > expression::LONGEST {
+pub(super) fn to_standard(text: &str) -> Result<String, TimetableError> {
+    if text.len() > expression::MAX_BYTES {
         return Ok(text.to_owned());
     }
 
     let mut fields: Vec<_> = text.split_ascii_whitespace().collect();
-    if matches!(fields[..], [_, _, "?", _, _, _] | [_, _, _, _, "?", _])
-        || text.trim_ascii().starts_with("cron(")
-    {
+    if is_aws_syntax(text, &fields) {
         let problem = "it looks like one of AWS, but there is no field for years: write the first five fields only, and weekdays by name";
         return Err(TimetableError::expression(text, problem));
     }
 
+    // Drop a seventh field that allows every year.
     if let [_, _, _, _, _, _, "*"] = fields[..] {
         fields.pop();
     }
-    if !(5..=6).contains(&fields.len()) {
+    if !(CLASSIC_FIELD_COUNT..=FIELDS.len()).contains(&fields.len()) {
         return Ok(text.to_owned());
     }
 
@@ -77,32 +84,55 @@ pub(super) fn standard(text: &str) -> Result<String, TimetableError> {
         && is_restricted(day)
         && is_restricted(weekday)
     {
-        [day, weekday].into_iter().filter(|field| **field == "*/1").for_each(|field| *field = "*");
+        for field in [day, weekday] {
+            if *field == "*/1" {
+                *field = "*";
+            }
+        }
     }
 
-    let rewrite = |(field, values): (&&str, &Values)| {
-        let parts =
-            field.split(',').map(|part| values.to_plain_range(part).unwrap_or_else(|| part.to_owned()));
-        parts.collect::<Vec<_>>().join(",")
+    // The field for seconds is optional, so align the fields at the end.
+    let field_values = &FIELDS[FIELDS.len() - fields.len()..];
+    let rewritten: Vec<_> =
+        fields.iter().zip(field_values).map(|(field, values)| values.rewrite_field(field)).collect();
+    Ok(rewritten.join(" "))
+}
+
+/// Recognizes the syntax of AWS: `cron(…)`, or six fields that end with the year and have `?` in a day field.
+fn is_aws_syntax(text: &str, fields: &[&str]) -> bool {
+    let has_aws_fields = match *fields {
+        [_minute, _hour, day, _month, weekday, _year] => day == "?" || weekday == "?",
+        _ => false,
     };
-    Ok(fields.iter().zip(&FIELDS[6 - fields.len()..]).map(rewrite).collect::<Vec<_>>().join(" "))
+    has_aws_fields || text.trim_ascii().starts_with("cron(")
 }
 
 fn is_restricted(field: &str) -> bool {
     !["*", "?"].contains(&field)
 }
 
-impl Values {
+impl FieldValues {
     const fn are_weekdays(&self) -> bool {
-        self.names.len() == 7
+        self.names.len() == WEEKDAYS.len()
     }
 
+    /// Parses a number or a name such as `JAN`. Returns `None` if it is not a value of this field.
     fn parse_value(&self, text: &str) -> Option<u32> {
         let Self { first, last, names } = *self;
         let name_match = (first..).zip(names).find(|(_, name)| name.eq_ignore_ascii_case(text));
         let number = name_match.map(|(number, _)| number).or_else(|| text.parse().ok())?;
         // Sunday is also 7.
-        (first..=last + u32::from(self.are_weekdays())).contains(&number).then_some(number)
+        let max = if self.are_weekdays() { last + 1 } else { last };
+        if (first..=max).contains(&number) { Some(number) } else { None }
+    }
+
+    /// Rewrites each comma-separated part of a field in the standard syntax.
+    fn rewrite_field(&self, field: &str) -> String {
+        let parts: Vec<_> = field
+            .split(',')
+            .map(|part| self.to_plain_range(part).unwrap_or_else(|| part.to_owned()))
+            .collect();
+        parts.join(",")
     }
 
     /// Rewrites `5/15`, or a range that wraps around, as plain ranges. Returns `None` for anything else.
@@ -113,16 +143,23 @@ impl Values {
 
         let Self { first, last, .. } = *self;
         let (range, suffix) = part.split_at(part.find('/').unwrap_or(part.len()));
-        let step =
-            u32::from(suffix.get(1..).map_or(Some(1_u8), |step| step.parse().ok()).filter(|step| *step > 0)?);
+        let step = match suffix.strip_prefix('/') {
+            Some(digits) => u32::from(digits.parse::<u8>().ok()?),
+            None => 1,
+        };
+        if step == 0 {
+            return None;
+        }
         let Some((from, to)) = range.split_once('-') else {
             if suffix.is_empty() {
                 return None;
             }
+            // The remainder turns Sunday as 7 into 0, and changes no other value.
             let from = self.parse_value(range)? % (last + 1);
             return Some(format!("{from}-{last}{suffix}"));
         };
 
+        // A range such as `FRI-SUN` ends at 7, so it does not wrap around.
         let ends_the_week = to.eq_ignore_ascii_case("SUN");
         let from = self.parse_value(from)?;
         let to = self.parse_value(to)?;
@@ -141,8 +178,8 @@ impl Values {
 /// the rewritten fields; advice on spelling refers to `original_text`, as the user wrote it.
 pub(super) fn ambiguity(standard: &[&str], original_text: &str) -> Option<&'static str> {
     let [.., day, _, weekday] = *standard else { return None };
-    let is_either = is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+');
-    if is_either && (day.starts_with('*') || weekday.starts_with('*')) {
+    let matches_either_day = is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+');
+    if matches_either_day && (day.starts_with('*') || weekday.starts_with('*')) {
         return Some(
             "a day is due if either field of days matches, while Vixie cron needs both if one begins with *; for that, put + before the \
              day of the week",
@@ -155,8 +192,12 @@ pub(super) fn ambiguity(standard: &[&str], original_text: &str) -> Option<&'stat
         return Some("weekday 1 is Monday, while in Quartz it is Sunday; write weekdays by name");
     }
 
-    let may_end_in_years = fields.len() == 6 && hour == "*" && weekday == "*" && !minute.starts_with('*');
-    (may_end_in_years && expression::parse(&standard[..5].join(" ")).is_ok()).then_some(
-        "the first of six fields is the second, while in supercronic the last is the year; for that, leave the last one out",
-    )
+    let may_end_in_years =
+        fields.len() == FIELDS.len() && hour == "*" && weekday == "*" && !minute.starts_with('*');
+    if may_end_in_years && expression::parse(&standard[..CLASSIC_FIELD_COUNT].join(" ")).is_ok() {
+        return Some(
+            "the first of six fields is the second, while in supercronic the last is the year; for that, leave the last one out",
+        );
+    }
+    None
 }

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// How much of an invalid text an error quotes.
+const MAX_QUOTED_CHARS: usize = 80;
+
 /// Why a timetable is not valid. Quoted texts are cut after 80 characters.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -49,6 +52,7 @@ impl TimetableError {
         Self::Expression { expression: truncate(expression), problem: problem.into() }
     }
 
+    /// Creates the error for an unknown zone, with a separate message for names that mean the local zone.
     pub(super) fn zone(zone: &str) -> Self {
         match zone.trim().to_ascii_lowercase().as_str() {
             "" | "local" | "localtime" | "system" => Self::LocalZone,
@@ -62,5 +66,5 @@ impl TimetableError {
 }
 
 fn truncate(text: &str) -> String {
-    text.chars().take(80).collect()
+    text.chars().take(MAX_QUOTED_CHARS).collect()
 }

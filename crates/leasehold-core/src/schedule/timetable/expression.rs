@@ -8,7 +8,7 @@ use croner::{
 use jiff::civil::date;
 
 /// The longest expression, in bytes. One that lists all sixty minutes has 177.
-pub(super) const LONGEST: usize = 250;
+pub(super) const MAX_BYTES: usize = 250;
 
 const NICKNAMES: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
@@ -20,8 +20,10 @@ const NICKNAMES: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
+/// Describes one field of an expression, for validation and error messages.
 struct Field {
     name: &'static str,
+    /// The allowed values, as an error message lists them.
     values: &'static str,
     /// The number of values, which is also the longest step.
     count: u8,
@@ -39,15 +41,16 @@ const FIELDS: [Field; 6] = [
 /// Parses an expression of five or six fields, or an `@` name. An expression that never matches is an error.
 pub(super) fn parse(expression: &str) -> Result<Cron, TimetableError> {
     let invalid = |problem: String| TimetableError::expression(expression, problem);
-    if expression.len() > LONGEST {
-        return Err(invalid(format!("it has {} bytes; at most {LONGEST} are allowed", expression.len())));
+    if expression.len() > MAX_BYTES {
+        return Err(invalid(format!("it has {} bytes; at most {MAX_BYTES} are allowed", expression.len())));
     }
 
     let fields: Vec<&str> =
         expand_nickname(expression.trim_ascii()).map_err(invalid)?.split_ascii_whitespace().collect();
+    let [_second, without_second @ ..] = &FIELDS;
     let kinds = match fields.len() {
-        5 => &FIELDS[1..],
-        6 => &FIELDS[..],
+        5 => without_second.as_slice(),
+        6 => FIELDS.as_slice(),
         7 => return Err(invalid("its seventh field is the year, which can only be *".into())),
         count => {
             return Err(invalid(format!(
@@ -73,12 +76,18 @@ pub(super) fn parse(expression: &str) -> Result<Cron, TimetableError> {
     }
 
     let cron = parser.parse(&fields.join(" ")).map_err(|error| invalid(error.to_string()))?;
-    // `croner` searches up to the year 4999. In the 28 years before that, each date falls on each day of the
-    // week.
-    match cron.find_next_occurrence(&date(4971, 12, 31).at(23, 59, 59, 0), false) {
-        Ok(_) => Ok(cron),
-        Err(_) => Err(invalid("it matches no day of any year".to_owned())),
+    if !has_occurrence(&cron) {
+        return Err(invalid("it matches no day of any year".to_owned()));
     }
+    Ok(cron)
+}
+
+/// Returns whether `cron` ever matches. `croner` searches up to the year 4999, so starting 28 years before
+/// keeps the search short. That is enough for each date to fall on each day of the week.
+fn has_occurrence(cron: &Cron) -> bool {
+    let start = date(4971, 12, 31).at(23, 59, 59, 0);
+    let inclusive = false;
+    cron.find_next_occurrence(&start, inclusive).is_ok()
 }
 
 /// Replaces an `@` name by its fields.
@@ -86,32 +95,33 @@ fn expand_nickname(expression: &str) -> Result<&str, String> {
     if !expression.starts_with('@') {
         return Ok(expression);
     }
-    let nickname = NICKNAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(expression));
-    nickname.map(|(_, fields)| *fields).ok_or_else(|| {
-        if expression.eq_ignore_ascii_case("@reboot") {
-            return "@reboot is not supported, because replicas start at different times; run such work when your program starts"
-                .to_owned();
-        }
-        let names = NICKNAMES.map(|(name, _)| name).join(", ");
-        format!("an expression that begins with @ must be one of {names}, or @every with an interval")
-    })
+    if let Some(&(_, fields)) = NICKNAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(expression)) {
+        return Ok(fields);
+    }
+    if expression.eq_ignore_ascii_case("@reboot") {
+        let problem = "@reboot is not supported, because replicas start at different times; run such work when your program starts";
+        return Err(problem.to_owned());
+    }
+    let names = NICKNAMES.map(|(name, _)| name).join(", ");
+    Err(format!("an expression that begins with @ must be one of {names}, or @every with an interval"))
 }
 
 impl Field {
-    /// Refuses what `croner` would misread: `ſun` as SUN, `15W3` as 15W, `5#2L` as 5L, and `*/90` minutes as
-    /// an hour.
+    /// Returns `false` for what `croner` would accept but misread: `ſun` as `SUN`, `15W3` as `15W`, `5#2L` as
+    /// `5L`, and `*/90` minutes as an hour.
     fn allows(&self, text: &str) -> bool {
-        text.is_ascii()
-            && text.split(',').all(|part| {
-                let step = part.split_once('/').map(|(_, step)| step.parse::<u8>());
-                let nth = part.split_once('#').map(|(_, nth)| nth);
-                // Nothing may follow 15W.
-                let mut pairs_from_end = part.as_bytes().windows(2).rev();
-                let bytes_after_w = pairs_from_end
-                    .position(|pair| pair[0].is_ascii_digit() && pair[1].eq_ignore_ascii_case(&b'W'));
-                step.is_none_or(|step| step.is_ok_and(|step| step <= self.count))
-                    && nth.is_none_or(|nth| nth.len() == 1)
-                    && bytes_after_w.is_none_or(|after| after == 0)
-            })
+        text.is_ascii() && text.split(',').all(|part| self.allows_part(part))
+    }
+
+    fn allows_part(&self, part: &str) -> bool {
+        let is_step_valid = match part.split_once('/') {
+            Some((_, digits)) => digits.parse::<u8>().is_ok_and(|step| step <= self.count),
+            None => true,
+        };
+        let is_nth_valid = part.split_once('#').is_none_or(|(_, nth)| nth.len() == 1);
+        // Nothing may follow a nearest working day, such as `15W`.
+        let is_working_day = |pair: &[u8]| matches!(pair, [b'0'..=b'9', b'W' | b'w']);
+        let bytes_after_w = part.as_bytes().windows(2).rev().position(is_working_day);
+        is_step_valid && is_nth_valid && matches!(bytes_after_w, None | Some(0))
     }
 }

@@ -1,4 +1,8 @@
 //! Converts the matches of a cron expression from local time to UTC.
+//!
+//! Daylight saving time skips some local times and repeats others. A *fixed* time, such as `30 2 * * *`, is
+//! still due exactly once on its day. An expression with a *wildcard* in its time, such as `*/15 * * * *`, is
+//! due whenever the clock shows a match.
 
 use super::TimetableError;
 use croner::{Cron, JobType};
@@ -7,6 +11,12 @@ use jiff::{
     civil::DateTime,
     tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase},
 };
+
+const SECOND: SignedDuration = SignedDuration::from_secs(1);
+
+// Whether a search of `croner` may return the time at which it starts.
+const INCLUSIVE: bool = true;
+const EXCLUSIVE: bool = false;
 
 /// A cron expression with its time zone.
 ///
@@ -27,8 +37,8 @@ impl ZonedCron {
         // the names of zones begin with a capital.
         let iana_name =
             zone.iana_name().filter(|name| name.starts_with(|first: char| first.is_ascii_uppercase()));
-        let name = iana_name.ok_or_else(|| TimetableError::zone(name))?.to_owned();
-        Ok((Self { cron, zone }, name))
+        let canonical_name = iana_name.ok_or_else(|| TimetableError::zone(name))?.to_owned();
+        Ok((Self { cron, zone }, canonical_name))
     }
 
     /// Returns the first due time after `after`.
@@ -50,9 +60,9 @@ impl ZonedCron {
     fn next_fixed(&self, after: Timestamp) -> Option<Timestamp> {
         let mut time = self.zone.to_datetime(after);
         loop {
-            time = self.cron.find_next_occurrence(&time, false).ok()?;
+            time = self.cron.find_next_occurrence(&time, EXCLUSIVE).ok()?;
             // In the second pass of a repeated hour, the remaining clock times were already due in the first
-            // pass.
+            // pass, so skip them.
             let due = self.resolve_fixed_time(time)?;
             if due > after {
                 return Some(due);
@@ -62,13 +72,13 @@ impl ZonedCron {
 
     fn latest_fixed(&self, until: Timestamp) -> Option<Timestamp> {
         // In the second pass of a repeated hour, the clock has already shown later times than the present
-        // one.
+        // one. Those were due too, so search back from the latest time that it has shown.
         let local_time = self.zone.to_datetime(until);
         let latest_local_time = match self.last_transition(until) {
-            Some(change) => local_time.max(self.zone.to_datetime(change - SECOND)),
+            Some(transition) => local_time.max(self.zone.to_datetime(transition - SECOND)),
             None => local_time,
         };
-        self.resolve_fixed_time(self.cron.find_previous_occurrence(&latest_local_time, true).ok()?)
+        self.resolve_fixed_time(self.cron.find_previous_occurrence(&latest_local_time, INCLUSIVE).ok()?)
     }
 
     /// Returns when a fixed time is due: the first time that the clock shows it, or the first instant after
@@ -82,16 +92,16 @@ impl ZonedCron {
 
     fn next_wildcard(&self, after: Timestamp) -> Option<Timestamp> {
         let mut from = after;
-        let mut inclusive = false;
+        let mut inclusive = EXCLUSIVE;
         loop {
-            // Assumes for now that the offset never changes again.
+            // Search with a constant offset. If the offset changes before the match, search again from there.
             let offset = self.zone.to_offset(from);
             let time = self.cron.find_next_occurrence(&offset.to_datetime(from), inclusive).ok()?;
             let due = offset.to_timestamp(time).ok()?;
             match self.next_transition(from) {
-                Some(change) if change <= due => {
-                    from = change;
-                    inclusive = true;
+                Some(transition) if transition <= due => {
+                    from = transition;
+                    inclusive = INCLUSIVE;
                 }
                 _ => return Some(due),
             }
@@ -101,12 +111,13 @@ impl ZonedCron {
     fn latest_wildcard(&self, until: Timestamp) -> Option<Timestamp> {
         let mut from = until;
         loop {
-            // Assumes for now that the offset never changed before.
+            // Search with a constant offset. If the offset changed after the match, search again from just
+            // before that transition.
             let offset = self.zone.to_offset(from);
-            let time = self.cron.find_previous_occurrence(&offset.to_datetime(from), true).ok()?;
+            let time = self.cron.find_previous_occurrence(&offset.to_datetime(from), INCLUSIVE).ok()?;
             let due = offset.to_timestamp(time).ok()?;
             match self.last_transition(from) {
-                Some(change) if due < change => from = change - SECOND,
+                Some(transition) if due < transition => from = transition - SECOND,
                 _ => return Some(due),
             }
         }
@@ -114,14 +125,12 @@ impl ZonedCron {
 
     /// Returns the first change of offset after this time.
     fn next_transition(&self, after: Timestamp) -> Option<Timestamp> {
-        self.zone.following(after).next().map(|change| change.timestamp())
+        self.zone.following(after).next().map(|transition| transition.timestamp())
     }
 
     /// Returns the last change of offset that is not later than this whole second.
     fn last_transition(&self, until: Timestamp) -> Option<Timestamp> {
         let after = until + SignedDuration::from_nanos(1);
-        self.zone.preceding(after).next().map(|change| change.timestamp())
+        self.zone.preceding(after).next().map(|transition| transition.timestamp())
     }
 }
-
-const SECOND: SignedDuration = SignedDuration::from_secs(1);

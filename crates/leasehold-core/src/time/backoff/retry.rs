@@ -5,8 +5,10 @@ use crate::driver::link::backoff;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// The first and the longest pause between two attempts.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+/// The first pause between two attempts.
+const BACKOFF_BASE: Duration = Duration::from_millis(50);
+/// The longest pause between two attempts.
+const BACKOFF_CAP: Duration = Duration::from_millis(500);
 
 /// When to reconnect after a connection was lost.
 ///
@@ -17,6 +19,7 @@ pub struct Retry {
     backoff: Backoff,
     /// Whether the last connection stayed up long enough to count as stable.
     is_calm: bool,
+    /// When the next attempt is due, if one is scheduled.
     due: Option<Instant>,
 }
 
@@ -24,12 +27,15 @@ impl Retry {
     /// Creates the state with no retry pending.
     #[must_use]
     pub fn new() -> Self {
-        Self { backoff: backoff(BACKOFF_RANGE.0, BACKOFF_RANGE.1), is_calm: true, due: None }
+        Self { backoff: backoff(BACKOFF_BASE, BACKOFF_CAP), is_calm: true, due: None }
     }
 
-    /// Records that the connection was lost.
+    /// Records that the connection was lost. The retry is due at once if `is_urgent` is set and the
+    /// connection had been stable. Otherwise it follows the back-off, and a retry that is already scheduled
+    /// keeps its time.
     pub fn lost(&mut self, is_urgent: bool) {
-        if std::mem::take(&mut self.is_calm) && is_urgent {
+        let was_stable = std::mem::take(&mut self.is_calm);
+        if was_stable && is_urgent {
             self.due = Some(now());
         } else if self.due.is_none() {
             self.failed();
@@ -96,7 +102,7 @@ mod tests {
             after(&mut retry);
             let at = now();
             retry.lost(is_urgent);
-            retry.due().unwrap() - at < BACKOFF_RANGE.0 / 2
+            retry.due().unwrap() - at < BACKOFF_BASE / 2
         };
         assert!(is_at_once(|_| {}, true));
         assert!(!is_at_once(|_| {}, true), "it had not lasted");
@@ -125,7 +131,7 @@ mod tests {
             (0..10).map(pause).collect::<Vec<_>>()
         };
         let (ours, theirs) = (pauses(), pauses());
-        assert!(ours[9] >= BACKOFF_RANGE.1 / 2 && ours[0] < ours[9]);
+        assert!(ours[9] >= BACKOFF_CAP / 2 && ours[0] < ours[9]);
         let differ = |(a, b): (&Duration, &Duration)| a.abs_diff(*b) > Duration::from_millis(1);
         assert!(ours.iter().zip(&theirs).any(differ));
     }

@@ -31,9 +31,10 @@ impl WallClock for SystemWallClock {
 /// time.
 #[derive(Debug, Clone)]
 pub struct TestWallClock {
+    /// The time of day at the instant `since`.
     start: SystemTime,
     since: Instant,
-    // By how many milliseconds the clock was set, forward or back.
+    /// The sum of all adjustments in milliseconds; negative if the clock was set back.
     set_by: Arc<AtomicI64>,
 }
 
@@ -59,8 +60,8 @@ impl TestWallClock {
 impl WallClock for TestWallClock {
     fn time(&self) -> SystemTime {
         let base_time = self.start + self.since.elapsed();
-        let set_by = self.set_by.load(Ordering::SeqCst);
-        let offset = Duration::from_millis(set_by.unsigned_abs());
-        if set_by < 0 { base_time - offset } else { base_time + offset }
+        let offset_ms = self.set_by.load(Ordering::SeqCst);
+        let offset = Duration::from_millis(offset_ms.unsigned_abs());
+        if offset_ms < 0 { base_time - offset } else { base_time + offset }
     }
 }
