@@ -18,6 +18,9 @@ use profile::Profile;
 use source::Source;
 use std::{env, sync::Arc};
 
+/// The region that is used if none is configured.
+const DEFAULT_REGION: &str = "us-east-1";
+
 /// The endpoint, the TLS settings and the source of credentials for a bucket.
 pub(crate) struct Aws {
     pub(crate) builder: AmazonS3Builder,
@@ -37,42 +40,32 @@ impl Aws {
         let env_settings = builder.clone();
         let from_env = |key| env_settings.get_config_value(&key);
 
-        // An unreadable profile is an error only if the address names it, or if it must supply the
-        // credentials.
         let is_signed =
             config.is_signed && !from_env(Key::SkipSignature).is_some_and(|value| is_true(&value));
-        let has_credentials =
-            [Key::AccessKeyId, Key::SecretAccessKey].into_iter().any(|key| from_env(key).is_some())
-                || [Key::WebIdentityTokenFile, Key::RoleArn].into_iter().all(|key| from_env(key).is_some());
+        let has_keys = from_env(Key::AccessKeyId).is_some() || from_env(Key::SecretAccessKey).is_some();
+        let has_web_identity =
+            from_env(Key::WebIdentityTokenFile).is_some() && from_env(Key::RoleArn).is_some();
+        let has_credentials = has_keys || has_web_identity;
+
+        // An unreadable profile is an error only if the address names it, or if it must supply the
+        // credentials.
         let needs_profile = config.profile.is_some() || (is_signed && !has_credentials);
         let profile = match Profile::select(config.profile.clone()) {
             Err(_) if !needs_profile => Profile::default(),
             profile => profile?,
         };
-        let setting =
-            |name: &str| variable(&format!("AWS_{}", name.to_uppercase())).or_else(|| profile.get(name));
-        let is_enabled = |name| setting(name).is_some_and(|value| is_true(&value));
-        let source = if needs_profile { Source::of(&profile)? } else { None };
+        let mut source = if needs_profile { Source::of(&profile)? } else { None };
 
-        let region =
-            config.region.clone().or_else(|| from_env(Key::Region)).or_else(|| profile.get("region"));
-        let region = region.unwrap_or_else(|| "us-east-1".into());
-        if !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
-            return refuse(
-                "the region of AWS_REGION or of the profile is invalid: write one such as eu-central-1",
-            );
-        }
+        let region = resolve_region(config, &env_settings, &profile)?;
 
         let mut endpoint =
             config.endpoint.clone().or_else(|| from_env(Key::S3Endpoint)).or_else(|| from_env(Key::Endpoint));
-        if endpoint.is_none() && !is_enabled("ignore_configured_endpoint_urls") {
+        if endpoint.is_none() && !is_enabled(&profile, "ignore_configured_endpoint_urls") {
             endpoint = profile_endpoint(&profile, config, source.is_some())?;
         }
 
         // Amazon's FIPS and dual-stack endpoints apply only if no endpoint is configured.
-        let variants = [("use_fips_endpoint", "-fips"), ("use_dualstack_endpoint", ".dualstack")];
-        let variant: String =
-            variants.iter().filter(|(name, _)| is_enabled(name)).map(|(_, part)| *part).collect();
+        let variant = endpoint_variant(&profile);
         if endpoint.is_none() && !variant.is_empty() {
             endpoint = Some(format!("https://{}.s3{variant}.{region}.amazonaws.com", config.bucket));
             builder = builder.with_virtual_hosted_style_request(true);
@@ -86,35 +79,24 @@ impl Aws {
         }
 
         if from_env(Key::Checksum).is_none()
-            && sends_checksum(uri.as_ref(), setting("request_checksum_calculation").as_deref())
+            && sends_checksum(uri.as_ref(), read_setting(&profile, "request_checksum_calculation").as_deref())
         {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
 
-        if let Some(metadata) = setting("ec2_metadata_service_endpoint") {
+        if let Some(metadata) = read_setting(&profile, "ec2_metadata_service_endpoint") {
             parse_url("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata)?;
             builder = builder.with_metadata_endpoint(metadata.trim_end_matches('/'));
         }
 
-        let mut tls = config.tls.clone();
-        if tls.files.ca.is_none() && uri.is_none_or(|uri| uri.scheme_str() == Some("https")) {
-            let name = if variable("AWS_CA_BUNDLE").is_some() { "AWS_CA_BUNDLE" } else { "ca_bundle" };
-            tls.files.ca = setting("ca_bundle").map(|path| Secret::in_pem(name, &path)).transpose()?;
-        }
-
-        // Building the TLS configuration reports unusable certificates before the first request.
-        tls.config()?;
+        let tls = resolve_tls(config, uri.as_ref(), &profile)?;
 
         // Without other credentials, a container's endpoint takes precedence over the host's role.
         let is_host_role_fallback =
             is_signed && !has_credentials && from_env(Key::ContainerCredentialsRelativeUri).is_none();
-        let is_metadata_disabled = is_enabled("ec2_metadata_disabled");
-        let source = match source {
-            None if is_host_role_fallback => {
-                Source::of_container()?.or_else(|| is_metadata_disabled.then_some(Source::Nothing))
-            }
-            source => source,
-        };
+        if source.is_none() && is_host_role_fallback {
+            source = fallback_source(&profile)?;
+        }
 
         Ok(Self {
             builder: builder.with_region(region).with_skip_signature(!is_signed),
@@ -132,6 +114,76 @@ impl Aws {
         }
         let client = self.builder.clone().with_http_connector(wire).build()?;
         Ok(Arc::new(ExplainingProvider::new(client.credentials().clone(), self.is_host_role_fallback)))
+    }
+}
+
+/// Reads a setting from its variable (`AWS_CA_BUNDLE` for `ca_bundle`), or else from the profile.
+fn read_setting(profile: &Profile, name: &str) -> Option<String> {
+    variable(&format!("AWS_{}", name.to_uppercase())).or_else(|| profile.get(name))
+}
+
+fn is_enabled(profile: &Profile, name: &str) -> bool {
+    read_setting(profile, name).is_some_and(|value| is_true(&value))
+}
+
+fn resolve_region(
+    config: &Config,
+    env_settings: &AmazonS3Builder,
+    profile: &Profile,
+) -> Result<String, StoreErrorKind> {
+    let region = config
+        .region
+        .clone()
+        .or_else(|| env_settings.get_config_value(&Key::Region))
+        .or_else(|| profile.get("region"))
+        .unwrap_or_else(|| DEFAULT_REGION.into());
+    if !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
+        return refuse(
+            "the region of AWS_REGION or of the profile is invalid: write one such as eu-central-1",
+        );
+    }
+    Ok(region)
+}
+
+/// Returns what follows `s3` in the host name of a FIPS or dual-stack endpoint. It is empty for the regular
+/// endpoint.
+fn endpoint_variant(profile: &Profile) -> String {
+    let mut variant = String::new();
+    if is_enabled(profile, "use_fips_endpoint") {
+        variant.push_str("-fips");
+    }
+    if is_enabled(profile, "use_dualstack_endpoint") {
+        variant.push_str(".dualstack");
+    }
+    variant
+}
+
+/// Returns the TLS settings of the address, with the CA bundle of the AWS settings if the address has none.
+fn resolve_tls(
+    config: &Config,
+    endpoint: Option<&Uri>,
+    profile: &Profile,
+) -> Result<TlsClient, StoreErrorKind> {
+    let mut tls = config.tls.clone();
+    let is_encrypted = endpoint.is_none_or(|uri| uri.scheme_str() == Some("https"));
+    if tls.files.ca.is_none()
+        && is_encrypted
+        && let Some(path) = read_setting(profile, "ca_bundle")
+    {
+        let name = if variable("AWS_CA_BUNDLE").is_some() { "AWS_CA_BUNDLE" } else { "ca_bundle" };
+        tls.files.ca = Some(Secret::in_pem(name, &path)?);
+    }
+    // Building the TLS configuration reports unusable certificates before the first request.
+    tls.config()?;
+    Ok(tls)
+}
+
+/// Returns the source to use if no credentials are configured. `None` lets `object_store` ask for the host's
+/// role.
+fn fallback_source(profile: &Profile) -> Result<Option<Source>, StoreErrorKind> {
+    match Source::of_container()? {
+        None if is_enabled(profile, "ec2_metadata_disabled") => Ok(Some(Source::Nothing)),
+        container => Ok(container),
     }
 }
 
@@ -177,10 +229,11 @@ fn profile_endpoint(
 /// Whether writes carry a checksum. Amazon demands one for a bucket with a default retention. Some other
 /// services refuse the header.
 fn sends_checksum(endpoint: Option<&Uri>, calculation: Option<&str>) -> bool {
-    calculation.is_some_and(|when| when.eq_ignore_ascii_case("when_supported"))
-        || endpoint
-            .and_then(Uri::host)
-            .is_none_or(|host| host.trim_end_matches(".cn").ends_with(".amazonaws.com"))
+    let is_requested = calculation.is_some_and(|when| when.eq_ignore_ascii_case("when_supported"));
+    let is_amazon = endpoint
+        .and_then(Uri::host)
+        .is_none_or(|host| host.trim_end_matches(".cn").ends_with(".amazonaws.com"));
+    is_requested || is_amazon
 }
 
 fn parse_url(setting: &str, text: &str) -> Result<Uri, StoreErrorKind> {

@@ -1,5 +1,7 @@
 //! Requests for single objects: reads, conditional writes, and removals that cannot lose another process's
 //! change.
+//!
+//! An object holds a *document* (the JSON of one store entry) or a *tombstone*, which marks a removed entry.
 
 mod file_names;
 
@@ -24,7 +26,10 @@ use tokio::sync::OnceCell;
 
 /// The first bytes of a tombstone: an object that replaces a removed one.
 const TOMBSTONE_PREFIX: &str = "removed ";
+/// The length of the random id that follows the prefix, and makes each tombstone unique.
+const TOMBSTONE_ID_BYTES: usize = 32;
 
+/// The clients for one bucket, and what they have learned about its service.
 #[derive(Debug)]
 pub(crate) struct Bucket {
     /// The client for requests that may be retried.
@@ -49,6 +54,7 @@ pub(crate) struct Bucket {
 pub(crate) enum Lookup {
     /// The object still has the revision that the caller knows.
     Unchanged,
+    /// The object does not exist.
     Nothing,
     /// A tombstone, with its text.
     Tombstone(Revision, Box<str>),
@@ -110,7 +116,7 @@ impl Bucket {
                 Err(error) => return Err(failure(&error).with_unknown(false)),
             };
 
-        let revision = revision(object.meta.e_tag.clone(), object.meta.version.clone());
+        let revision = revision_of(&object.meta);
         let body = object.bytes().await.map_err(|error| failure(&error).with_unknown(false))?;
         if let Some(text) = str::from_utf8(&body).ok().filter(|text| text.starts_with(TOMBSTONE_PREFIX)) {
             return Ok(Lookup::Tombstone(revision, text.into()));
@@ -121,11 +127,11 @@ impl Bucket {
         }
     }
 
-    /// Reads an object that is not a document as text.
+    /// Reads an object as plain text, with its revision. Returns `None` if it does not exist.
     pub(crate) async fn text(&self, path: &Path) -> Result<Option<(Revision, String)>, DriverError> {
         let read = async {
             let object = self.store.get(path).await?;
-            let revision = revision(object.meta.e_tag.clone(), object.meta.version.clone());
+            let revision = revision_of(&object.meta);
             Ok((revision, String::from_utf8_lossy(&object.bytes().await?).into_owned()))
         };
         match read.await {
@@ -155,7 +161,7 @@ impl Bucket {
         put(&*self.store, &self.to_service_path(path).await?, body.into(), mode).await
     }
 
-    /// Replaces an object by a tombstone, on the condition that it has not changed.
+    /// Replaces an object by a tombstone, on the condition that it has not changed. Returns whether it did.
     ///
     /// Not every service can delete on a condition, and an unconditional delete could remove a later write of
     /// another process.
@@ -178,9 +184,10 @@ impl Bucket {
         }
     }
 
+    /// Lists all objects below a prefix, including tombstones.
     pub(crate) async fn list(&self, prefix: &Path) -> Result<Vec<ObjectMeta>, DriverError> {
-        let objects = self.store.list(Some(&self.to_service_path(prefix).await?));
-        let objects = objects
+        let listing = self.store.list(Some(&self.to_service_path(prefix).await?));
+        let objects = listing
             .map_ok(|meta| ObjectMeta { location: self.to_logical_path(meta.location), ..meta })
             .try_collect()
             .await;
@@ -205,10 +212,9 @@ impl Bucket {
         }
     }
 
-    /// Whether a listed object has the size of a tombstone: the prefix and 32 hex digits. No document is this
-    /// short.
+    /// Whether a listed object has the size of a tombstone. No document is this short.
     pub(crate) const fn is_tombstone(meta: &ObjectMeta) -> bool {
-        meta.size == (TOMBSTONE_PREFIX.len() + 32) as u64
+        meta.size == (TOMBSTONE_PREFIX.len() + TOMBSTONE_ID_BYTES) as u64
     }
 
     /// Returns the key as the tools of the service show it.
@@ -218,6 +224,10 @@ impl Bucket {
     }
 }
 
+fn revision_of(meta: &ObjectMeta) -> Revision {
+    revision(meta.e_tag.clone(), meta.version.clone())
+}
+
 async fn put(
     store: &dyn ObjectStore,
     path: &Path,
@@ -225,7 +235,7 @@ async fn put(
     mode: PutMode,
 ) -> Result<Option<Revision>, DriverError> {
     match store.put_opts(path, body, mode.into()).await {
-        Ok(put) => Ok(Some(revision(put.e_tag, put.version))),
+        Ok(result) => Ok(Some(revision(result.e_tag, result.version))),
         Err(error) if is_conflict(&error) => Ok(None),
         Err(error) => Err(failure(&error)),
     }

@@ -11,6 +11,7 @@ use std::{collections::HashMap, sync::Mutex};
 /// The largest number of documents that are remembered.
 const CAPACITY: usize = 4_096;
 
+/// The last known document (the parsed content of an object) for each key.
 #[derive(Debug, Default)]
 pub(crate) struct DocumentCache(Mutex<HashMap<Key, Document>>);
 
@@ -21,29 +22,34 @@ impl DocumentCache {
         let mut changed_keys = Vec::new();
         let documents = lock(&self.0);
         for (key, meta) in objects {
-            let document = documents.get(&key).filter(|document| {
-                let tag = condition(&document.revision).e_tag;
-                tag.is_some() && tag == meta.e_tag
-            });
-            match document.cloned() {
-                Some(document) => unchanged_documents.push((key, Ok(document))),
-                None => changed_keys.push(key),
+            match documents.get(&key) {
+                Some(document) if has_same_etag(document, meta) => {
+                    unchanged_documents.push((key, Ok(document.clone())));
+                }
+                _ => changed_keys.push(key),
             }
         }
         (unchanged_documents, changed_keys)
     }
 
     /// Caches documents, except those with an attachment, which may be large.
-    pub(crate) fn remember(&self, read: &ListedDocuments) {
+    ///
+    /// If they do not fit, the whole cache is cleared first. An evicted document costs only one more read.
+    pub(crate) fn remember(&self, listing: &ListedDocuments) {
         let mut documents = lock(&self.0);
-        if documents.len() + read.len() > CAPACITY {
+        if documents.len() + listing.len() > CAPACITY {
             documents.clear();
         }
-        let cacheable_documents = read.iter().filter_map(|(key, read)| Some((key, read.as_ref().ok()?)));
-        let cacheable_documents =
-            cacheable_documents.filter(|(_, document)| document.content.attachment.is_none());
-        documents.extend(
-            cacheable_documents.take(CAPACITY).map(|(key, document)| (key.clone(), document.clone())),
-        );
+        let cacheable = listing.iter().filter_map(|(key, result)| match result {
+            Ok(document) if document.content.attachment.is_none() => Some((key.clone(), document.clone())),
+            _ => None,
+        });
+        documents.extend(cacheable.take(CAPACITY));
     }
+}
+
+/// Whether a listed object has the ETag of a cached document. Without ETags, it counts as changed.
+fn has_same_etag(document: &Document, meta: &ObjectMeta) -> bool {
+    let cached_etag = condition(&document.revision).e_tag;
+    cached_etag.is_some() && cached_etag == meta.e_tag
 }

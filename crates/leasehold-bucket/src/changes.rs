@@ -20,6 +20,7 @@ pub struct BucketChanges {
     bucket: Arc<Bucket>,
     watched: Arc<Mutex<WatchSet>>,
     changes: mpsc::Receiver<Result<Change, DriverError>>,
+    /// Stops the polling task when the subscription is dropped.
     _looking: AbortOnDrop,
 }
 
@@ -40,7 +41,9 @@ impl Changes for BucketChanges {
         for topic in add {
             watched.add(&self.bucket, topic).await?;
         }
-        remove.iter().for_each(|topic| watched.remove(topic));
+        for topic in remove {
+            watched.remove(topic);
+        }
         Ok(())
     }
 
@@ -52,6 +55,7 @@ impl Changes for BucketChanges {
     }
 }
 
+/// Polls once in each `period`, and sends the changes. Ends after an error, or when the receiver is dropped.
 async fn run_polls(
     bucket: Arc<Bucket>,
     watched: Arc<Mutex<WatchSet>>,
@@ -64,17 +68,18 @@ async fn run_polls(
     ticks.tick().await;
     loop {
         ticks.tick().await;
-        let changes = watched.lock().await.poll(&bucket).await;
-        let has_failed = changes.is_err();
-        let changes =
-            changes.map_or_else(|error| vec![Err(error)], |changes| changes.into_iter().map(Ok).collect());
-        for change in changes {
-            if changes_tx.send(change).await.is_err() {
+        let result = watched.lock().await.poll(&bucket).await;
+        let changes = match result {
+            Ok(changes) => changes,
+            Err(error) => {
+                _ = changes_tx.send(Err(error)).await;
                 return;
             }
-        }
-        if has_failed {
-            return;
+        };
+        for change in changes {
+            if changes_tx.send(Ok(change)).await.is_err() {
+                return;
+            }
         }
     }
 }

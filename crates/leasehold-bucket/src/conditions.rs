@@ -1,4 +1,8 @@
 //! Checks that a service respects the conditions of writes, also of concurrent ones.
+//!
+//! There are two tests. The first sends writes whose conditions are false, which must all fail. The second
+//! *races* several writes on the same condition, of which at most one may succeed. The verdict of the races
+//! is kept in the bucket, in the *probe object*.
 
 use crate::{bucket::Bucket, revision::condition};
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -29,6 +33,9 @@ const MAX_RACE_DURATION: Duration = Duration::from_secs(3);
 /// failure is a timeout, where a retry would only delay the error.
 const QUICK_FAILURE_LIMIT: Duration = Duration::from_secs(1);
 
+/// How often a write of the probe object is retried after a quick failure.
+const PROBE_RETRIES: usize = 2;
+
 /// The message for a service on which a race had several winners.
 pub(crate) const TWO_WINNERS: &str = "accepted several concurrent writes on the same condition, so two holders could get \
                                       one lease at once: use a newer version of the service, or another store";
@@ -41,19 +48,9 @@ pub(crate) async fn verify(bucket: &Bucket) -> Result<(), DriverError> {
     check_false_conditions(bucket, &path).await?;
 
     let is_safe = match bucket.text(&path).await? {
-        Some((_, result)) if result == ATOMIC || result == NOT_ATOMIC => result == ATOMIC,
-        untested if is_atomic(bucket).await? => {
-            // The write is conditional, because another process may have seen the fault meanwhile.
-            let mode =
-                untested.map_or(PutMode::Create, |(revision, _)| PutMode::Update(condition(&revision)));
-            // If the result is not stored, the next process races again.
-            _ = put_probe(bucket, &path, ATOMIC, mode).await;
-            bucket.text(&path).await?.is_none_or(|(_, result)| result != NOT_ATOMIC)
-        }
-        _ => {
-            _ = put_probe(bucket, &path, NOT_ATOMIC, PutMode::Overwrite).await;
-            false
-        }
+        Some((_, verdict)) if verdict == ATOMIC => true,
+        Some((_, verdict)) if verdict == NOT_ATOMIC => false,
+        untested => race_and_record(bucket, &path, untested.map(|(revision, _)| revision)).await?,
     };
 
     if is_safe {
@@ -63,16 +60,36 @@ pub(crate) async fn verify(bucket: &Bucket) -> Result<(), DriverError> {
     Err(StoreErrorKind::Config(why.into()).into())
 }
 
+/// Runs the races, stores the verdict in the probe object, and returns whether writes are atomic. `revision`
+/// is that of the probe object, if it exists.
+///
+/// A failure to store the verdict is ignored, because the next process then races again.
+async fn race_and_record(
+    bucket: &Bucket,
+    path: &Path,
+    revision: Option<Revision>,
+) -> Result<bool, DriverError> {
+    if !is_atomic(bucket).await? {
+        _ = put_probe(bucket, path, NOT_ATOMIC, PutMode::Overwrite).await;
+        return Ok(false);
+    }
+    // Another process may have seen a fault meanwhile. Its verdict must win, so write on a condition, and
+    // read the result back.
+    let mode = revision.map_or(PutMode::Create, |revision| PutMode::Update(condition(&revision)));
+    _ = put_probe(bucket, path, ATOMIC, mode).await;
+    Ok(bucket.text(path).await?.is_none_or(|(_, verdict)| verdict != NOT_ATOMIC))
+}
+
 /// Races writes that could each succeed alone. `false` is certain; `true` only means that no race had two
 /// winners.
 pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
     let started_at = Instant::now();
     for _ in 0..ROUNDS {
         let path = bucket.paths.scratch();
-        let is_atomic = run_round(bucket, &path).await;
+        let has_passed = run_round(bucket, &path).await;
         // A failed delete is harmless, because nothing reads the object.
         _ = bucket.delete(&path).await;
-        if !is_atomic? {
+        if !has_passed? {
             return Ok(false);
         }
         if started_at.elapsed() > MAX_RACE_DURATION {
@@ -86,10 +103,11 @@ pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
 /// winners.
 async fn run_round(bucket: &Bucket, path: &Path) -> Result<bool, DriverError> {
     match &*race_writes(bucket, path, PutMode::Create).await? {
-        // The winner's answer was lost.
+        // The winner's answer was lost, so there is no revision for the second race.
         [] => Ok(true),
         [created] => {
-            // A service that allows one write a second for each object refuses them all.
+            // A service that allows one write a second for each object refuses them all, so an error counts
+            // as a race without a winner.
             let replaced = race_writes(bucket, path, PutMode::Update(condition(created))).await;
             Ok(replaced.unwrap_or_default().len() <= 1)
         }
@@ -119,7 +137,7 @@ async fn race_writes(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<
     Ok(Vec::new())
 }
 
-/// Writes the probe object, with up to two retries. `object_store` does not retry a conditional write whose
+/// Writes the probe object, with a few retries. `object_store` does not retry a conditional write whose
 /// connection was closed, but writing the probe twice is harmless.
 async fn put_probe(
     bucket: &Bucket,
@@ -128,7 +146,7 @@ async fn put_probe(
     mode: PutMode,
 ) -> Result<Option<Revision>, DriverError> {
     let started_at = Instant::now();
-    for _ in 0..2 {
+    for _ in 0..PROBE_RETRIES {
         match bucket.put_with_retries(path, text, mode.clone()).await {
             Err(error) if error.is_unknown() && started_at.elapsed() < QUICK_FAILURE_LIMIT => {}
             answer => return answer,
@@ -140,15 +158,15 @@ async fn put_probe(
 /// Makes two writes whose conditions cannot hold. A service that ignores conditions carries them out.
 async fn check_false_conditions(bucket: &Bucket, path: &Path) -> Result<(), DriverError> {
     let write = |mode| put_probe(bucket, path, UNTESTED, mode);
-    // Each kind of service uses one of the two values.
+    // Services compare either the ETag or the version, so both get a value that the object does not have.
     let impossible = UpdateVersion { e_tag: Some(format!("\"{:032}\"", 0)), version: Some("1".to_owned()) };
     for is_first in [true, false] {
-        let impossible = PutMode::Update(impossible.clone());
-        let (created, updated) = tokio::join!(write(PutMode::Create), write(impossible));
+        let update = PutMode::Update(impossible.clone());
+        let (created, updated) = tokio::join!(write(PutMode::Create), write(update));
         match (created?, updated?) {
             (None, None) => return Ok(()),
             // The very first write creates the object. Some services ignore conditions if the object does not
-            // exist.
+            // exist. So a success proves a fault only in the second pass.
             _ if is_first => {}
             (_, Some(_)) => return Err(ignored_condition_error("If-Match")),
             (Some(_), None) => return Err(ignored_condition_error("If-None-Match")),
@@ -157,9 +175,9 @@ async fn check_false_conditions(bucket: &Bucket, path: &Path) -> Result<(), Driv
     Ok(())
 }
 
-fn ignored_condition_error(condition: &str) -> DriverError {
+fn ignored_condition_error(header: &str) -> DriverError {
     let why = format!(
-        "this service ignores the condition of a write ({condition}), so two holders could get one lease at once: use \
+        "this service ignores the condition of a write ({header}), so two holders could get one lease at once: use \
          a newer version of the service, or another store"
     );
     StoreErrorKind::Config(why.into()).into()

@@ -17,6 +17,10 @@ pub const MAX_POLL: Duration = Duration::from_secs(50);
 /// The shortest TTL. A lease must outlast several requests, each of which may take a few hundred
 /// milliseconds.
 const MIN_TTL: Duration = Duration::from_secs(1);
+/// The poll interval of a store that sets none.
+const DEFAULT_POLL: Duration = Duration::from_secs(5);
+/// S3's limit for the name of a bucket.
+const MAX_BUCKET_NAME_BYTES: usize = 63;
 
 /// The settings of a bucket store. Credentials are not part of them: like the AWS CLI, the store reads those
 /// from the environment or from an AWS profile.
@@ -66,7 +70,7 @@ impl Config {
         // The message states Amazon's rule for new buckets. The check is more lenient: it passes shorter
         // names and underscores, and leaves it to the service to reject them.
         let is_name_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
-        if bucket.is_empty() || bucket.len() > 63 || !bucket.chars().all(is_name_char) {
+        if bucket.is_empty() || bucket.len() > MAX_BUCKET_NAME_BYTES || !bucket.chars().all(is_name_char) {
             // The message omits the name, because a malformed address may have access keys in its place.
             return refuse("a bucket name has 3 to 63 letters, digits, dots and hyphens");
         }
@@ -79,7 +83,7 @@ impl Config {
             profile: None,
             tls: leasehold_net::TlsClient::default(),
             is_signed: true,
-            poll: Duration::from_secs(5),
+            poll: DEFAULT_POLL,
             limits: Limits::default(),
         })
     }

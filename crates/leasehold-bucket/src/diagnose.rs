@@ -6,57 +6,61 @@ use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError};
 /// Returns the conditions that endanger leases, the worst first.
 pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>, DriverError> {
     let is_versioned = bucket.is_versioned().await?;
-    let endpoint = config.endpoint.as_deref().and_then(|endpoint| endpoint.parse::<http::Uri>().ok());
-    let host = endpoint.as_ref().and_then(http::Uri::host).unwrap_or_default();
-    let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]");
-    let is_plain = endpoint.as_ref().and_then(http::Uri::scheme_str) == Some("http");
-    let is_atomic = match conditions::is_atomic(bucket).await {
-        Err(error) if *error.kind() == StoreErrorKind::Denied => None,
-        result => Some(result?),
-    };
-
-    let two_winners = format!("The service {}.", conditions::TWO_WINNERS);
-    let checks = [
-        (is_atomic == Some(false), Severity::Danger, "not-atomic", &*two_winners),
-        (
-            bucket.expires(),
-            Severity::Danger,
-            "expiring-objects",
-            "A lifecycle rule of the bucket deletes objects below the store's prefix. This loses notes for the next \
-             holder, and the record of which slots of a schedule were run. Exclude the prefix from the rule.",
-        ),
-        (
-            !config.is_signed && !is_local,
-            Severity::Warning,
-            "no-authentication",
-            "Requests are not signed (sign=no), so anyone who can reach this bucket can take, end or damage every \
-             lease. Restrict access to the bucket, and remove sign=no from the address.",
-        ),
-        (
-            is_plain && !is_local,
-            Severity::Warning,
-            "no-encryption",
-            "The connection to the endpoint is not encrypted, so anyone on the network path can read and change every \
-             lease. Use an https endpoint.",
-        ),
-        (
-            is_atomic.is_none(),
-            Severity::Info,
-            "conditions-untested",
-            "This user may not write, so conditional writes were not tested. Ask again as a user that holds leases.",
-        ),
-        (
-            is_versioned,
-            Severity::Info,
-            "versioned",
-            "The bucket keeps old versions of objects. Each renewal adds one of some hundred bytes, which costs money. \
-             Add a lifecycle rule that deletes noncurrent versions below the store's prefix after a day.",
-        ),
-    ];
-
-    let checks = checks.into_iter().filter(|(applies, ..)| *applies);
-    let checks = checks.map(|(_, severity, code, text)| Finding { severity, code, text: text.to_owned() });
-    let mut findings: Vec<_> = checks.chain(config.tls.finding("skip_verify")).collect();
+    let mut findings = Vec::new();
+    match conditions::is_atomic(bucket).await {
+        Ok(true) => {}
+        Ok(false) => {
+            let text = format!("The service {}.", conditions::TWO_WINNERS);
+            findings.push(new_finding(Severity::Danger, "not-atomic", &text));
+        }
+        Err(error) if *error.kind() == StoreErrorKind::Denied => {
+            let text = "This user may not write, so conditional writes were not tested. Ask again as a \
+                        user that holds leases.";
+            findings.push(new_finding(Severity::Info, "conditions-untested", text));
+        }
+        Err(error) => return Err(error),
+    }
+    if bucket.expires() {
+        let text = "A lifecycle rule of the bucket deletes objects below the store's prefix. This \
+                    loses notes for the next holder, and the record of which slots of a schedule were \
+                    run. Exclude the prefix from the rule.";
+        findings.push(new_finding(Severity::Danger, "expiring-objects", text));
+    }
+    if is_versioned {
+        let text = "The bucket keeps old versions of objects. Each renewal adds one of some hundred \
+                    bytes, which costs money. Add a lifecycle rule that deletes noncurrent versions \
+                    below the store's prefix after a day.";
+        findings.push(new_finding(Severity::Info, "versioned", text));
+    }
+    findings.extend(check_endpoint(config));
+    findings.extend(config.tls.finding("skip_verify"));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
+}
+
+/// Checks that requests are signed and encrypted, unless the service runs on this host.
+fn check_endpoint(config: &Config) -> Vec<Finding> {
+    let endpoint = config.endpoint.as_deref().and_then(|endpoint| endpoint.parse::<http::Uri>().ok());
+    let host = endpoint.as_ref().and_then(http::Uri::host).unwrap_or_default();
+    if matches!(host, "localhost" | "127.0.0.1" | "[::1]") {
+        return Vec::new();
+    }
+
+    let mut findings = Vec::new();
+    if !config.is_signed {
+        let text = "Requests are not signed (sign=no), so anyone who can reach this bucket can take, \
+                    end or damage every lease. Restrict access to the bucket, and remove sign=no from \
+                    the address.";
+        findings.push(new_finding(Severity::Warning, "no-authentication", text));
+    }
+    if endpoint.as_ref().and_then(http::Uri::scheme_str) == Some("http") {
+        let text = "The connection to the endpoint is not encrypted, so anyone on the network path \
+                    can read and change every lease. Use an https endpoint.";
+        findings.push(new_finding(Severity::Warning, "no-encryption", text));
+    }
+    findings
+}
+
+fn new_finding(severity: Severity, code: &'static str, text: &str) -> Finding {
+    Finding { severity, code, text: text.to_owned() }
 }

@@ -10,7 +10,7 @@ use crate::{
     config::Config,
     diagnose,
     error::{WrongRegion, config_error},
-    listing::removes_names,
+    listing::has_single_use_names,
     refresh::RefreshingProvider,
     revision::condition,
     wire::Wire,
@@ -30,10 +30,22 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// The largest difference between the clocks of a service that is allowed for.
+/// How far the clocks of a service's servers are assumed to differ at most.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// The pause before a notification of a message is sent again.
 const NOTIFY_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The client's backoff between retries. Its retries are few and quick, because callers have little time,
+/// and repeat requests by themselves.
+const RETRY_BACKOFF: BackoffConfig = BackoffConfig {
+    init_backoff: Duration::from_millis(50),
+    max_backoff: Duration::from_millis(500),
+    base: 2.0,
+};
+/// How often the client sends a request at most.
+const MAX_ATTEMPTS: u32 = 3;
+/// The time after which the client stops retrying, if the address sets no response timeout.
+const DEFAULT_RETRY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Documents in a bucket.
 pub struct BucketDocuments {
@@ -74,7 +86,8 @@ impl BucketDocuments {
         let bucket = Arc::new(Bucket::new(store, store_without_retries, config, wire));
         let documents = Self { bucket, config: config.clone(), capabilities, verified: OnceCell::new() };
         match documents.verify().await {
-            // A user that may only read can do no harm. This also checks the permission to read.
+            // The test needs permission to write. A user that may only read can do no harm, so the store
+            // still opens if the read of an arbitrary key is allowed.
             Err(error) if *error.kind() == StoreErrorKind::Denied => {
                 documents.bucket.get(&Key::new(Collection::Lease, "-", ""), None).await.map_err(|_| error)?;
             }
@@ -83,6 +96,7 @@ impl BucketDocuments {
         Ok(documents)
     }
 
+    /// Tests that the service respects conditional writes, unless an earlier call has shown that.
     async fn verify(&self) -> Result<(), DriverError> {
         self.verified.get_or_try_init(|| Box::pin(conditions::verify(&self.bucket))).await.copied()
     }
@@ -101,8 +115,8 @@ impl BucketDocuments {
                 sleep(NOTIFY_RETRY_PAUSE).await;
             }
         };
-        let notification = tokio::spawn(timeout(MAX_MESSAGE_AGE, notification));
-        _ = timeout(self.config.limits.response(), notification).await;
+        let task = tokio::spawn(timeout(MAX_MESSAGE_AGE, notification));
+        _ = timeout(self.config.limits.response(), task).await;
     }
 }
 
@@ -157,16 +171,20 @@ impl Documents for BucketDocuments {
         let mode = revision.map_or(PutMode::Create, |revision| PutMode::Update(condition(revision)));
         let result = self.bucket.put(&path, body.clone(), mode).await;
 
-        if key.collection == Collection::Message
-            && result.as_ref().map_or_else(DriverError::is_unknown, |_| true)
-        {
-            // A refused or unanswered write counts too: the name is unique, so the message is there.
+        // The name of a message is unique, so a failed condition means that it is already stored. After an
+        // unknown outcome it may be stored. The recipient is notified in both cases, as after a success.
+        let may_be_stored = match &result {
+            Ok(_) => true,
+            Err(error) => error.is_unknown(),
+        };
+        if key.collection == Collection::Message && may_be_stored {
             self.notify(&key.group).await;
             return result;
         }
 
         // A create also fails if a tombstone has the key. In that case, replace the tombstone.
-        if let (Ok(None), None) = (&result, revision)
+        let is_create_conflict = revision.is_none() && matches!(result, Ok(None));
+        if is_create_conflict
             // If an object cannot be read now, the caller gets the error when it reads it.
             && let Ok(Lookup::Tombstone(tombstone, _)) = self.bucket.get(key, None).await
         {
@@ -179,7 +197,7 @@ impl Documents for BucketDocuments {
         if !self.bucket.write_tombstone(key, document).await? {
             return Ok(false);
         }
-        if removes_names(key.collection) {
+        if has_single_use_names(key.collection) {
             // The tombstone counts as removed, so nothing waits for the delete. If it fails, the next list
             // repeats it.
             let bucket = self.bucket.clone();
@@ -248,16 +266,13 @@ impl BucketDocuments {
         let config = &Config { endpoint: aws.endpoint.clone(), ..config.clone() };
         let wire = Wire::new(config.limits.clone(), aws.tls.clone());
 
-        // Callers have little time, and repeat requests by themselves.
-        let backoff = BackoffConfig {
-            init_backoff: Duration::from_millis(50),
-            max_backoff: Duration::from_millis(500),
-            base: 2.0,
-        };
         let retry = RetryConfig {
-            backoff,
-            max_retries: 2,
-            retry_timeout: config.limits.response_timeout.map_or(Duration::from_secs(6), |limit| limit * 3),
+            backoff: RETRY_BACKOFF,
+            max_retries: MAX_ATTEMPTS as usize - 1,
+            retry_timeout: config
+                .limits
+                .response_timeout
+                .map_or(DEFAULT_RETRY_TIMEOUT, |limit| limit * MAX_ATTEMPTS),
         };
         aws.builder = aws.builder.with_retry(retry);
         let builder = aws

@@ -12,6 +12,9 @@ use object_store::{
 };
 use std::error::Error as _;
 
+/// The length of an HTTP status code.
+const STATUS_DIGITS: usize = 3;
+
 const PERMISSION_ADVICE: &str = "the store's user needs permission to read, write and delete the objects below the prefix, and \
                         to list the bucket";
 
@@ -20,7 +23,7 @@ const PERMISSION_ADVICE: &str = "the store's user needs permission to read, writ
 #[error("no credentials")]
 pub(crate) struct NoCredentials(pub(crate) DriverError);
 
-/// The error code for a bucket in another region.
+/// The error for a bucket in another region.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the bucket is in the region {0}; add region={0} to the address")]
 pub(crate) struct WrongRegion(String);
@@ -29,7 +32,9 @@ impl WrongRegion {
     /// Returns the right region, if a request has failed with this error.
     pub(crate) fn of(error: &DriverError) -> Option<String> {
         let StoreErrorKind::Config(description) = error.kind() else { return None };
-        Some(description.strip_prefix("the bucket is in the region ")?.split_once(';')?.0.to_owned())
+        // A `DriverError` keeps only the text of this error, so the region is parsed back from it.
+        let (region, _) = description.strip_prefix("the bucket is in the region ")?.split_once(';')?;
+        Some(region.to_owned())
     }
 
     /// Returns this error if the answer reports it.
@@ -107,19 +112,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
     let text = root_cause(error);
     let status = text.split_once("status code: ").map_or("", |(_, status)| status);
     let code = xml_element(&text, "Code").unwrap_or_default();
-    // The whole answer is never quoted, because the answer to a wrong signature repeats everything that was
-    // signed.
-    let description = match xml_element(&text, "Message") {
-        Some(message) => format!("{code}: {}", message.trim_end_matches('.')),
-        None if status.starts_with("400") && status.contains("HTTPS") => {
-            "the service accepts only encrypted connections; write https:// in the endpoint".to_owned()
-        }
-        None if code.is_empty() => match status.get(..3) {
-            Some(status) => format!("the service answered with the status {status}"),
-            None => "the service answered with an error".to_owned(),
-        },
-        None => code.to_owned(),
-    };
+    let description = describe_answer(&text, status, code);
 
     let refused = |kind, description| DriverError::refused(kind).because(description);
     match error {
@@ -146,7 +139,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             description,
         ),
         _ if status.starts_with("429") => refused(StoreErrorKind::Unreachable, description),
-        _ if status.get(..3).and_then(|status| status.parse().ok()).is_some_and(is_refusal) => {
+        _ if status.get(..STATUS_DIGITS).and_then(|digits| digits.parse().ok()).is_some_and(is_refusal) => {
             refused(StoreErrorKind::Other, description)
         }
         // The service is overloaded, or has failed.
@@ -154,6 +147,27 @@ pub(crate) fn failure(error: &Error) -> DriverError {
     }
 }
 
+/// Summarizes an error response. `status` is the part of `text` from the HTTP status on, and `code` is S3's
+/// error code. Either is empty if the response lacks it.
+///
+/// The whole text is never quoted, because the answer to a wrong signature repeats all that was signed.
+fn describe_answer(text: &str, status: &str, code: &str) -> String {
+    if let Some(message) = xml_element(text, "Message") {
+        return format!("{code}: {}", message.trim_end_matches('.'));
+    }
+    if status.starts_with("400") && status.contains("HTTPS") {
+        return "the service accepts only encrypted connections; write https:// in the endpoint".to_owned();
+    }
+    if !code.is_empty() {
+        return code.to_owned();
+    }
+    match status.get(..STATUS_DIGITS) {
+        Some(digits) => format!("the service answered with the status {digits}"),
+        None => "the service answered with an error".to_owned(),
+    }
+}
+
+/// Converts an error of the HTTP transport. If a connection broke or timed out, the outcome is unknown.
 fn transport_error(error: &HttpError) -> DriverError {
     let description = root_cause(error);
     if let Some(kind) = untrusted(&description) {

@@ -1,5 +1,8 @@
 //! Lists the documents of a collection, and deletes the tombstones and notifications that are no longer
 //! needed.
+//!
+//! A *document* is the content of one store entry, and a *tombstone* is the object that replaces a removed
+//! one. A *notification* is an object that is rewritten with each message, and that the recipient polls.
 
 use crate::{
     bucket::{Bucket, Lookup},
@@ -34,41 +37,48 @@ impl Bucket {
         };
         let objects = self.list(&path_prefix).await?;
 
-        if removes_names(collection) {
+        if has_single_use_names(collection) {
             // If a delete fails, the next list repeats it.
             let garbage =
                 objects.iter().filter(|meta| Self::is_tombstone(meta) || self.is_old_notification(meta));
             join_all(garbage.map(async |meta| drop(self.delete(&meta.location).await))).await;
         }
 
-        let objects = objects.iter().filter_map(|meta| Some((self.key_of(collection, meta)?, meta)));
-        let objects: Vec<_> = objects.filter(|(key, _)| selection.covers(&key.group)).collect();
-        let (mut documents, changed_keys) = self.read.split_unchanged(objects);
+        let selected_objects = objects
+            .iter()
+            .filter_map(|meta| Some((self.key_of(collection, meta)?, meta)))
+            .filter(|(key, _)| selection.covers(&key.group))
+            .collect();
+        let cache = &self.read;
+        let (mut documents, changed_keys) = cache.split_unchanged(selected_objects);
         let fresh_documents = self.read_all(changed_keys.into_iter()).await?;
-        self.read.remember(&fresh_documents);
+        cache.remember(&fresh_documents);
         documents.extend(fresh_documents);
         Ok(documents)
     }
 
+    /// Lists the keys whose group starts with `prefix`, without reading their documents.
     pub(crate) async fn keys(&self, collection: Collection, prefix: &str) -> Result<Vec<Key>, DriverError> {
         let objects = self.list(&self.paths.collection(collection)).await?;
         let keys = objects.iter().filter_map(|meta| self.key_of(collection, meta));
         Ok(keys.filter(|key| key.group.starts_with(prefix)).collect())
     }
 
-    /// Deletes the tombstones of names that have no lease. Such a delete has no condition, so the names must
-    /// be retired.
-    pub(crate) async fn delete_tombstones(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
+    /// Deletes the tombstones of the names that start with `prefix` and have no lease, if they were written
+    /// before `before_ms` (in milliseconds since 1970).
+    ///
+    /// The deletes are unconditional and could remove a concurrent write, so the names must be out of use.
+    pub(crate) async fn delete_tombstones(&self, prefix: &str, before_ms: u64) -> Result<(), DriverError> {
         let lease_names: HashSet<_> =
             self.keys(Collection::Lease, prefix).await?.into_iter().map(|key| key.group).collect();
         for collection in [Collection::Lease, Collection::FenceMark, Collection::Gate, Collection::Schedule] {
             let mut objects = self.list(&self.paths.collection(collection)).await?;
             objects.retain(|meta| {
                 let key = self.paths.key(collection, &meta.location);
-                Self::is_tombstone(meta)
-                    && meta.last_modified.timestamp_millis().cast_unsigned() < before
-                    && key
-                        .is_some_and(|key| key.group.starts_with(prefix) && !lease_names.contains(&key.group))
+                let is_old = meta.last_modified.timestamp_millis().cast_unsigned() < before_ms;
+                let is_unused =
+                    key.is_some_and(|key| key.group.starts_with(prefix) && !lease_names.contains(&key.group));
+                Self::is_tombstone(meta) && is_old && is_unused
             });
             for tombstones in objects.chunks(MAX_CONCURRENT_REQUESTS) {
                 try_join_all(tombstones.iter().map(|meta| self.delete(&meta.location))).await?;
@@ -77,8 +87,8 @@ impl Bucket {
         Ok(())
     }
 
-    /// Whether a notification is for messages that have expired. It is kept until its replica must have seen
-    /// it.
+    /// Whether an object is a notification that is twice as old as a message can get. Its recipient has
+    /// either seen it by then, or has no message left to read.
     fn is_old_notification(&self, meta: &ObjectMeta) -> bool {
         let written_at_ms = u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default();
         let age = self.time().map(|now| Duration::from_millis(now.saturating_sub(written_at_ms)));
@@ -90,7 +100,8 @@ impl Bucket {
         if Self::is_tombstone(meta) { None } else { self.paths.key(collection, &meta.location) }
     }
 
-    /// Reads the documents with these keys that exist.
+    /// Reads the documents with these keys, and skips the missing ones. A document that cannot be parsed is
+    /// listed with its error. Any other error fails the whole call.
     pub(crate) async fn read_all(
         &self,
         keys: impl Iterator<Item = Key>,
@@ -116,9 +127,10 @@ impl Bucket {
     }
 }
 
-/// Whether removed entries of a collection are deleted from the bucket, because their names are not used
-/// again. A candidate that was taken for dead may come back. It then loses its place in line, and joins again
-/// with its next announcement.
-pub(crate) const fn removes_names(collection: Collection) -> bool {
+/// Whether the names in a collection are not used again, so that its tombstones can be deleted at once.
+///
+/// The exception is a candidate that was wrongly removed as dead. If the delete hits its new entry, it only
+/// loses its place in the queue, and joins again with its next announcement.
+pub(crate) const fn has_single_use_names(collection: Collection) -> bool {
     matches!(collection, Collection::Candidate | Collection::Message)
 }

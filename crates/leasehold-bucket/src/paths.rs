@@ -1,4 +1,6 @@
 //! Maps entries to the keys of objects, and back.
+//!
+//! An entry is stored at `PREFIX/COLLECTION/GROUP`, followed by `/ITEM` if its key has an item.
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use leasehold_core::{
@@ -16,6 +18,7 @@ const MARK: char = '~';
 /// An object that is written again with each message for a replica, next to the messages.
 const NOTIFICATION: &str = "~notification";
 
+/// Builds and parses the paths below one prefix.
 #[derive(Debug, Clone)]
 pub(crate) struct Paths {
     prefix: Path,
@@ -58,7 +61,7 @@ impl Paths {
         self.prefix.clone().join("conditions")
     }
 
-    /// Returns a new name for an object that writes race for.
+    /// Returns a unique path for a temporary object, on which concurrent conditional writes are tested.
     pub(crate) fn scratch(&self) -> Path {
         self.prefix.clone().join(format!("conditions-{}", AttemptId::random().to_hex()))
     }
@@ -67,8 +70,14 @@ impl Paths {
     pub(crate) fn key(&self, collection: Collection, path: &Path) -> Option<Key> {
         let mut parts = path.prefix_match(&self.collection(collection))?;
         let group = decode_name(parts.next()?.as_ref())?;
-        let item = parts.next().map_or(Some(String::new()), |part| decode_name(part.as_ref()))?;
-        parts.next().is_none().then(|| Key::new(collection, &group, &item))
+        let item = match parts.next() {
+            Some(part) => decode_name(part.as_ref())?,
+            None => String::new(),
+        };
+        if parts.next().is_some() {
+            return None;
+        }
+        Some(Key::new(collection, &group, &item))
     }
 }
 

@@ -1,4 +1,7 @@
 //! Refreshes credentials in the background, so that requests do not wait for their source.
+//!
+//! The HTTP transport ([`Wire`]) counts the responses that reject the access keys. Keys and their provider
+//! each record that count, and are replaced once it has grown.
 
 use crate::wire::Wire;
 use futures_util::future::BoxFuture;
@@ -14,18 +17,26 @@ use std::{
 };
 
 /// How long fetched keys are used. Sources do not tell when keys expire, but replace those that have less
-/// than five minutes left.
+/// than five minutes left. So any shorter time is safe.
 const LIFETIME: Duration = Duration::from_mins(2);
 
 /// Keys that are refreshed in the background, and after the service has refused them.
 pub(crate) struct RefreshingProvider {
     wire: Wire,
     new_provider: Box<dyn Fn() -> Result<AwsCredentialProvider> + Send + Sync>,
-    /// The provider, and the count of refusals when it was created. It caches its keys, so it is replaced
-    /// after a refusal.
-    source: Mutex<(AwsCredentialProvider, u64)>,
-    /// The current keys, and the count of refusals when they were fetched.
-    keys: Credentials<(Arc<AwsCredential>, u64), Arc<Error>>,
+    source: Mutex<Source>,
+    keys: Credentials<FetchedKeys, Arc<Error>>,
+}
+
+/// The underlying provider. It caches its keys, so only a new one fetches others after a refusal.
+struct Source {
+    provider: AwsCredentialProvider,
+    refusals_at_creation: u64,
+}
+
+struct FetchedKeys {
+    credential: Arc<AwsCredential>,
+    refusals_at_fetch: u64,
 }
 
 impl RefreshingProvider {
@@ -34,29 +45,41 @@ impl RefreshingProvider {
         new_provider: impl Fn() -> Result<AwsCredentialProvider> + Send + Sync + 'static,
     ) -> Result<Self> {
         Ok(Self {
-            source: Mutex::new((new_provider()?, 0)),
+            source: Mutex::new(Source { provider: new_provider()?, refusals_at_creation: 0 }),
             wire,
             new_provider: Box::new(new_provider),
             keys: Credentials::default(),
         })
     }
 
+    /// Returns the cached keys, or fetches new ones if those have expired or were refused.
     async fn keys(&self) -> Result<Arc<AwsCredential>> {
         let refusals = self.wire.refusals();
-        self.keys.refused(|(_, before)| *before < refusals);
+        self.keys.refused(|keys| keys.refusals_at_fetch < refusals);
         let load = || {
-            let mut source = lock(&self.source);
-            if source.1 < refusals
-                && let Ok(fresh) = (self.new_provider)()
-            {
-                *source = (fresh, refusals);
-            }
-            let source = source.0.clone();
+            let provider = self.provider(refusals);
             let wire = self.wire.clone();
-            async move { Ok(((source.get_credential().await?, wire.refusals()), LIFETIME)) }
+            async move {
+                let credential = provider.get_credential().await?;
+                Ok((FetchedKeys { credential, refusals_at_fetch: wire.refusals() }, LIFETIME))
+            }
         };
-        let keys = self.keys.get(load).await;
-        Ok(keys.map_err(|error| Error::Generic { store: "S3", source: error.into() })?.0.clone())
+        match self.keys.get(load).await {
+            Ok(keys) => Ok(keys.credential.clone()),
+            Err(error) => Err(Error::Generic { store: "S3", source: error.into() }),
+        }
+    }
+
+    /// Returns the provider, after replacing it if keys were refused since its creation. If no new provider
+    /// can be created, the old one stays in use.
+    fn provider(&self, refusals: u64) -> AwsCredentialProvider {
+        let mut source = lock(&self.source);
+        if source.refusals_at_creation < refusals
+            && let Ok(provider) = (self.new_provider)()
+        {
+            *source = Source { provider, refusals_at_creation: refusals };
+        }
+        source.provider.clone()
     }
 }
 

@@ -1,4 +1,7 @@
 //! The watched topics, and their last known state.
+//!
+//! A poll compares that state with the bucket. A few leases are read one by one, and many are listed. For
+//! messages, it checks one *notification* object per recipient, which senders rewrite after each message.
 
 use crate::bucket::{Bucket, Lookup};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -15,11 +18,11 @@ const MAX_CONCURRENT_REQUESTS: usize = 64;
 pub(crate) struct WatchSet {
     /// Whether every lease is watched.
     all: bool,
-    /// The leases that are watched by name.
+    /// The leases that are watched by name, each with its last seen revision, if it had one.
     leases: BTreeMap<Key, Option<Revision>>,
     /// The ETag of each watched lease in the last listing.
     listed: BTreeMap<Key, String>,
-    /// The last notification that was seen, for each replica whose messages are watched.
+    /// The last seen ETag of the notification, for each replica whose messages are watched.
     notifications: BTreeMap<Arc<str>, Option<String>>,
 }
 
@@ -92,8 +95,9 @@ impl WatchSet {
         let mut changes: Vec<_> = removed_keys.map(Change::Removed).collect();
 
         let changed_leases = etags.iter().filter(|(key, tag)| self.listed.get(key) != Some(tag));
-        let read = bucket.read_all(changed_leases.map(|(key, _)| key.clone())).await?;
-        changes.extend(read.into_iter().map(|(key, read)| match read {
+        let documents = bucket.read_all(changed_leases.map(|(key, _)| key.clone())).await?;
+        // A document that cannot be parsed is reported as removed, as in `poll_one`.
+        changes.extend(documents.into_iter().map(|(key, result)| match result {
             Ok(document) => Change::Written(key, document),
             Err(_) => Change::Removed(key),
         }));
@@ -103,6 +107,7 @@ impl WatchSet {
     }
 }
 
+/// Reads one lease, updates `last_revision`, and returns the change since that revision, if any.
 async fn poll_one(
     bucket: &Bucket,
     key: &Key,
@@ -117,17 +122,18 @@ async fn poll_one(
         Ok(Lookup::Nothing | Lookup::Tombstone(..)) => {
             Ok(last_revision.take().map(|_| Change::Removed(key.clone())))
         }
-        // The error is reported to the caller that then reads the document.
+        // One unparsable document must not end the subscription, so it is reported as removed. The
+        // subscriber gets the error when it reads the document.
         Err(error) if error.is_unreadable() => Ok(last_revision.take().map(|_| Change::Removed(key.clone()))),
         Err(error) => Err(error),
     }
 }
 
 async fn list_lease_etags(bucket: &Bucket) -> Result<BTreeMap<Key, String>, DriverError> {
-    let listed = bucket.list(&bucket.paths.collection(Collection::Lease)).await?;
-    let leases = listed.into_iter().filter_map(|listed| {
-        let key = bucket.key_of(Collection::Lease, &listed)?;
-        Some((key, listed.e_tag.unwrap_or_default()))
+    let objects = bucket.list(&bucket.paths.collection(Collection::Lease)).await?;
+    let leases = objects.into_iter().filter_map(|meta| {
+        let key = bucket.key_of(Collection::Lease, &meta)?;
+        Some((key, meta.e_tag.unwrap_or_default()))
     });
     Ok(leases.collect())
 }

@@ -106,6 +106,7 @@ fn build_client(tls: &TlsClient) -> Result<Connections, HttpError> {
     Ok(Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE_TIMEOUT).build(connector))
 }
 
+/// Wraps a response, so that the pool can read its status and `Retry-After`.
 struct Answer(HttpResponse);
 
 impl Reply for Answer {
@@ -119,13 +120,14 @@ impl Reply for Answer {
 }
 
 impl Shared {
+    /// Sends a request within the time limit. A read that is late is also sent on a new connection.
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let limits = &self.limits;
         let connect = || build_client(&self.tls);
         let hedge_delay = limits.renewal_patience().max(MIN_HEDGE_DELAY);
         let attempt = |connections| self.send_once(connections, request.clone());
         match self.pool.send(limits, hedge_delay, request.method().is_safe(), connect, attempt).await {
-            Some(answer) => Ok(answer?.0),
+            Some(result) => result.map(|Answer(response)| response),
             None => Err(HttpError::new(HttpErrorKind::Timeout, Silence(limits.request()))),
         }
     }
@@ -138,10 +140,10 @@ impl Shared {
         mut request: HttpRequest,
     ) -> Result<Answer, HttpError> {
         let connection = capture_connection(&mut request);
-        let answer = async {
+        let exchange = async {
             let (parts, body) = connections.request(request).await.map_err(to_http_error)?.into_parts();
             // MinIO closes the connection after this answer without saying so, and the next request on it
-            // would be lost.
+            // would be lost. So keep the connection from being reused.
             if parts.status == StatusCode::PRECONDITION_FAILED
                 && parts.headers.get(SERVER).is_some_and(|server| server.as_bytes().starts_with(b"MinIO"))
                 && let Some(connection) = &*connection.connection_metadata()
@@ -154,7 +156,7 @@ impl Shared {
         };
 
         let sent_at = BootClock.now();
-        let answer = answer.await?;
+        let answer = exchange.await?;
 
         if let Some(time) = server_time(&answer) {
             self.clock.learn_seconds(time, sent_at);
@@ -166,7 +168,8 @@ impl Shared {
             self.refusals.fetch_add(1, Ordering::Relaxed);
         }
 
-        // The client's error would quote the text that it cannot parse.
+        // Detect a wrong region here, where the headers and the body are at hand. The error that
+        // `object_store` makes of this response would only quote its text.
         if let Some(region) = WrongRegion::from_response(&answer) {
             return Err(HttpError::new(HttpErrorKind::Unknown, region));
         }

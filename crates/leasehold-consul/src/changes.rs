@@ -1,5 +1,5 @@
-//! Receives changes: a blocking query returns when something below a prefix has changed, with everything that
-//! is there.
+//! Receives changes by Consul's blocking queries. Such a query waits until a key below a prefix changes, and
+//! then returns all keys below that prefix.
 //!
 //! A process has one query for leases and one for messages, however many it watches, because an agent accepts
 //! 200 connections from one host. Each query covers the common prefix of its topics.
@@ -22,6 +22,7 @@ pub struct ConsulChanges {
     client: Arc<KvClient>,
     topics: BTreeSet<Topic>,
     queries: Vec<Query>,
+    /// The changes that `next` has not returned yet.
     changes: VecDeque<Change>,
 }
 
@@ -30,7 +31,7 @@ impl ConsulChanges {
         Self { client, topics: BTreeSet::new(), queries: Vec::new(), changes: VecDeque::new() }
     }
 
-    /// Returns the common prefix of all topics of a collection.
+    /// Returns the common prefix of all topics of a collection, or `None` if it has no topic.
     fn common_prefix(&self, collection: Collection, topics: &BTreeSet<Topic>) -> Option<String> {
         let is_in_collection = |topic: &&Topic| match topic {
             Topic::Leases | Topic::Lease(_) => collection == Collection::Lease,
@@ -85,17 +86,23 @@ impl Changes for ConsulChanges {
             }
             let Self { client, topics, queries, .. } = self;
             let changes = poll_fn(|context| {
-                let polls = queries.iter_mut().map(|query| query.poll(client, topics, context));
-                polls.into_iter().find(Poll::is_ready).unwrap_or(Poll::Pending)
+                for query in queries.iter_mut() {
+                    if let Poll::Ready(result) = query.poll(client, topics, context) {
+                        return Poll::Ready(result);
+                    }
+                }
+                Poll::Pending
             });
             self.changes.extend(changes.await?);
         }
     }
 
     /// Moves the queries to the connections that requests use, because a request may have found the old ones
-    /// silent.
+    /// unresponsive.
     async fn check(&mut self) -> Result<(), DriverError> {
-        self.queries.iter_mut().for_each(|query| query.check(&self.client));
+        for query in &mut self.queries {
+            query.restart_if_stale(&self.client);
+        }
         Ok(())
     }
 }

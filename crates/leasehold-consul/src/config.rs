@@ -15,10 +15,12 @@ use std::{fmt, sync::Arc};
 #[derive(Clone)]
 pub struct Config {
     pub(crate) agent: Host,
+    /// The ACL token.
     pub(crate) token: Option<Secret>,
     pub(crate) tls: Option<TlsClient>,
     /// `USER:PASSWORD`, for a proxy in front of the agent.
     pub(crate) basic_auth: Option<Secret>,
+    /// The common prefix of all keys of the store, without a trailing slash.
     pub(crate) prefix: Arc<str>,
     pub(crate) datacenter: Option<String>,
     pub(crate) namespace: Option<String>,

@@ -55,8 +55,8 @@ pub(crate) async fn findings(link: &Link, keys: &Keys) -> Result<Vec<Finding>, D
     Ok(findings)
 }
 
-/// Tries a key with `%`, because the validation of 1.21.5 was also released in older lines of the Enterprise
-/// edition.
+/// Checks whether the agent refuses `%` in keys, as Consul 1.21.5 does. This tries such a key instead of
+/// comparing versions, because older lines of the Enterprise edition got the same validation.
 async fn check_key_validation(link: &Link, keys: &Keys) -> Option<Finding> {
     let target = recurse_path(&keys.path(&Key::new(Collection::Lease, "leasehold/probe", "")));
     let answer = link.call(&Method::GET, &target, Bytes::new()).await.ok()?;
@@ -102,6 +102,7 @@ fn check_servers(leader: &str, servers: usize) -> Vec<Finding> {
     findings
 }
 
+/// Checks the settings of the agent. `settings` is `None` if they could not be read.
 fn check_agent(agent: &Host, settings: Option<&Settings>, servers: usize) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |severity, code, text: String| findings.push(Finding { severity, code, text });
@@ -118,15 +119,15 @@ fn check_agent(agent: &Host, settings: Option<&Settings>, servers: usize) -> Vec
         add(Severity::Danger, "no-persistence", format!("{agent} {text}"));
     }
 
-    if settings.has_acls == Some(false) && !(agent.is_loopback() && servers == 1) {
+    let is_local_single_server = agent.is_loopback() && servers == 1;
+    if settings.has_acls == Some(false) && !is_local_single_server {
         let text = "The cluster requires no authentication, so anyone who can reach one of its agents can take, end or \
                     damage every lease. Enable access control lists, and put a token in the address.";
         add(Severity::Warning, "no-authentication", text.to_owned());
     }
 
-    if let Some(connection_limit) = settings
-        .connection_limit
-        .filter(|connection_limit| (1..MIN_CONNECTION_LIMIT).contains(connection_limit))
+    if let Some(connection_limit) = settings.connection_limit
+        && (1..MIN_CONNECTION_LIMIT).contains(&connection_limit)
     {
         let text = "connections from one host, and each process here may need 10. Further connections are refused, and \
                     leases can be lost. Raise `limits.http_max_conns_per_client`.";
@@ -137,9 +138,9 @@ fn check_agent(agent: &Host, settings: Option<&Settings>, servers: usize) -> Vec
         );
     }
 
-    if let Some(rate_limit) = settings
-        .rate_limit
-        .filter(|rate_limit| !settings.is_server && (0.0..MIN_RATE_LIMIT).contains(rate_limit))
+    if let Some(rate_limit) = settings.rate_limit
+        && !settings.is_server
+        && (0.0..MIN_RATE_LIMIT).contains(&rate_limit)
     {
         let text = "requests a second to the servers, and each renewal is one. Further requests are refused, and \
                     leases can be lost. Raise `limits.rpc_rate`.";

@@ -23,8 +23,10 @@ use leasehold_core::{
 use percent_encoding::utf8_percent_encode;
 use std::{fmt, sync::Arc, time::Duration};
 
-/// The largest difference between the clocks of hosts that is allowed for, as in Kerberos.
+/// How far the clocks of hosts are assumed to differ at most. Kerberos has the same tolerance.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(5);
+/// How soon a subscriber usually learns of a change. This equals the shortest time between blocking queries.
+const WAKE_UP_DELAY: Duration = Duration::from_millis(20);
 
 /// The keys of one store in Consul.
 pub struct ConsulDocuments {
@@ -71,8 +73,8 @@ impl Documents for ConsulDocuments {
     async fn read(&self, key: &Key) -> Result<Option<Document>, DriverError> {
         let path = self.client.keys.path(key);
         let target = format!("kv/{}?consistent", utf8_percent_encode(&path, ENCODE_SET));
-        let result = self.client.read(&target).await?.into_iter().next();
-        result.and_then(|pair| pair.document(&self.client.keys)).map(|(_, document)| document).transpose()
+        let Some(pair) = self.client.read(&target).await?.into_iter().next() else { return Ok(None) };
+        pair.document(&self.client.keys).map(|(_, document)| document).transpose()
     }
 
     async fn write(
@@ -82,7 +84,8 @@ impl Documents for ConsulDocuments {
         revision: Option<&Revision>,
     ) -> Result<Option<Revision>, DriverError> {
         let path = self.client.keys.path(key);
-        let transaction = Transaction::write(&path, revision.map_or(0, pairs::index), content);
+        let transaction =
+            Transaction::write(&path, revision.map_or(pairs::ABSENT_INDEX, pairs::index), content);
         let new_index = self.client.change(transaction).await?;
         Ok(new_index.map(|index| pairs::revision(index, content)))
     }
@@ -144,6 +147,8 @@ impl Connect for ConsulDocuments {
         let folder = client.keys.folder();
         let result = client.read(&format!("kv/{folder}?consistent")).await;
         if result.map_err(|error| error.with_unknown(false))?.is_empty() {
+            // Create the key that keeps the folder of messages from being empty. A blocking query on an empty
+            // folder would return whenever any key of the cluster changes.
             match client.change(Transaction::create_empty(&folder)).await {
                 Err(error) if *error.kind() != StoreErrorKind::Denied => {
                     return Err(error.with_unknown(false));
@@ -154,7 +159,7 @@ impl Connect for ConsulDocuments {
         }
 
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
-        capabilities.wake_up = Duration::from_millis(20);
+        capabilities.wake_up = WAKE_UP_DELAY;
         Ok(Self { client, address: config.address(), capabilities })
     }
 }

@@ -19,7 +19,7 @@ enum Reason {
     /// The request was never sent.
     Unsent,
     /// No answer came within the time limit.
-    Silence(Duration),
+    Timeout(Duration),
     /// The connection ended before the answer.
     Lost,
     /// The agent returned an error.
@@ -37,60 +37,72 @@ enum Refusal {
     Other,
 }
 
-/// Known error texts, each with its kind and with advice for the operator. The first match is used.
-const REFUSALS: [(&str, Refusal, &str); 10] = [
-    (
-        "invalid key name",
-        Refusal::Config,
-        "Consul 1.21.5 refuses names with other characters than letters, digits, `-`, `_` and single dots: install a later \
+/// How much of an error response is kept in a message.
+const MAX_MESSAGE_CHARS: usize = 500;
+
+/// A refusal that is recognized by its text.
+struct KnownRefusal {
+    /// A part of Consul's error message.
+    text: &'static str,
+    kind: Refusal,
+    /// What the operator can do about it.
+    advice: &'static str,
+}
+
+/// The known refusals. The first match is used.
+const REFUSALS: &[KnownRefusal] = &[
+    KnownRefusal {
+        text: "invalid key name",
+        kind: Refusal::Config,
+        advice: "Consul 1.21.5 refuses names with other characters than letters, digits, `-`, `_` and single dots: install a later \
          release. Those refuse `..` as a part of a name, unless `disable_kv_key_validation` is set",
-    ),
-    (
-        "Permission denied",
-        Refusal::Denied,
-        "no token was given, or it lacks `key_prefix \"PREFIX/\" { policy = \"write\" }`, with the prefix of the \
+    },
+    KnownRefusal {
+        text: "Permission denied",
+        kind: Refusal::Denied,
+        advice: "no token was given, or it lacks `key_prefix \"PREFIX/\" { policy = \"write\" }`, with the prefix of the \
          address; CONSUL_HTTP_TOKEN is not used if CONSUL_HTTP_ADDR names another agent",
-    ),
-    (
-        "ACL not found",
-        Refusal::Denied,
-        "the token does not exist, or was deleted; it comes from the address, else from CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN",
-    ),
-    (
-        "No cluster leader",
-        Refusal::Unreachable,
-        "more than half of all servers must be able to reach each other; check them with `consul operator raft list-peers`",
-    ),
-    (
-        "No known Consul servers",
-        Refusal::Unreachable,
-        "the agent has not joined any server; check `consul members` there",
-    ),
-    (
-        "No path to datacenter",
-        Refusal::Config,
-        "the datacenter does not exist, or cannot be reached; check `consul members -wan`",
-    ),
-    (
-        "\"ns\" - Namespaces",
-        Refusal::Config,
-        "this edition of Consul has no namespaces; use a prefix instead",
-    ),
-    (
-        "HTTP request to an HTTPS server",
-        Refusal::Config,
-        "this agent accepts only encrypted connections: write consuls://",
-    ),
-    (
-        "rate limit",
-        Refusal::Unreachable,
-        "raise `limits.request_limits` of the servers or `limits.rpc_rate` of the agent, or send fewer requests",
-    ),
-    (
-        "too large",
-        Refusal::Other,
-        "raise `limits.txn_max_req_len` and `limits.kv_max_value_size` of all agents, or write less",
-    ),
+    },
+    KnownRefusal {
+        text: "ACL not found",
+        kind: Refusal::Denied,
+        advice: "the token does not exist, or was deleted; it comes from the address, else from CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN",
+    },
+    KnownRefusal {
+        text: "No cluster leader",
+        kind: Refusal::Unreachable,
+        advice: "more than half of all servers must be able to reach each other; check them with `consul operator raft list-peers`",
+    },
+    KnownRefusal {
+        text: "No known Consul servers",
+        kind: Refusal::Unreachable,
+        advice: "the agent has not joined any server; check `consul members` there",
+    },
+    KnownRefusal {
+        text: "No path to datacenter",
+        kind: Refusal::Config,
+        advice: "the datacenter does not exist, or cannot be reached; check `consul members -wan`",
+    },
+    KnownRefusal {
+        text: "\"ns\" - Namespaces",
+        kind: Refusal::Config,
+        advice: "this edition of Consul has no namespaces; use a prefix instead",
+    },
+    KnownRefusal {
+        text: "HTTP request to an HTTPS server",
+        kind: Refusal::Config,
+        advice: "this agent accepts only encrypted connections: write consuls://",
+    },
+    KnownRefusal {
+        text: "rate limit",
+        kind: Refusal::Unreachable,
+        advice: "raise `limits.request_limits` of the servers or `limits.rpc_rate` of the agent, or send fewer requests",
+    },
+    KnownRefusal {
+        text: "too large",
+        kind: Refusal::Other,
+        advice: "raise `limits.txn_max_req_len` and `limits.kv_max_value_size` of all agents, or write less",
+    },
 ];
 
 impl Refusal {
@@ -112,10 +124,10 @@ impl Failure {
         Self { reason: Reason::Config(kind), message: String::new() }
     }
 
-    pub(crate) fn silence(waited: Duration) -> Self {
+    pub(crate) fn timeout(waited: Duration) -> Self {
         let message = "the agent does not answer; it is overloaded, cannot reach a server, or the servers are electing a leader; \
                     for a slow server, use a longer ttl or response_timeout";
-        Self { reason: Reason::Silence(waited), message: message.to_owned() }
+        Self { reason: Reason::Timeout(waited), message: message.to_owned() }
     }
 
     /// Creates the failure of a request whose connection ended before the answer.
@@ -124,7 +136,8 @@ impl Failure {
     }
 
     pub(crate) fn from_response(status: StatusCode, body: &[u8]) -> Self {
-        let message = String::from_utf8_lossy(body).trim().chars().take(500).collect::<String>();
+        let message =
+            String::from_utf8_lossy(body).trim().chars().take(MAX_MESSAGE_CHARS).collect::<String>();
         let message = if message.is_empty() { status.to_string() } else { message };
         Self { reason: Reason::Status(status), message }
     }
@@ -144,38 +157,38 @@ impl From<hyper_util::client::legacy::Error> for Failure {
 
 impl From<Failure> for DriverError {
     fn from(Failure { reason, message }: Failure) -> Self {
-        let refused = Self::refused;
         match reason {
-            Reason::Config(kind) => refused(kind),
+            Reason::Config(kind) => Self::refused(kind),
             Reason::Unsent => {
                 let kind = untrusted(&message).unwrap_or(StoreErrorKind::Unreachable);
-                refused(kind).because(unreachable(message))
+                Self::refused(kind).because(unreachable(message))
             }
             Reason::Lost => Self::unknown(StoreErrorKind::Unreachable).because(unreachable(message)),
-            Reason::Silence(waited) => Self::unknown(StoreErrorKind::TimedOut(waited)).because(message),
-            Reason::Status(status) => {
-                // Consul itself fails with 500 or 503. The page of a gateway may contain any words.
-                let is_from_consul =
-                    is_refusal(status.as_u16()) || matches!(status.as_u16(), 200 | 500 | 503);
-                let known_refusal =
-                    REFUSALS.iter().find(|(text, ..)| is_from_consul && message.contains(text));
-                if let Some((_, refusal, advice)) = known_refusal {
-                    return refusal.to_error(message, advice);
-                }
-
-                match status {
-                    StatusCode::FORBIDDEN => refused(StoreErrorKind::Denied).because(message),
-                    StatusCode::TOO_MANY_REQUESTS => Refusal::Unreachable.to_error(
-                        message,
-                        "the agent accepts no more connections from this host: raise `limits.http_max_conns_per_client`",
-                    ),
-                    status if is_refusal(status.as_u16()) => refused(StoreErrorKind::Other).because(message),
-                    // A leader that has just lost its leadership does not know whether the other servers have
-                    // the change.
-                    _ => Self::unknown(StoreErrorKind::Unreachable).because(message),
-                }
-            }
+            Reason::Timeout(waited) => Self::unknown(StoreErrorKind::TimedOut(waited)).because(message),
+            Reason::Status(status) => status_error(status, message),
         }
+    }
+}
+
+/// Classifies an error response by its text if that is known, and otherwise by its status.
+fn status_error(status: StatusCode, message: String) -> DriverError {
+    // The error page of a gateway may contain any words, so match the text only for a status that Consul
+    // itself uses. Of the server errors, those are 500 and 503.
+    let is_from_consul = is_refusal(status.as_u16()) || matches!(status.as_u16(), 200 | 500 | 503);
+    if is_from_consul && let Some(refusal) = REFUSALS.iter().find(|refusal| message.contains(refusal.text)) {
+        return refusal.kind.to_error(message, refusal.advice);
+    }
+
+    match status {
+        StatusCode::FORBIDDEN => DriverError::refused(StoreErrorKind::Denied).because(message),
+        StatusCode::TOO_MANY_REQUESTS => Refusal::Unreachable.to_error(
+            message,
+            "the agent accepts no more connections from this host: raise `limits.http_max_conns_per_client`",
+        ),
+        _ if is_refusal(status.as_u16()) => DriverError::refused(StoreErrorKind::Other).because(message),
+        // The outcome is unknown: a leader that has just lost its leadership reports an error, although the
+        // other servers may have the change.
+        _ => DriverError::unknown(StoreErrorKind::Unreachable).because(message),
     }
 }
 

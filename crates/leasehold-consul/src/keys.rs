@@ -33,13 +33,14 @@ impl Keys {
         format!("{}/{}/{}", self.prefix, collection.as_str(), path::encode(groups))
     }
 
-    /// Returns the prefix of messages, which is also a key that always exists. For an empty folder, Consul
-    /// would answer queries whenever any key of the cluster changes.
+    /// Returns the prefix of messages. The store keeps an empty key at this path, because a blocking query
+    /// on a prefix without keys returns whenever any key of the cluster changes.
     pub(crate) fn folder(&self) -> String {
         self.prefix_of_selection(Collection::Message, Selection::Prefix(""))
     }
 
-    /// Returns the prefix of the paths that a topic covers. Sessions are not supported.
+    /// Returns the prefix of the paths that a topic covers, or `None` for a session, which this driver does
+    /// not support.
     pub(crate) fn prefix_of_topic(&self, topic: &Topic) -> Option<String> {
         Some(match topic {
             Topic::Leases => self.prefix_of_selection(Collection::Lease, Selection::Prefix("")),

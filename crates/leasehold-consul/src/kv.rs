@@ -25,7 +25,8 @@ pub(crate) fn recurse_path(path_prefix: &str) -> String {
 }
 
 impl KvClient {
-    /// Reads documents from the leader, after a majority of the servers have confirmed that it still leads.
+    /// Reads the key-value pairs at `target`, which is the path and query after `/v1/`. The read is
+    /// linearizable only if the query contains `consistent`.
     pub(crate) async fn read(&self, target: &str) -> Result<Vec<Pair>, DriverError> {
         let answer = self.link.call(&Method::GET, target, Bytes::new()).await?;
         pairs::pairs(&answer).map(|(pairs, _)| pairs)

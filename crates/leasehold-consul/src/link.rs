@@ -1,6 +1,7 @@
-//! The connections to the agent: a few, which many requests share.
+//! Sends HTTP requests to the Consul agent.
 //!
-//! An agent accepts 200 connections from one host, and all processes on the host use the same agent.
+//! An agent accepts 200 connections from one host, and all processes on the host use the same agent. So each
+//! store limits its concurrent requests, and with them its connections.
 
 use crate::{config::Config, error::Failure};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -34,6 +35,10 @@ const MAX_CONCURRENT_REQUESTS: usize = 8;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// When the operating system probes an idle connection, such as that of a blocking query.
 const KEEPALIVE: Duration = Duration::from_secs(10);
+/// After how many unanswered probes the operating system closes a connection.
+const KEEPALIVE_RETRIES: u32 = 3;
+/// The round trips of a TCP handshake, which is all that the connect timeout covers.
+const TCP_ROUND_TRIPS: u32 = 1;
 
 /// The HTTP client for the agent. It connects when needed.
 pub(crate) struct Link {
@@ -110,7 +115,7 @@ impl Link {
         self.pool.is_latest(connections)
     }
 
-    /// Sends a request that the agent answers at once.
+    /// Sends a request that the agent answers at once. `target` is the path and query after `/v1/`.
     pub(crate) async fn call(&self, method: &Method, target: &str, body: Bytes) -> Result<Answer, Failure> {
         let limits = self.limits();
         let body = &body;
@@ -118,7 +123,7 @@ impl Link {
             let sent_at = BootClock.now();
             let answer = self.send(&connections, method, target, body.clone()).await?;
             if let Some(date) = answer.date {
-                // The time of a blocking query is not used, because its age is unknown.
+                // Only these requests set the clock. For a blocking query, the age of the date is unknown.
                 self.clock.learn_seconds(date, sent_at);
             }
             Ok(answer)
@@ -126,14 +131,10 @@ impl Link {
 
         let connections = self.connections()?;
         let _permit = connections.permits.acquire().await;
-        let answer = self.pool.send(
-            limits,
-            limits.renewal_patience(),
-            method == Method::GET,
-            || self.connect(),
-            attempt,
-        );
-        Box::pin(answer).await.unwrap_or_else(|| Err(Failure::silence(limits.request())))
+        let hedge_delay = limits.renewal_patience();
+        let is_repeatable = method == Method::GET;
+        let answer = self.pool.send(limits, hedge_delay, is_repeatable, || self.connect(), attempt);
+        Box::pin(answer).await.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 
     /// Sends a request that the agent may answer later, within `wait`, when something changes.
@@ -144,12 +145,12 @@ impl Link {
         wait: Duration,
     ) -> Result<Answer, Failure> {
         let time_limit = wait + self.limits().request();
-        timeout(time_limit, self.send(connections, &Method::GET, target, Bytes::new())).await.unwrap_or_else(
-            |_| {
-                self.pool.doubt(connections);
-                Err(Failure::silence(time_limit))
-            },
-        )
+        let result = timeout(time_limit, self.send(connections, &Method::GET, target, Bytes::new())).await;
+        result.unwrap_or_else(|_| {
+            // The connection may be dead, so make later requests open new ones.
+            self.pool.doubt(connections);
+            Err(Failure::timeout(time_limit))
+        })
     }
 
     async fn send(
@@ -197,9 +198,9 @@ impl Link {
         if let Some(token) = token {
             let config_error =
                 |_| StoreErrorKind::Config("the Consul token must be one line of ASCII".into());
-            let mut token = HeaderValue::from_str(&token.reveal()).map_err(config_error)?;
-            token.set_sensitive(true);
-            request = request.header("X-Consul-Token", token);
+            let mut header = HeaderValue::from_str(&token.reveal()).map_err(config_error)?;
+            header.set_sensitive(true);
+            request = request.header("X-Consul-Token", header);
         }
         let config_error =
             |_| StoreErrorKind::Config("the host in the address is not a valid name or IP address".into());
@@ -210,10 +211,10 @@ impl Link {
 impl Connections {
     fn new(config: &Config) -> Result<Self, StoreErrorKind> {
         let mut http = HttpConnector::new();
-        http.set_connect_timeout(Some(config.limits.connect(1)));
+        http.set_connect_timeout(Some(config.limits.connect(TCP_ROUND_TRIPS)));
         http.set_keepalive(Some(KEEPALIVE));
         http.set_keepalive_interval(Some(config.limits.patience()));
-        http.set_keepalive_retries(Some(3));
+        http.set_keepalive_retries(Some(KEEPALIVE_RETRIES));
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)

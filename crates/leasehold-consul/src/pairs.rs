@@ -10,19 +10,24 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+/// The index with which a `cas` operation requires that the key does not exist.
+pub(crate) const ABSENT_INDEX: u64 = 0;
+
 /// A key and its value, as Consul returns them.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Pair {
     pub(crate) key: String,
+    /// The value in Base64; `None` if it is empty.
     value: Option<String>,
     pub(crate) modify_index: u64,
 }
 
-/// An operation on one document. All operations of a transaction are carried out, or none, and the answer
+/// A transaction on one document. All of its operations are carried out, or none, and the answer
 /// contains the new index.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
+    /// The verb of each operation. All operations have the same key, index and value.
     verbs: &'static [&'static str],
     key: &'a str,
     index: u64,
@@ -67,7 +72,7 @@ struct Refusal {
 }
 
 impl<'a> Transaction<'a> {
-    /// Writes a document if its modify index is `index`. With index 0, the document must not exist.
+    /// Writes a document if its modify index is `index`. With [`ABSENT_INDEX`], it must not exist.
     pub(crate) fn write(key: &'a str, index: u64, content: &Content) -> Self {
         let value = Some(BASE64_STANDARD.encode(content.to_json()));
         Self { verbs: &["cas"], key, index, value }
@@ -75,7 +80,7 @@ impl<'a> Transaction<'a> {
 
     /// Creates an empty key, if it does not exist.
     pub(crate) const fn create_empty(key: &'a str) -> Self {
-        Self { verbs: &["cas"], key, index: 0, value: None }
+        Self { verbs: &["cas"], key, index: ABSENT_INDEX, value: None }
     }
 
     /// Removes a document if its modify index is `index`. `delete-cas` alone would also succeed if the
@@ -121,6 +126,7 @@ pub(crate) fn pairs(answer: &Answer) -> Result<(Vec<Pair>, u64), DriverError> {
     parse_list(answer)
 }
 
+/// Parses an answer into its items and its `X-Consul-Index`. Consul reports an empty list with status 404.
 pub(crate) fn parse_list<T: DeserializeOwned>(answer: &Answer) -> Result<(Vec<T>, u64), DriverError> {
     let Some(index) = answer.index else {
         return Err(match answer.status {
@@ -159,7 +165,8 @@ impl Pair {
     }
 }
 
-/// Identifies the state of a document. An index alone repeats after a snapshot was restored; a time does not.
+/// Builds the revision of a document from its modify index and the time of its write. The time is included
+/// because an index can repeat after a snapshot was restored.
 pub(crate) fn revision(index: u64, content: &Content) -> Revision {
     format!("{index} {}", content.written.unwrap_or_default()).into()
 }

@@ -21,12 +21,17 @@ pub(crate) const MIN_TTL: Duration = Duration::from_secs(2);
 /// How often an idle connection is probed. Servers disconnect clients that do so more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 
+/// The round trips of a TCP handshake, which is all that the connect timeout of an endpoint covers.
+const TCP_ROUND_TRIPS: u32 = 1;
+
 /// The settings of a store, read from its [address](crate#addresses).
 #[derive(Clone)]
 pub struct Config {
     pub(crate) members: Vec<Host>,
+    /// The user name and the password.
     pub(crate) login: Option<(String, Secret)>,
     pub(crate) tls: Option<TlsClient>,
+    /// The common prefix of all keys of the store.
     pub(crate) prefix: Arc<str>,
     pub(crate) limits: Limits,
 }
@@ -62,7 +67,7 @@ impl Config {
         let mut route = Route::new(member, self.tls.clone())?;
         route.endpoint = route
             .endpoint
-            .connect_timeout(self.limits.connect(1))
+            .connect_timeout(self.limits.connect(TCP_ROUND_TRIPS))
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(self.limits.request());
         Ok(route)
@@ -81,22 +86,24 @@ impl fmt::Debug for Config {
     }
 }
 
-/// The settings for a connection to a member, with the certificates as they were when it was made.
+/// The settings for a connection to a member. Certificates are loaded when the route is created.
 pub(crate) struct Route {
     endpoint: Endpoint,
     connector: Connector,
+    /// The URI that the connector dials. Its scheme decides whether TLS is used.
     uri: Uri,
 }
 
 impl Route {
     fn new(member: &Host, mut tls: Option<TlsClient>) -> Result<Self, StoreErrorKind> {
-        let uri = |scheme| {
+        let uri_with_scheme = |scheme| {
             let uri = format!("{scheme}://{member}").parse::<Uri>();
             uri.or_else(|_| refuse("a host in the address is not a valid name or IP address"))
         };
-        // With `https`, the endpoint would encrypt a second time.
-        let plain_uri = uri("http")?;
-        let uri = uri(if tls.is_some() { "https" } else { "http" })?;
+        // The connector does the TLS handshake. The endpoint always gets `http`, because with `https` it
+        // would encrypt a second time.
+        let plain_uri = uri_with_scheme("http")?;
+        let uri = uri_with_scheme(if tls.is_some() { "https" } else { "http" })?;
         if let Some(tls) = &mut tls {
             tls.protocol = Some("h2");
         }

@@ -10,17 +10,28 @@ use crate::{
 use leasehold_core::{Finding, Severity, driver::address::Host};
 use std::sync::Arc;
 
-/// Known bugs of etcd that can end leases: the minor version, the first patch release with a fix, the
-/// severity, and a description.
+/// A bug in one release line of etcd.
+struct KnownBug {
+    /// The major and the minor version.
+    release_line: (u32, u32),
+    /// The first patch release with a fix.
+    fixed_in: u32,
+    severity: Severity,
+    description: &'static str,
+}
+
+/// Known bugs of etcd that can end leases. Only the first match is reported, so the worst comes first.
 ///
 /// Later releases only narrow the race of a paused leader, so the driver [avoids it](crate::epoch) on all.
-const KNOWN_BUGS: [((u32, u32), u32, Severity, &str); 5] = [
-    ((3, 5), 3, Severity::Danger, "after a crash, its members can hold different data"),
-    ((3, 4), 31, Severity::Warning, STALE_LEADER),
-    ((3, 5), 13, Severity::Warning, STALE_LEADER),
-    ((3, 5), 28, Severity::Warning, "a member that was paused can answer with outdated data"),
-    ((3, 6), 9, Severity::Warning, "a member that was paused can answer with outdated data"),
+const KNOWN_BUGS: &[KnownBug] = &[
+    KnownBug { release_line: (3, 5), fixed_in: 3, severity: Severity::Danger, description: DIVERGED_DATA },
+    KnownBug { release_line: (3, 4), fixed_in: 31, severity: Severity::Warning, description: STALE_LEADER },
+    KnownBug { release_line: (3, 5), fixed_in: 13, severity: Severity::Warning, description: STALE_LEADER },
+    KnownBug { release_line: (3, 5), fixed_in: 28, severity: Severity::Warning, description: STALE_READ },
+    KnownBug { release_line: (3, 6), fixed_in: 9, severity: Severity::Warning, description: STALE_READ },
 ];
+const DIVERGED_DATA: &str = "after a crash, its members can hold different data";
+const STALE_READ: &str = "a member that was paused can answer with outdated data";
 const STALE_LEADER: &str = "a former leader revokes leases without checking that it still leads. Later \
     releases only make that rarer, so also update each replica of leasehold 0.1.9 or earlier, which does not \
     guard against it";
@@ -34,9 +45,10 @@ const MIN_COMPACTED_BYTES: i64 = 8 * MIB;
 /// Returns the conditions that endanger leases, the worst first.
 pub(crate) async fn findings(link: &Link, config: &Config) -> Result<Vec<Finding>, Failure> {
     let answers = link.call_each(Status {}).await;
-    let is_silent = |answer: &Result<_, Failure>| answer.as_ref().is_err_and(|failure| !failure.is_denial());
+    let is_unreachable =
+        |answer: &Result<_, Failure>| answer.as_ref().is_err_and(|failure| !failure.is_denial());
     if let Some(Err(failure)) = answers.first()
-        && answers.iter().all(is_silent)
+        && answers.iter().all(is_unreachable)
     {
         return Err(failure.clone());
     }
@@ -83,15 +95,12 @@ fn check_members(config: &Config, answers: &[Result<StatusResponse, Failure>]) -
                 ),
             }],
         };
-        // An alarm concerns the whole cluster, so each member reports it.
-        findings.extend(
-            member_findings
-                .into_iter()
-                .filter(|finding| {
-                    !findings.iter().any(|reported_finding| reported_finding.text == finding.text)
-                })
-                .collect::<Vec<_>>(),
-        );
+        // An alarm concerns the whole cluster, so each member reports it. Keep only the first report.
+        for finding in member_findings {
+            if !findings.iter().any(|earlier| earlier.text == finding.text) {
+                findings.push(finding);
+            }
+        }
     }
     findings
 }
@@ -118,23 +127,24 @@ fn check_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
         add(Severity::Danger, "corrupt", text.to_owned());
     }
 
-    let mut numbers = status.version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    let patch = numbers.next().unwrap_or(0);
-    let bug =
-        KNOWN_BUGS.iter().find(|(release_line, fixed_in, ..)| *release_line == version && patch < *fixed_in);
-    if let Some((_, fixed_in, severity, bug)) = bug {
-        let (major, minor) = version;
-        let text = format!(
-            "{member} runs etcd {}: {bug}. Install {major}.{minor}.{fixed_in} or later.",
-            status.version
-        );
-        add(*severity, "old-version", text);
-    }
+    findings.extend(check_version(member, &status.version));
     findings
 }
 
-/// Checks whether the history, to which every term adds, will fill the space quota.
+/// Checks whether a version, such as `3.5.12` or `3.6.0-rc.1`, has one of the [`KNOWN_BUGS`].
+fn check_version(member: &Host, version: &str) -> Option<Finding> {
+    let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
+    let major = numbers.next().unwrap_or(0);
+    let minor = numbers.next().unwrap_or(0);
+    let patch = numbers.next().unwrap_or(0);
+    let KnownBug { fixed_in, severity, description, .. } =
+        KNOWN_BUGS.iter().find(|bug| bug.release_line == (major, minor) && patch < bug.fixed_in)?;
+    let text =
+        format!("{member} runs etcd {version}: {description}. Install {major}.{minor}.{fixed_in} or later.");
+    Some(Finding { severity: *severity, code: "old-version", text })
+}
+
+/// Checks whether the revision history, which grows with every acquisition, will fill the space quota.
 async fn check_history(
     link: &Link,
     config: &Config,

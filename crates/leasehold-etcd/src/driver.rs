@@ -1,5 +1,10 @@
 //! Implements [`Driver`] on etcd. Each change is one transaction, and an entry expires when the cluster ends
 //! its etcd lease.
+//!
+//! An *entry* is a versioned value with a ttl, stored under [several keys](crate::keys). A *swap* is a
+//! conditional write of one entry, and a *claim* is an entry that records who holds a lock. A write first
+//! gets an etcd lease from [`Leases`], and then attaches the entry to it. An etcd lease from before a raft
+//! election [may be revoked early](crate::epoch), so after an election its entry moves to a new one.
 
 use crate::{
     config::{Config, MIN_TTL},
@@ -9,7 +14,7 @@ use crate::{
     leases::{Grant, Leases, Source},
     link::Link,
     prefetch::Prefetch,
-    rpc::{Compare, KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
+    rpc::{Compare, KeyValue, LeaseRevoke, NO_LEASE, Operation, Range, RangeResponse, Txn, TxnResponse},
     subscription::EtcdSubscription,
 };
 use futures_util::{
@@ -46,6 +51,7 @@ pub struct EtcdDriver {
 enum ClaimPreparation {
     /// The result of [`Leases::lease_for`].
     Lease((Grant, Source)),
+    /// The condition of the swap does not hold. Contains the entry as it was read, if it exists.
     Conflict(Option<Entry>),
 }
 
@@ -66,8 +72,8 @@ impl EtcdDriver {
         find_key(kvs, &self.keys.lease_key(key)).map(|timed| timed.lease)
     }
 
-    /// Builds an entry from its keys. If their etcd lease has ended, they are read again, because a sharer
-    /// may have moved the entry to another one before that.
+    /// Builds an entry from its keys. If their etcd lease has ended, they are read again, because another
+    /// holder of a shared lock may have moved the entry to a new etcd lease in the meantime.
     async fn to_entry(&self, key: &Key, kvs: &[KeyValue]) -> Found {
         let lease_in = |kvs: &[KeyValue]| find_key(kvs, &self.keys.time(key)).map(|time| time.lease);
         let mut lease = lease_in(kvs);
@@ -83,6 +89,7 @@ impl EtcdDriver {
         Ok(entry)
     }
 
+    /// Parses an entry from its keys. For a permanent entry, also asks how long its etcd lease has left.
     async fn with_liveness(&self, key: &Key, kvs: &[KeyValue]) -> Found {
         let Some(value) = find_key(kvs, &self.keys.value(key)) else { return Ok(None) };
         let entry = entry::read(&value.key, &value.value)?;
@@ -91,7 +98,7 @@ impl EtcdDriver {
         }
         let liveness = match find_key(kvs, &self.keys.time(key)) {
             None => Liveness::Expired,
-            Some(time) if time.lease == 0 => {
+            Some(time) if time.lease == NO_LEASE => {
                 let path = String::from_utf8_lossy(&time.key);
                 return Err(DriverError::corrupt(
                     path,
@@ -103,6 +110,7 @@ impl EtcdDriver {
         Ok(Some(Entry { liveness, ..entry }))
     }
 
+    /// Applies one swap, as far as the space quota allows, and revokes a long etcd lease that it frees.
     async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let unused_lease = self.leases.take_unused(swap);
         let swapped = match self.change(swap).await {
@@ -129,6 +137,7 @@ impl EtcdDriver {
         }
     }
 
+    /// Writes the value of an entry. Retries with another etcd lease if the chosen one is no longer usable.
     async fn put(&self, swap: &Swap, text: &str) -> Result<Swapped, DriverError> {
         let key = &swap.key;
         let started_at = BootClock.now();
@@ -138,7 +147,7 @@ impl EtcdDriver {
             && is_free
             && key.collection != Collection::Message
         {
-            // Boxed, because every renewal would carry room for its two requests.
+            // Boxed, so that the future of a renewal does not reserve space for these two requests.
             match Box::pin(self.prepare_claim(swap, ttl)).await? {
                 ClaimPreparation::Lease(lease) => prepared = Some(lease),
                 ClaimPreparation::Conflict(entry) => return Ok(Swapped::Conflict(entry)),
@@ -162,16 +171,18 @@ impl EtcdDriver {
                 continue;
             }
             let answer = self.transact(swap, self.write_operations(swap, &version, lease.id)).await;
-            // The etcd lease was known, but has ended since, because it was revoked or a backup was restored.
-            if source != Source::New && answer.as_ref().is_err_and(Failure::is_lease_not_found) {
+            let is_lease_gone = answer.as_ref().is_err_and(Failure::is_lease_not_found);
+            // A reused etcd lease was revoked, or lost in the restore of a backup. Retry with another one.
+            if is_lease_gone && source != Source::New {
                 self.leases.forget(key);
                 continue;
             }
-            // A short etcd lease, as for a reservation, has ended before a slow server got the write.
-            if lease_ttl == swap.ttl && answer.as_ref().is_err_and(Failure::is_lease_not_found) {
+            // A new but short etcd lease has expired before a slow server got the write. Retry once, with a
+            // ttl that is longer by the time that this attempt took.
+            if is_lease_gone && lease_ttl == swap.ttl {
                 // Bounded, because this host may have been suspended in between.
-                let took = BootClock.now().since(started_at).min(self.link.limits().request());
-                lease_ttl = lease_ttl.map(|ttl| ttl + took);
+                let elapsed = BootClock.now().since(started_at).min(self.link.limits().request());
+                lease_ttl = lease_ttl.map(|ttl| ttl + elapsed);
                 continue;
             }
             let swapped = self.outcome(swap, version, answer).await?;
@@ -261,24 +272,27 @@ impl EtcdDriver {
         lease.map(ClaimPreparation::Lease).map_err(read_error)
     }
 
+    /// Returns the operations that write an entry and its attachment. A permanent entry must outlive its
+    /// etcd lease, so only its time key is attached to that lease.
     fn write_operations(&self, swap: &Swap, version: &str, lease: i64) -> Vec<Operation> {
         let key = &swap.key;
         let is_permanent = swap.key.collection.is_permanent();
-        let attached = if is_permanent { 0 } else { lease };
-        let mut then = vec![Operation::put(self.keys.value(key), version, attached)];
-        match (is_permanent, lease) {
-            (true, 0) => then.push(Operation::delete(self.keys.time(key))),
-            (true, lease) => then.push(Operation::put(self.keys.time(key), "", lease)),
-            (false, _) => {}
+        let value_lease = if is_permanent { NO_LEASE } else { lease };
+        let mut operations = vec![Operation::put(self.keys.value(key), version, value_lease)];
+        if is_permanent {
+            operations.push(match lease {
+                NO_LEASE => Operation::delete(self.keys.time(key)),
+                _ => Operation::put(self.keys.time(key), "", lease),
+            });
         }
         match &swap.attachment {
             Attachment::Keep => {}
             Attachment::Put(bytes) => {
-                then.push(Operation::put(self.keys.attachment(key), &**bytes, attached));
+                operations.push(Operation::put(self.keys.attachment(key), &**bytes, value_lease));
             }
-            Attachment::Delete => then.push(Operation::delete(self.keys.attachment(key))),
+            Attachment::Delete => operations.push(Operation::delete(self.keys.attachment(key))),
         }
-        then
+        operations
     }
 
     async fn delete(&self, swap: &Swap) -> Result<Swapped, DriverError> {
@@ -314,12 +328,12 @@ impl EtcdDriver {
         // Each repetition means that another request has changed or moved the entry.
         loop {
             let kvs = self.range(key).await.map_err(|error| error.with_unknown(kept.is_some()))?;
-            let Some(used) = self.lease_of(key, version, &kvs) else {
+            let Some(attached_id) = self.lease_of(key, version, &kvs) else {
                 return self.to_entry(key, &kvs).await.map(Swapped::Conflict);
             };
-            if kept.is_some_and(|lease| lease.id == used && self.leases.is_current(lease))
-                || self.move_to_new_lease(key, version, used, ttl).await?
-            {
+            let is_extended =
+                kept.is_some_and(|lease| lease.id == attached_id && self.leases.is_current(lease));
+            if is_extended || self.move_to_new_lease(key, version, attached_id, ttl).await? {
                 return Ok(Swapped::Done(version.clone()));
             }
             kept = self.leases.extend(key, ttl).await?;
@@ -363,18 +377,21 @@ impl EtcdDriver {
         let (key, Condition::Unchanged { version, live: true }) = (&swap.key, &swap.condition) else {
             return Err(full);
         };
-        let used = async || Ok::<_, DriverError>(self.lease_of(key, version, &self.range(key).await?));
-        let Ok(Some(lease)) = used().await else { return Err(full) };
+        let read_lease_id =
+            async || Ok::<_, DriverError>(self.lease_of(key, version, &self.range(key).await?));
+        let Ok(Some(lease)) = read_lease_id().await else { return Err(full) };
         let is_done = match (&swap.write, swap.ttl, &swap.attachment) {
-            // The entry cannot move to a new etcd lease. Giving it up would stop all work at each election.
+            // A full cluster cannot move the entry to a new etcd lease, so keep the old one alive, even after
+            // an election. Giving the entry up instead would stop all work at each election.
             (Write::Extend, Some(ttl), _) => {
                 self.leases.keep_alive(lease, ttl).await?
-                    && used().await.map_err(|error| error.with_unknown(true))? == Some(lease)
+                    && read_lease_id().await.map_err(|error| error.with_unknown(true))? == Some(lease)
             }
             // The value stays, so the claim will look expired. A note or a reservation must wait for space.
             (Write::Put(_), None, Attachment::Keep | Attachment::Delete) | (Write::Delete, ..) => {
                 let keeps_note = swap.attachment == Attachment::Keep && self.attachment(key).await?.is_some();
-                if keeps_note || swap.write == Write::Delete && key.collection.is_permanent() {
+                let deletes_permanent = swap.write == Write::Delete && key.collection.is_permanent();
+                if keeps_note || deletes_permanent {
                     return Err(full);
                 }
                 match self.transact(swap, vec![Operation::delete(self.keys.lease_key(key))]).await {
@@ -383,7 +400,7 @@ impl EtcdDriver {
                     Err(failure) if failure.is_full() && unused_lease == Some(lease) => {
                         self.link.call(LeaseRevoke { id: lease }).await.map(|()| true)?
                     }
-                    Err(failure) if failure.is_full() => self.leases.revoke_own(key, lease).await?,
+                    Err(failure) if failure.is_full() => self.leases.revoke_if_cached(key, lease).await?,
                     Err(failure) => return Err(failure.into()),
                 }
             }
@@ -412,17 +429,17 @@ impl EtcdDriver {
             Ok(answer) if answer.succeeded => return Ok(Swapped::Done(version)),
             Ok(answer) => return self.conflict(&swap.key, answer).await,
             // After a timeout, the caller has no time for another request.
-            Err(failure) if failure.is_certain() || failure.is_silence() => return Err(failure.into()),
+            Err(failure) if failure.had_no_effect() || failure.is_timeout() => return Err(failure.into()),
             Err(failure) => failure,
         };
         let is_full = failure.is_full();
-        let lost = DriverError::from(failure);
-        let Ok(entry) = self.read(&swap.key).await else { return Err(lost) };
+        let error = DriverError::from(failure);
+        let Ok(entry) = self.read(&swap.key).await else { return Err(error) };
         // A full cluster has finished with the request, so an unchanged entry is proof. After any other
         // failure, the request may still arrive.
         let is_refused = is_full && swap.condition != Condition::Always;
-        swap.settle(&version, entry.as_ref(), Some(&lost))
-            .unwrap_or_else(|| Err(lost.with_unknown(!is_refused)))
+        swap.settle(&version, entry.as_ref(), Some(&error))
+            .unwrap_or_else(|| Err(error.with_unknown(!is_refused)))
     }
 
     async fn conflict(&self, key: &Key, answer: TxnResponse) -> Result<Swapped, DriverError> {
@@ -455,7 +472,7 @@ async fn run_concurrently<T>(requests: Vec<impl Future<Output = T>>) -> Vec<T> {
 
 /// Converts the failure of a request that changes no entry, so its outcome is never unknown.
 fn read_error(failure: Failure) -> DriverError {
-    failure.with_certain(true).into()
+    failure.with_no_effect(true).into()
 }
 
 fn find_key<'a>(kvs: &'a [KeyValue], path: &str) -> Option<&'a KeyValue> {
@@ -525,6 +542,7 @@ impl Driver for EtcdDriver {
                     DriverError::corrupt(&*range.key, "thousands of foreign keys follow it")
                 })?;
                 kvs.truncate(last + 1);
+                // Appending a zero byte gives the smallest key after the last one of this page.
                 next = Some(Range { key: format!("{}\0", String::from_utf8_lossy(&kvs[last].key)), ..range });
             }
             Ok((self.to_entries(kvs).await, next))

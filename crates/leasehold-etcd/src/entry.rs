@@ -5,7 +5,8 @@
 //! 0f6d9b1c5a3e47d28b90c1f2e3d4a5b6 15000
 //! ```
 //!
-//! The whole value is the version of the entry.
+//! A ttl of 0 stands for an entry without a ttl. The stamp makes each written value unique, so the whole
+//! value serves as the version of the entry in a compare-and-swap.
 
 use leasehold_core::{
     AttemptId,
@@ -26,18 +27,20 @@ pub(crate) fn is_released(version: &str) -> bool {
 
 /// Parses a stored value. The liveness is the ttl at the time of the write, not the remaining time.
 pub(crate) fn read(path: &[u8], value: &[u8]) -> Result<Entry, DriverError> {
-    let parse = || {
-        let version = std::str::from_utf8(value).ok()?;
-        let (text, line) = version.rsplit_once('\n')?;
-        let (stamp, millis) = line.split_once(' ')?;
-        AttemptId::from_hex(stamp)?;
-        let liveness = match millis.parse().ok()? {
-            0 => Liveness::Expired,
-            millis => Liveness::Live(Duration::from_millis(millis)),
-        };
-        Some(Entry { version: Arc::from(version), value: text.into(), liveness, session: None })
-    };
-    parse().ok_or_else(|| {
+    parse(value).ok_or_else(|| {
         DriverError::corrupt(String::from_utf8_lossy(path), "its last line was not written by leasehold")
     })
+}
+
+fn parse(value: &[u8]) -> Option<Entry> {
+    let version = std::str::from_utf8(value).ok()?;
+    let (text, last_line) = version.rsplit_once('\n')?;
+    let (stamp, ttl) = last_line.split_once(' ')?;
+    // The stamp is only validated, to detect values that another program has written.
+    AttemptId::from_hex(stamp)?;
+    let liveness = match ttl.parse().ok()? {
+        0 => Liveness::Expired,
+        millis => Liveness::Live(Duration::from_millis(millis)),
+    };
+    Some(Entry { version: Arc::from(version), value: text.into(), liveness, session: None })
 }

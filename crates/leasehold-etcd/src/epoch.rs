@@ -25,6 +25,7 @@ impl CurrentEpoch {
         *lock(&self.0)
     }
 
+    /// Records the raft term of an answer, and begins a new epoch if it differs from the previous one.
     pub(crate) fn on_answer(&self, raft_term: u64) {
         let mut epoch = lock(&self.0);
         if epoch.raft_term != raft_term {

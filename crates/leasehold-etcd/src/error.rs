@@ -13,8 +13,8 @@ use tonic::{Code, ConnectError, Status};
 pub(crate) struct Failure {
     reason: Reason,
     message: String,
-    /// Whether the request certainly changed nothing.
-    is_certain: bool,
+    /// Whether the request certainly changed nothing. If `false`, its outcome is unknown.
+    had_no_effect: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ enum Reason {
     /// The request was never sent.
     Unsent,
     /// No answer came within the time limit.
-    Silence(Duration),
+    Timeout(Duration),
     /// The member returned an error, or the connection ended.
     Status(Code),
 }
@@ -48,10 +48,10 @@ const ADVICE: [(&str, &str); 4] = [
 
 impl Failure {
     fn new(reason: Reason, message: String) -> Self {
-        let failure = Self { reason, message, is_certain: false };
-        let is_certain = match reason {
+        let failure = Self { reason, message, had_no_effect: false };
+        let had_no_effect = match reason {
             Reason::Unsent => true,
-            Reason::Silence(_) => false,
+            Reason::Timeout(_) => false,
             Reason::Status(_) if failure.is_throttled() => true,
             // etcd applies the write that crosses its quota, and then reports the error.
             Reason::Status(_) if failure.is_full() => false,
@@ -67,7 +67,7 @@ impl Failure {
                     | Code::Unauthenticated
             ),
         };
-        failure.with_certain(is_certain)
+        failure.with_no_effect(had_no_effect)
     }
 
     /// Creates the failure of a request that had no connection.
@@ -75,8 +75,8 @@ impl Failure {
         Self::new(Reason::Unsent, root_cause(error))
     }
 
-    pub(crate) fn silence(waited: Duration) -> Self {
-        Self::new(Reason::Silence(waited), "the member does not answer".to_owned())
+    pub(crate) fn timeout(waited: Duration) -> Self {
+        Self::new(Reason::Timeout(waited), "the member does not answer".to_owned())
     }
 
     /// Creates a failure from the reason with which the server cancelled a watch.
@@ -91,8 +91,8 @@ impl Failure {
         self.message.contains(text)
     }
 
-    pub(crate) const fn is_silence(&self) -> bool {
-        matches!(self.reason, Reason::Silence(_))
+    pub(crate) const fn is_timeout(&self) -> bool {
+        matches!(self.reason, Reason::Timeout(_))
     }
 
     /// Whether the user lacks permission.
@@ -102,7 +102,7 @@ impl Failure {
 
     /// Whether waiting does not help, as with a certificate that is not trusted.
     pub(crate) fn is_permanent(&self) -> bool {
-        !self.is_silence() && self.kind() != StoreErrorKind::Unreachable
+        !self.is_timeout() && self.kind() != StoreErrorKind::Unreachable
     }
 
     /// Whether the server is overloaded. etcd refuses such a request before it proposes it, but with the code
@@ -116,14 +116,14 @@ impl Failure {
         self.message_contains("space exceeded")
     }
 
-    pub(crate) const fn is_certain(&self) -> bool {
-        self.is_certain
+    pub(crate) const fn had_no_effect(&self) -> bool {
+        self.had_no_effect
     }
 
     /// Overrides whether the request certainly changed nothing, for callers that know that it was not sent,
     /// or that an earlier attempt may have been carried out.
-    pub(crate) fn with_certain(self, is_certain: bool) -> Self {
-        Self { is_certain, ..self }
+    pub(crate) fn with_no_effect(self, had_no_effect: bool) -> Self {
+        Self { had_no_effect, ..self }
     }
 
     /// Whether another member may succeed.
@@ -148,11 +148,11 @@ impl Failure {
     }
 
     fn kind(&self) -> StoreErrorKind {
-        let Reason::Status(code) = self.reason else {
-            return match self.reason {
-                Reason::Silence(waited) => StoreErrorKind::TimedOut(waited),
-                _ => untrusted(&self.message).unwrap_or(StoreErrorKind::Unreachable),
-            };
+        let code = match self.reason {
+            Reason::Status(code) => code,
+            Reason::Timeout(waited) => return StoreErrorKind::TimedOut(waited),
+            // A connection fails because of an untrusted certificate, or else counts as unreachable.
+            Reason::Unsent => return untrusted(&self.message).unwrap_or(StoreErrorKind::Unreachable),
         };
         match code {
             Code::PermissionDenied | Code::Unauthenticated => StoreErrorKind::Denied,
@@ -197,7 +197,7 @@ impl From<Failure> for DriverError {
             None if kind == StoreErrorKind::Unreachable => unreachable(failure.message.clone()),
             None => failure.message.clone(),
         };
-        Self::unknown(kind).with_unknown(!failure.is_certain()).because(message)
+        Self::unknown(kind).with_unknown(!failure.had_no_effect()).because(message)
     }
 }
 
@@ -207,7 +207,7 @@ fn a_throttled_request_has_changed_nothing_whatever_its_code() {
         let failure = Failure::from(Status::new(code, "etcdserver: too many requests"));
         assert!(failure.is_throttled() && !DriverError::from(failure).is_unknown(), "{code}");
     }
-    assert!(!Failure::from(Status::unknown("etcdserver: request timed out")).is_certain());
+    assert!(!Failure::from(Status::unknown("etcdserver: request timed out")).had_no_effect());
 }
 
 #[test]

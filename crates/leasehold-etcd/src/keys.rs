@@ -7,6 +7,9 @@
 //! leasehold/attachment/lease/LEASE     the attachment of an entry
 //! ```
 //!
+//! A *permanent* entry keeps its value after it has expired, so its liveness needs a key of its own. An
+//! *attachment* is a blob that is stored with an entry, but read only on request.
+//!
 //! In names, `/` is written `%2F` and `%` is `%25`.
 
 use crate::rpc::{Compare, Range, Watch, WatchCreate};
@@ -22,7 +25,9 @@ pub(crate) struct Keys {
 /// The role of a key of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Part {
+    /// The key that holds the value.
     Value,
+    /// The key that exists while a permanent entry is live.
     Time,
 }
 
@@ -73,7 +78,7 @@ impl Keys {
         range_of_prefix(format!("{}{}/{groups}", self.prefix, collection.as_str()))
     }
 
-    /// Returns the keys to watch for a topic. Sessions are not supported.
+    /// Returns the keys to watch for a topic, or `None` for a session, which this driver does not support.
     pub(crate) fn range_of_topic(&self, topic: &Topic) -> Option<Range> {
         Some(match topic {
             Topic::Leases => self.range_of_selection(Collection::Lease, Selection::Prefix("")),
@@ -93,16 +98,16 @@ impl Keys {
 
     /// Parses an etcd key into its entry and its role there. Returns `None` for any other key.
     pub(crate) fn read(&self, key: &[u8]) -> Option<(Key, Part)> {
-        let path = std::str::from_utf8(key).ok()?.strip_prefix(&*self.prefix)?;
-        let mut parts = path.split('/');
-        let collection = Collection::named(parts.next()?)?;
-        let mut parts: Vec<_> = parts.collect();
-        let part = match parts.pop()? {
+        let relative_key = std::str::from_utf8(key).ok()?.strip_prefix(&*self.prefix)?;
+        let mut segments = relative_key.split('/');
+        let collection = Collection::named(segments.next()?)?;
+        let mut names: Vec<_> = segments.collect();
+        let part = match names.pop()? {
             "value" => Part::Value,
             "time" => Part::Time,
             _ => return None,
         };
-        let (group, item) = match parts[..] {
+        let (group, item) = match names[..] {
             [group] => (group, ""),
             [group, item] => (group, item),
             _ => return None,
@@ -132,9 +137,10 @@ impl Keys {
     }
 }
 
+/// Returns `COLLECTION/GROUP`, followed by `/ITEM` if the key has an item.
 fn path(key: &Key) -> String {
-    let path = format!("{}/{}", key.collection.as_str(), encode(&key.group));
-    if key.item.is_empty() { path } else { path + "/" + &encode(&key.item) }
+    let group_path = format!("{}/{}", key.collection.as_str(), encode(&key.group));
+    if key.item.is_empty() { group_path } else { group_path + "/" + &encode(&key.item) }
 }
 
 /// Returns the range of all keys with this prefix.

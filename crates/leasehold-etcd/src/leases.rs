@@ -1,8 +1,11 @@
 //! Manages the etcd leases by which entries expire.
 //!
 //! Each entry has its own etcd lease. With a single one for the process, its keep-alives would also renew the
-//! claims of a worker that hangs. Once an entry has let go of its etcd lease, that is a
-//! [spare](crate::spares).
+//! claims of a worker that hangs. An etcd lease that its entry no longer needs becomes a
+//! [spare](crate::spares), which another entry can reuse.
+//!
+//! An etcd lease is relied on only while it is *current*: the cluster has held no [election](crate::epoch)
+//! since its grant, and it has not been *retired* by an attempt to move its entry to another etcd lease.
 
 use crate::{
     epoch::Epoch,
@@ -32,6 +35,8 @@ const MAX_REUSED_TTL_SECS: i64 = 60;
 const RETIREMENT_MARGIN: Duration = Duration::from_secs(120);
 /// How long a release waits for the revocation.
 const REVOKE_TIMEOUT: Duration = Duration::from_millis(250);
+/// The remaining time that is assumed for an etcd lease for which the server reports 0 seconds.
+const SUB_SECOND_TTL: Duration = Duration::from_millis(500);
 
 /// The etcd leases that were granted to this process.
 pub(crate) struct Leases {
@@ -80,6 +85,7 @@ pub(crate) struct Grant {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CachedLease {
     grant: Grant,
+    /// The ttl, in whole seconds.
     seconds: i64,
     /// When the lease ends, unless it was kept alive since.
     until: Moment,
@@ -115,15 +121,16 @@ impl Leases {
     /// Returns an etcd lease for an entry that is about to be written, and its source. A spare or a
     /// new one belongs to no entry until it is [remembered](Self::remember).
     ///
-    /// If the entry had one, that is used again, with its full time. If it [may be
-    /// attached](Self::may_be_attached), and the write requires an entry that is not live, read first: the
-    /// waiting replicas would keep it alive forever.
+    /// If the entry has a cached etcd lease, that one is kept alive and returned. So if it [may still be
+    /// attached](Self::may_be_attached), and the write requires an expired entry, the caller must read the
+    /// entry first. Otherwise each attempt to take the entry over would postpone its expiry.
     pub(crate) async fn lease_for(&self, key: &Key, ttl: Duration) -> Result<(Grant, Source), Failure> {
         if key.collection == Collection::Message {
             return Ok((self.share(key, ttl).await?, Source::Unowned));
         }
-        // A slow cluster causes reconnections too, and a sharer's renewal then has no time for a new etcd
-        // lease. After a restore, a seat that is newer than the backup is not renewed anyway.
+        // The renewal of a seat (a node's part in a shared lease) may use its etcd lease even after a
+        // reconnection: a slow cluster causes reconnections too, and leaves no time for a new grant. If the
+        // cause was a restore, a seat that is newer than the backup is not renewed anyway.
         let renews_seat = key.collection == Collection::Lease && is_renewal();
         let may_use = |grant| renews_seat || self.is_reusable(grant);
         if self.get_cached(key).is_some_and(|lease| may_use(lease.grant))
@@ -135,7 +142,7 @@ impl Leases {
         if let Some(grant) = self.take_spare(ttl) {
             match self.keep_alive(grant.id, ttl).await {
                 Ok(true) if self.is_reusable(grant) => return Ok((grant, Source::Spare)),
-                Err(failure) if failure.is_silence() => return Err(failure),
+                Err(failure) if failure.is_timeout() => return Err(failure),
                 // A spare only saves writes, so its failure must not fail the claim.
                 _ => {}
             }
@@ -154,6 +161,7 @@ impl Leases {
     pub(crate) fn retire(&self, id: i64, ttl: Duration) {
         let now = BootClock.now();
         let mut retired = lock(&self.retired);
+        // Prune only when the map would have to grow, so that most calls do not scan it.
         if retired.len() == retired.capacity() {
             retired.retain(|_, until| now < *until);
         }
@@ -163,7 +171,7 @@ impl Leases {
     /// Returns the etcd lease of an entry, if it is no longer [current](Self::is_current).
     pub(crate) fn outdated(&self, key: &Key) -> Option<i64> {
         let grant = lock(&self.granted).by_entry.get(key)?.grant;
-        (!self.is_current(grant)).then_some(grant.id)
+        if self.is_current(grant) { None } else { Some(grant.id) }
     }
 
     /// Returns whether an etcd lease may serve another write. A new connection may lead to a restored backup,
@@ -203,16 +211,20 @@ impl Leases {
         }
         // A release may have taken the lease in the meantime, to revoke or to reuse it.
         let mut granted = lock(&self.granted);
-        Ok(granted.by_entry.get_mut(key).filter(|known| known.grant == lease.grant).map(|known| {
-            known.until = BootClock.now().after(ttl);
-            known.grant
-        }))
+        match granted.by_entry.get_mut(key) {
+            Some(cached) if cached.grant == lease.grant => {
+                cached.until = BootClock.now().after(ttl);
+                Ok(Some(cached.grant))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Gives an etcd lease its full time again. Returns whether it now lives for at least `ttl`.
     pub(crate) async fn keep_alive(&self, id: i64, ttl: Duration) -> Result<bool, Failure> {
-        let kept = self.link.call_or_doubt(LeaseKeepAlive { id }, Some(renewal_patience(ttl))).await?;
-        Ok(kept.ttl >= seconds(ttl))
+        let response =
+            self.link.call_with_failover(LeaseKeepAlive { id }, Some(renewal_patience(ttl))).await?;
+        Ok(response.ttl >= seconds(ttl))
     }
 
     /// Requests a new etcd lease.
@@ -232,6 +244,7 @@ impl Leases {
         Ok(grant)
     }
 
+    /// Returns the cached etcd lease of an entry, unless it has expired or is not current.
     fn get_cached(&self, key: &Key) -> Option<CachedLease> {
         let lease = lock(&self.granted).by_entry.get(&cache_key(key)).copied();
         lease.filter(|lease| BootClock.now() < lease.until && self.is_current(lease.grant))
@@ -286,7 +299,7 @@ impl Leases {
 
     /// Revokes the etcd lease of an entry if it is `id`, and returns whether it did. It is not used again, so
     /// this ends no later claim.
-    pub(crate) async fn revoke_own(&self, key: &Key, id: i64) -> Result<bool, Failure> {
+    pub(crate) async fn revoke_if_cached(&self, key: &Key, id: i64) -> Result<bool, Failure> {
         if lock(&self.granted).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
             return Ok(false);
         }
@@ -319,8 +332,10 @@ impl Leases {
             (Write::Delete, _) | (Write::Put(_), Condition::Unchanged { live: true, .. })
         );
         let mut granted = lock(&self.granted);
-        let length = granted.by_entry.get(&swap.key)?.seconds;
-        let becomes_unused = may_end && length > MAX_REUSED_TTL_SECS && swap.ttl.map(seconds) != Some(length);
+        let cached_ttl_secs = granted.by_entry.get(&swap.key)?.seconds;
+        let becomes_unused = may_end
+            && cached_ttl_secs > MAX_REUSED_TTL_SECS
+            && swap.ttl.map(seconds) != Some(cached_ttl_secs);
         if !becomes_unused {
             return None;
         }
@@ -337,8 +352,8 @@ impl Leases {
         let left = self.link.call(LeaseTimeToLive { id }).await?;
         Ok(match u64::try_from(left.ttl.min(left.granted)) {
             // The server rounds down, so less than a second remains, or the lease is about to be removed.
-            Ok(0) => Liveness::Live(Duration::from_millis(500)),
-            Ok(seconds) => Liveness::Live(Duration::from_secs(seconds)),
+            Ok(0) => Liveness::Live(SUB_SECOND_TTL),
+            Ok(secs) => Liveness::Live(Duration::from_secs(secs)),
             // The lease has ended since the entry was read.
             Err(_) => Liveness::Expired,
         })

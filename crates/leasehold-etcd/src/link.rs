@@ -1,7 +1,8 @@
 //! Sends requests to the cluster, with login, retries and failover between members.
 //!
 //! Any member can serve the whole cluster, so all requests share a connection to the first one that answers.
-//! A connection that fails or answers late is *doubted*, and later requests go to the next member.
+//! A connection that fails or answers late is marked *unhealthy*, and later requests go to the next member.
+//! It becomes healthy again if it answers before another connection has replaced it.
 
 use crate::{
     config::Config,
@@ -41,6 +42,12 @@ use tonic_prost::ProstCodec;
 
 /// How often a request is repeated while a member is too busy to accept it.
 const MAX_THROTTLED_RETRIES: u32 = 5;
+/// The first delay before a throttled request is repeated.
+const MIN_THROTTLED_DELAY: Duration = Duration::from_millis(100);
+/// The longest delay before a throttled request is repeated.
+const MAX_THROTTLED_DELAY: Duration = Duration::from_secs(2);
+/// The round trips that a new connection takes: one for TCP, and one for TLS.
+const HANDSHAKE_ROUND_TRIPS: u32 = 2;
 
 /// The client of a cluster. It connects when needed, and again after a failure.
 pub(crate) struct Link {
@@ -51,8 +58,8 @@ pub(crate) struct Link {
     token: Credentials<Token, Failure>,
     /// How often all members were tried without success.
     failed_rounds: AtomicUsize,
-    /// Connections with a lower number than this are doubted.
-    min_trusted_number: AtomicUsize,
+    /// Connections with a lower number than this are unhealthy.
+    min_healthy_number: AtomicUsize,
     epoch: CurrentEpoch,
     dials: Arc<AtomicUsize>,
 }
@@ -80,14 +87,17 @@ type Token = Option<MetadataValue<Ascii>>;
 
 impl Link {
     pub(crate) fn new(config: &Config) -> Result<Self, StoreErrorKind> {
-        config.members.iter().try_for_each(|member| config.endpoint(member).map(drop))?;
+        // Report invalid hosts and certificates now, and not at the first request.
+        for member in &config.members {
+            config.endpoint(member)?;
+        }
         Ok(Self {
             config: config.clone(),
             connection: watch::Sender::new(None),
             attempts: Mutex::default(),
             token: Credentials::default(),
             failed_rounds: AtomicUsize::new(0),
-            min_trusted_number: AtomicUsize::new(0),
+            min_healthy_number: AtomicUsize::new(0),
             epoch: CurrentEpoch::default(),
             dials: Arc::default(),
         })
@@ -109,44 +119,44 @@ impl Link {
     /// Sends a request to the cluster. If a member is down, the request is repeated at the next one, unless
     /// the first may have carried it out and a repetition could do harm.
     pub(crate) async fn call<R: Request>(&self, request: R) -> Result<R::Response, Failure> {
-        self.call_or_doubt(request, None).await
+        self.call_with_failover(request, None).await
     }
 
-    /// Sends a request as [`Self::call`] does, and doubts the connection if no answer comes within
-    /// `doubt_after`.
-    pub(crate) async fn call_or_doubt<R: Request>(
+    /// Sends a request as [`Self::call`] does, and marks the connection unhealthy if no answer comes
+    /// within `failover_after`.
+    pub(crate) async fn call_with_failover<R: Request>(
         &self,
         request: R,
-        doubt_after: Option<Duration>,
+        failover_after: Option<Duration>,
     ) -> Result<R::Response, Failure> {
         if is_renewal()
             && request.is_repeatable()
-            && let Some(doubted_connection) = self.doubted_connection()
+            && let Some(unhealthy_connection) = self.unhealthy_connection()
         {
             // Boxed, so that the future of every other request does not reserve space for two.
-            return Box::pin(self.call_hedged(&doubted_connection, request, doubt_after)).await;
+            return Box::pin(self.call_hedged(&unhealthy_connection, request, failover_after)).await;
         }
-        self.call_with_retries(request, doubt_after).await
+        self.call_with_retries(request, failover_after).await
     }
 
-    fn doubted_connection(&self) -> Option<Connection> {
-        self.connection.borrow().as_ref().filter(|connection| !self.is_latest(connection)).cloned()
+    fn unhealthy_connection(&self) -> Option<Connection> {
+        self.connection.borrow().as_ref().filter(|connection| !self.is_healthy(connection)).cloned()
     }
 
-    /// Sends a request on both a new and the doubted connection, because a slow member answers before a new
-    /// connection is open.
+    /// Sends a request on both a new and the unhealthy connection, because a member that is merely slow may
+    /// answer before a new connection is open.
     async fn call_hedged<R: Request>(
         &self,
         connection: &Connection,
         request: R,
-        doubt_after: Option<Duration>,
+        failover_after: Option<Duration>,
     ) -> Result<R::Response, Failure> {
-        // A login on a silent connection would hold up all requests.
+        // Use the cached token, because a login on an unresponsive connection would hold up all requests.
         let token = self.token.current().and_then(|token| Token::clone(&token));
         let limits = self.limits();
         let answer = unary(&connection.channel, request.clone(), token);
 
-        let on_doubted = async {
+        let on_unhealthy = async {
             // A member with a stalled disk answers some requests quickly, so the next one gets a head start.
             let head_start = sleep(limits.renewal_patience());
             let answer = with_timeout(limits.for_caller(limits.request()), answer).await?;
@@ -155,8 +165,8 @@ impl Link {
             self.on_answer(connection);
             Ok::<_, Failure>(answer)
         };
-        let answer = either_ok(self.call_with_retries(request, doubt_after), on_doubted).await;
-        answer.map_err(|failure| failure.with_certain(false))
+        let answer = either_ok(self.call_with_retries(request, failover_after), on_unhealthy).await;
+        answer.map_err(|failure| failure.with_no_effect(false))
     }
 
     fn on_success<R: Request>(&self, answer: &R::Response) {
@@ -166,33 +176,34 @@ impl Link {
         }
     }
 
+    /// Sends a request until it succeeds or must not be repeated. A throttled request is retried with
+    /// backoff. Other failures are retried at most once per member, after a failover or a new login.
     async fn call_with_retries<R: Request>(
         &self,
         request: R,
-        doubt_after: Option<Duration>,
+        failover_after: Option<Duration>,
     ) -> Result<R::Response, Failure> {
         let mut retries_left = self.config.members.len();
         let mut throttled_retries = 0;
         let mut pauses = None;
         // Whether no attempt so far can have been carried out.
-        let mut is_certain = true;
+        let mut had_no_effect = true;
         loop {
-            let connection = self.connect().await.map_err(|failure| failure.with_certain(is_certain))?;
+            let connection = self.connect().await.map_err(|failure| failure.with_no_effect(had_no_effect))?;
             let token = self.token(&connection).await;
             let sent_at = Instant::now();
             let answer = match &token {
-                Ok(token) => Box::pin(self.send(&connection, &request, token, doubt_after)).await,
+                Ok(token) => Box::pin(self.send(&connection, &request, token, failover_after)).await,
                 Err(failure) => Err(failure.clone()),
             };
             let Err(failure) = answer else {
                 return answer.inspect(|answer| self.on_success::<R>(answer));
             };
 
-            is_certain &= token.is_err() || failure.is_certain();
+            had_no_effect &= token.is_err() || failure.had_no_effect();
             if failure.is_throttled() && throttled_retries < MAX_THROTTLED_RETRIES {
                 throttled_retries += 1;
-                let pauses =
-                    pauses.get_or_insert_with(|| backoff(Duration::from_millis(100), Duration::from_secs(2)));
+                let pauses = pauses.get_or_insert_with(|| backoff(MIN_THROTTLED_DELAY, MAX_THROTTLED_DELAY));
                 sleep(pauses.next_delay()).await;
                 continue;
             }
@@ -200,12 +211,11 @@ impl Link {
             // After a long silence, `send` has already tried the other members.
             let limits = self.limits();
             let was_hedged = sent_at.elapsed() > limits.request() / 2 && limits.patience() < limits.request();
-            let may_repeat = token.is_err() || failure.is_certain() || request.is_repeatable() && !was_hedged;
-            if !self.try_recover(&connection, &token.ok().flatten(), &failure)
-                || !may_repeat
-                || retries_left == 0
-            {
-                return Err(failure.with_certain(is_certain));
+            let may_repeat =
+                token.is_err() || failure.had_no_effect() || (request.is_repeatable() && !was_hedged);
+            let can_recover = self.try_recover(&connection, &token.ok().flatten(), &failure);
+            if !can_recover || !may_repeat || retries_left == 0 {
+                return Err(failure.with_no_effect(had_no_effect));
             }
             retries_left -= 1;
         }
@@ -218,7 +228,7 @@ impl Link {
         first: &Connection,
         request: &R,
         token: &Token,
-        doubt_after: Option<Duration>,
+        failover_after: Option<Duration>,
     ) -> Result<R::Response, Failure> {
         let limits = self.limits();
         let mut first_connection = Some(first.clone());
@@ -229,38 +239,39 @@ impl Link {
                 let connection = match first_connection {
                     Some(connection) => connection,
                     None => {
-                        self.doubt(first);
+                        self.mark_unhealthy(first);
                         self.connect().await?
                     }
                 };
                 let answer = unary(&connection.channel, request, token.clone());
-                or_doubt(doubt_after.or_else(|| Some(limits.patience())), answer, || self.doubt(&connection))
+                let delay = failover_after.unwrap_or_else(|| limits.patience());
+                or_doubt(Some(delay), answer, || self.mark_unhealthy(&connection))
                     .await
                     .inspect(|_| self.on_answer(&connection))
             }
         };
 
         let answer = limits.send(request.is_repeatable(), attempt).await;
-        answer.unwrap_or_else(|| Err(Failure::silence(limits.request())))
+        answer.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 
     /// Asks each member separately: the connected one over the shared connection, the others over new ones.
     pub(crate) async fn call_each<R: Request>(&self, request: R) -> Vec<Result<R::Response, Failure>> {
         let members = &self.config.members;
         let latest =
-            self.connection.borrow().clone().filter(|shared_connection| self.is_latest(shared_connection));
+            self.connection.borrow().clone().filter(|shared_connection| self.is_healthy(shared_connection));
         let answers = members.iter().enumerate().map(async |(index, member)| {
             let shared_connection = latest.as_ref().filter(|latest| latest.number % members.len() == index);
             if let Some(connection) = shared_connection
                 && let Ok(token) = self.token(connection).await
-                && let Ok(answer) = self.ask(&connection.channel, request.clone(), token).await
+                && let Ok(answer) = self.call_on_channel(&connection.channel, request.clone(), token).await
             {
                 return Ok(answer);
             }
 
             let channel = self.connect_to(member).await?;
             let token = self.token(&Connection { channel: channel.clone(), number: 0 }).await?;
-            self.ask(&channel, request.clone(), token).await
+            self.call_on_channel(&channel, request.clone(), token).await
         });
         futures_util::future::join_all(answers).await
     }
@@ -298,7 +309,7 @@ impl Link {
         let usable_connection = async {
             let mut connection = self.connection.subscribe();
             let is_usable =
-                |current: &Option<_>| current.as_ref().is_some_and(|current| self.is_latest(current));
+                |current: &Option<_>| current.as_ref().is_some_and(|current| self.is_healthy(current));
             connection.wait_for(is_usable).await.ok()?.clone()
         };
         tokio::select! {
@@ -312,7 +323,8 @@ impl Link {
     async fn reconnect(&self) -> Result<Connection, Failure> {
         let failed_rounds = self.failed_rounds.load(Ordering::Acquire);
         let mut history = self.attempts.lock().await;
-        if let Some(connection) = self.connection.borrow().clone().filter(|current| self.is_latest(current)) {
+        if let Some(connection) = self.connection.borrow().clone().filter(|current| self.is_healthy(current))
+        {
             return Ok(connection);
         }
 
@@ -348,7 +360,7 @@ impl Link {
         }
 
         self.failed_rounds.fetch_add(1, Ordering::Release);
-        Err(history.last_failure.clone().unwrap_or_else(|| Failure::silence(Duration::ZERO)))
+        Err(history.last_failure.clone().unwrap_or_else(|| Failure::timeout(Duration::ZERO)))
     }
 
     async fn connect_to(&self, member: &Host) -> Result<Channel, Failure> {
@@ -359,26 +371,26 @@ impl Link {
         };
         // The endpoint's own time limit covers only TCP. A member that hangs accepts the connection, but
         // never answers the TLS handshake.
-        match timeout(self.limits().connect(2), endpoint.connect(on_dial)).await {
+        match timeout(self.limits().connect(HANDSHAKE_ROUND_TRIPS), endpoint.connect(on_dial)).await {
             Ok(result) => result.map_err(|error| Failure::unsent(&error)),
             Err(_) => Err(Failure::unsent(&io::Error::from(io::ErrorKind::TimedOut))),
         }
     }
 
     /// Sends later requests to another member, unless that has happened already.
-    pub(crate) fn doubt(&self, connection: &Connection) {
-        self.min_trusted_number.fetch_max(connection.number + 1, Ordering::Relaxed);
+    pub(crate) fn mark_unhealthy(&self, connection: &Connection) {
+        self.min_healthy_number.fetch_max(connection.number + 1, Ordering::Relaxed);
     }
 
-    /// Takes a doubted connection back into use after it has answered, unless another one has replaced it.
+    /// Takes an unhealthy connection back into use after it has answered, unless another has replaced it.
     fn on_answer(&self, connection: &Connection) {
-        if self.is_latest(connection) {
+        if self.is_healthy(connection) {
             return;
         }
         self.connection.send_if_modified(|current| {
-            let is_replaced = current.as_ref().is_some_and(|current| self.is_latest(current));
+            let is_replaced = current.as_ref().is_some_and(|current| self.is_healthy(current));
             if !is_replaced {
-                self.min_trusted_number.store(connection.number, Ordering::Relaxed);
+                self.min_healthy_number.store(connection.number, Ordering::Relaxed);
                 *current = Some(connection.clone());
             }
             !is_replaced
@@ -386,14 +398,14 @@ impl Link {
     }
 
     /// Whether requests still use this connection.
-    pub(crate) fn is_latest(&self, connection: &Connection) -> bool {
-        connection.number >= self.min_trusted_number.load(Ordering::Relaxed)
+    pub(crate) fn is_healthy(&self, connection: &Connection) -> bool {
+        connection.number >= self.min_healthy_number.load(Ordering::Relaxed)
     }
 
     /// Reacts to an error: logs in again or changes the member. Returns whether to repeat the request.
     fn try_recover(&self, connection: &Connection, token: &Token, failure: &Failure) -> bool {
         if failure.is_member_failure() {
-            self.doubt(connection);
+            self.mark_unhealthy(connection);
             return true;
         }
         if failure.is_token_failure() && self.config.login.is_some() {
@@ -417,7 +429,7 @@ impl Link {
         Ok(Token::clone(&*self.token.get(load).await?))
     }
 
-    async fn ask<R: Request>(
+    async fn call_on_channel<R: Request>(
         &self,
         channel: &Channel,
         message: R,
@@ -438,16 +450,18 @@ async fn with_timeout<T>(
     limit: Duration,
     answer: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    timeout(limit, answer).await.unwrap_or_else(|_| Err(Failure::silence(limit)))
+    timeout(limit, answer).await.unwrap_or_else(|_| Err(Failure::timeout(limit)))
 }
 
 /// Logs in. A busy member is slow to hash passwords, so this keeps waiting while the member answers probes.
+///
+/// Returns the token and its lifetime. etcd reports no lifetime, so the token is used until it is refused.
 async fn log_in(
     channel: Channel,
     login: Authenticate,
     limit: Duration,
 ) -> Result<(Token, Duration), Failure> {
-    let silence = async {
+    let probing = async {
         loop {
             sleep(limit / 4).await;
             probe(&channel, limit).await?;
@@ -455,7 +469,7 @@ async fn log_in(
     };
     let answer = tokio::select! {
         answer = with_timeout(LOGIN, unary(&channel, login, None)) => answer,
-        failure = silence => failure,
+        failure = probing => failure,
     };
     match answer {
         Ok(answer) => Ok((answer.token.parse().ok(), Duration::MAX)),
@@ -469,7 +483,7 @@ async fn log_in(
 /// Checks that a member answers, if only with a refusal. One that hangs still accepts connections.
 async fn probe(channel: &Channel, limit: Duration) -> Result<(), Failure> {
     match with_timeout(limit, unary(channel, Status {}, None)).await {
-        Err(failure) if failure.is_silence() => Err(failure),
+        Err(failure) if failure.is_timeout() => Err(failure),
         _ => Ok(()),
     }
 }

@@ -1,13 +1,17 @@
 //! Requests etcd leases in advance for the renewals of shared leases, while the cluster is slow.
 //!
-//! Such a renewal is a keep-alive and then a write, and the next one needs the version of that write. So they
-//! cannot overlap as those of an exclusive holder do. An etcd lease that outlasts the ttl saves the
-//! keep-alive. It is never kept alive, so several entries can use it.
+//! A shared lease has several holders at once, like a read lock. Its renewal takes two requests: a keep-alive
+//! and then a write. Each renewal needs the version that the previous one wrote, so renewals cannot overlap,
+//! and fall behind on a slow cluster. With an etcd lease that was granted in advance and outlasts the ttl, a
+//! renewal skips the keep-alive. Such an etcd lease is never kept alive, so several entries can use it.
 
 use crate::leases::{Grant, Leases};
 use leasehold_core::{BootClock, Clock, Moment, driver::renewal_patience, sync::spawn};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
+
+/// How many etcd leases are requested at most within one ttl.
+const MAX_REQUESTS_PER_TTL: u32 = 10;
 
 /// The latest prefetched etcd lease for each ttl.
 pub(crate) struct Prefetch {
@@ -18,9 +22,11 @@ pub(crate) struct Prefetch {
 #[derive(Default)]
 struct Prefetched {
     last_request: Option<Moment>,
+    /// `None` before the first grant, and if the latest grant was quick.
     lease: Option<LongLease>,
 }
 
+/// An etcd lease that was granted for longer than the ttl of the entries that use it.
 #[derive(Clone, Copy)]
 struct LongLease {
     grant: Grant,
@@ -33,20 +39,11 @@ impl Prefetch {
         Self { leases, by_ttl: watch::Sender::default() }
     }
 
-    /// Requests an etcd lease for the next renewals, at most ten times in a ttl. If the cluster is quick
-    /// again, the lease is not used, and so the prefetching ends.
+    /// Requests an etcd lease for the next renewals, unless one was requested recently. If the cluster is
+    /// quick again, the lease is not used, and so the prefetching ends.
     pub(crate) fn request(&self, ttl: Duration) {
         let requested_at = BootClock.now();
-        let is_due = self.by_ttl.send_if_modified(|by_ttl| {
-            by_ttl.retain(|ttl, slot| slot.last_request.is_some_and(|last| requested_at.since(last) < *ttl));
-            let slot = by_ttl.entry(ttl).or_default();
-            let is_due = slot.last_request.is_none_or(|last| requested_at.since(last) >= ttl / 10);
-            if is_due {
-                slot.last_request = Some(requested_at);
-            }
-            is_due
-        });
-        if !is_due {
+        if !self.try_record_request(ttl, requested_at) {
             return;
         }
 
@@ -54,11 +51,26 @@ impl Prefetch {
         let by_ttl = self.by_ttl.clone();
         spawn(async move {
             let Ok(grant) = leases.grant(ttl + ttl / 2).await else { return };
-            // The remaining tenth of the ttl allows for clocks that run at different rates.
+            // The grant outlasts the ttl by 50%, but is used only for 40% of the ttl. The remaining 10%
+            // allow for clocks that run at different rates.
             let lease = LongLease { grant, usable_until: requested_at.after(ttl * 2 / 5) };
             let is_slow = BootClock.now().since(requested_at) > renewal_patience(ttl);
             by_ttl.send_modify(|by_ttl| by_ttl.entry(ttl).or_default().lease = is_slow.then_some(lease));
         });
+    }
+
+    /// Records a request for this ttl at `now`. Returns `false` instead if the previous one is too recent.
+    fn try_record_request(&self, ttl: Duration, now: Moment) -> bool {
+        self.by_ttl.send_if_modified(|by_ttl| {
+            // Forget the ttls that are no longer requested.
+            by_ttl.retain(|slot_ttl, slot| slot.last_request.is_some_and(|last| now.since(last) < *slot_ttl));
+            let slot = by_ttl.entry(ttl).or_default();
+            let is_due = slot.last_request.is_none_or(|last| now.since(last) >= ttl / MAX_REQUESTS_PER_TTL);
+            if is_due {
+                slot.last_request = Some(now);
+            }
+            is_due
+        })
     }
 
     /// Waits for a [current](Leases::is_current) etcd lease that lives for at least `ttl` from now on.

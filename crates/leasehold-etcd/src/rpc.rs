@@ -4,12 +4,15 @@
 
 use prost::Message;
 
+/// The lease id of a key that is attached to no etcd lease.
+pub(crate) const NO_LEASE: i64 = 0;
+
 /// A request with one answer.
 pub(crate) trait Request: Message + Clone + 'static {
     type Response: Message + Default + 'static;
     const PATH: &'static str;
 
-    /// Whether the request may be repeated.
+    /// Whether the request may be sent again although an earlier attempt may have been carried out.
     fn is_repeatable(&self) -> bool {
         true
     }
@@ -20,6 +23,8 @@ pub(crate) trait Request: Message + Clone + 'static {
     }
 }
 
+/// Implements [`Request`] for repeatable requests. Each line has the request, its response, the gRPC path,
+/// and optionally the field of the response that [`Request::header`] returns.
 macro_rules! requests {
     ($($request:ident -> $response:ty, $path:literal $(, $header:ident)?;)*) => {$(
         impl Request for $request {
@@ -63,8 +68,8 @@ pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Header {
-    /// The raft term, which rises with each election. A member notes it after a read or a write, but before a
-    /// keep-alive.
+    /// The raft term, which rises with each election. A member fills it in after it has served a read or a
+    /// write, but before it serves a keep-alive. So the answer to a keep-alive can miss an election.
     #[prost(uint64, tag = "4")]
     pub(crate) raft_term: u64,
 }
@@ -153,10 +158,10 @@ impl Operation {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Compare {
-    /// The operator: 0 for equal, 1 for greater.
+    /// The operator, a value of etcd's `CompareResult`.
     #[prost(int32, tag = "1")]
     result: i32,
-    /// What is compared: 1 for the create revision, 3 for the value, 4 for the etcd lease.
+    /// What is compared, a value of etcd's `CompareTarget`.
     #[prost(int32, tag = "2")]
     target: i32,
     #[prost(string, tag = "3")]
@@ -170,17 +175,38 @@ pub(crate) struct Compare {
 }
 
 impl Compare {
+    const RESULT_EQUAL: i32 = 0;
+    const RESULT_GREATER: i32 = 1;
+
+    const TARGET_CREATE: i32 = 1;
+    const TARGET_VALUE: i32 = 3;
+    const TARGET_LEASE: i32 = 4;
+
     /// Requires that the key exists, or that it does not.
     pub(crate) fn exists(key: String, must_exist: bool) -> Self {
-        Self { result: i32::from(must_exist), target: 1, key, create_revision: Some(0), ..Self::default() }
+        // A key that does not exist has the create revision 0.
+        let result = if must_exist { Self::RESULT_GREATER } else { Self::RESULT_EQUAL };
+        Self { result, target: Self::TARGET_CREATE, key, create_revision: Some(0), ..Self::default() }
     }
 
     pub(crate) fn has_lease(key: String, lease: i64) -> Self {
-        Self { target: 4, key, lease: Some(lease), ..Self::default() }
+        Self {
+            result: Self::RESULT_EQUAL,
+            target: Self::TARGET_LEASE,
+            key,
+            lease: Some(lease),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn has_value(key: String, value: &str) -> Self {
-        Self { target: 3, key, value: Some(value.to_owned()), ..Self::default() }
+        Self {
+            result: Self::RESULT_EQUAL,
+            target: Self::TARGET_VALUE,
+            key,
+            value: Some(value.to_owned()),
+            ..Self::default()
+        }
     }
 }
 
@@ -347,4 +373,9 @@ pub(crate) struct WatchEvent {
     pub(crate) kind: i32,
     #[prost(message, optional, tag = "2")]
     pub(crate) kv: Option<KeyValue>,
+}
+
+impl WatchEvent {
+    /// The `kind` of an event that reports the removal of a key.
+    pub(crate) const DELETE: i32 = 1;
 }

@@ -7,23 +7,33 @@
 use leasehold_core::Moment;
 use std::collections::{HashMap, VecDeque};
 
-/// Unused etcd leases by their ttl in seconds, each with the time at which it expires. The newest is last.
+/// A pool of unused etcd leases.
 #[derive(Default)]
-pub(crate) struct Spares<T>(HashMap<i64, VecDeque<(T, Moment)>>);
+pub(crate) struct Spares<T> {
+    /// A queue for each ttl, with the newest lease at the back.
+    by_ttl_secs: HashMap<i64, VecDeque<Spare<T>>>,
+}
+
+struct Spare<T> {
+    lease: T,
+    expires_at: Moment,
+}
 
 impl<T> Spares<T> {
     /// Adds a lease, and forgets the oldest ones if they have expired.
-    pub(crate) fn add(&mut self, now: Moment, seconds: i64, lease: T, expires_at: Moment) {
-        self.0.retain(|_, spares| {
-            while spares.pop_front_if(|(_, expires_at)| *expires_at <= now).is_some() {}
-            !spares.is_empty()
+    pub(crate) fn add(&mut self, now: Moment, ttl_secs: i64, lease: T, expires_at: Moment) {
+        self.by_ttl_secs.retain(|_, queue| {
+            while queue.pop_front_if(|spare| spare.expires_at <= now).is_some() {}
+            !queue.is_empty()
         });
-        self.0.entry(seconds).or_default().push_back((lease, expires_at));
+        self.by_ttl_secs.entry(ttl_secs).or_default().push_back(Spare { lease, expires_at });
     }
 
-    /// Takes the newest lease with this ttl, so that the surplus of a peak expires.
-    pub(crate) fn take(&mut self, now: Moment, seconds: i64) -> Option<T> {
-        let (lease, expires_at) = self.0.get_mut(&seconds)?.pop_back()?;
-        (now < expires_at).then_some(lease)
+    /// Takes the newest lease with this ttl. Returns `None` if there is none, or if it has expired.
+    ///
+    /// Taking the newest leaves the older ones to expire, so the pool shrinks again after a peak of load.
+    pub(crate) fn take(&mut self, now: Moment, ttl_secs: i64) -> Option<T> {
+        let spare = self.by_ttl_secs.get_mut(&ttl_secs)?.pop_back()?;
+        if now < spare.expires_at { Some(spare.lease) } else { None }
     }
 }

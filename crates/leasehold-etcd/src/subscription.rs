@@ -29,9 +29,11 @@ pub struct EtcdSubscription {
     stream: Option<Stream>,
     /// Whether a stream has ended, and the resulting gap has not been reported yet.
     is_lost: bool,
+    /// The events that `next` has not returned yet.
     events: VecDeque<Event>,
 }
 
+/// An open watch stream to one member.
 struct Stream {
     connection: Connection,
     requests_tx: mpsc::UnboundedSender<Watch>,
@@ -59,7 +61,7 @@ impl EtcdSubscription {
         Ok(())
     }
 
-    /// Requests the watches of all topics on a new stream. Changes before they start must be read.
+    /// Requests the watches of all topics on a new stream. Earlier changes are not replayed.
     async fn open(&mut self) -> Result<(), DriverError> {
         let connection = self.link.connect().await?;
         let (requests_tx, requests_rx) = mpsc::unbounded_channel();
@@ -78,16 +80,18 @@ impl EtcdSubscription {
         let link = self.link.clone();
         while let Some(stream) = self.stream.as_ref().filter(|stream| !stream.pending.is_empty()) {
             let connection = stream.connection.clone();
-            if timeout(limit, self.receive()).await.unwrap_or(Ok(false))? {
+            let has_response = timeout(limit, self.receive()).await.unwrap_or(Ok(false))?;
+            if has_response {
                 continue;
             }
-            link.doubt(&connection);
+            link.mark_unhealthy(&connection);
             self.on_lost();
-            return Err(Failure::silence(limit).into());
+            return Err(Failure::timeout(limit).into());
         }
         Ok(())
     }
 
+    /// Drops the stream. The next [`Self::start`] opens a new one, and reports that events were missed.
     fn on_lost(&mut self) {
         self.stream = None;
         self.is_lost = true;
@@ -100,7 +104,7 @@ impl EtcdSubscription {
         let Ok(Some(response)) = stream.responses.message().await else {
             let connection = stream.connection.clone();
             self.on_lost();
-            self.link.doubt(&connection);
+            self.link.mark_unhealthy(&connection);
             return Ok(false);
         };
 
@@ -126,8 +130,7 @@ impl EtcdSubscription {
             let Some(kv) = kv else { continue };
             let Some((key, part)) = self.keys.read(&kv.key) else { continue };
 
-            // In etcd's `EventType`, 1 is `DELETE`.
-            let is_removed = kind == 1;
+            let is_removed = kind == WatchEvent::DELETE;
             match part {
                 Part::Value if !is_removed => {
                     expired_keys.retain(|other| *other != key);
@@ -194,7 +197,10 @@ impl Subscription for EtcdSubscription {
             }
             match &self.stream {
                 None if self.topics.is_empty() => std::future::pending().await,
-                Some(_) if !self.is_lost => _ = self.receive().await?,
+                Some(_) if !self.is_lost => {
+                    // If the stream is lost here, the next iteration opens a new one.
+                    self.receive().await?;
+                }
                 _ => self.start().await?,
             }
         }
@@ -202,10 +208,11 @@ impl Subscription for EtcdSubscription {
 
     async fn check(&mut self) -> Result<(), DriverError> {
         // Use the same member as requests do: a request may have found out that this one is silent.
-        if self.stream.as_ref().is_some_and(|stream| !self.link.is_latest(&stream.connection)) {
+        if self.stream.as_ref().is_some_and(|stream| !self.link.is_healthy(&stream.connection)) {
             self.on_lost();
         }
-        // Each check interrupts `next`, which would never get a stream from a slow server.
+        // Open the stream here, and do not leave that to `next`. Each check cancels `next`, so with a slow
+        // server it would never finish opening one.
         self.start().await
     }
 }

@@ -9,6 +9,7 @@ use futures_util::{
     FutureExt, StreamExt,
     stream::{BoxStream, Peekable},
 };
+use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
     Error,
@@ -45,7 +46,15 @@ struct Watch {
     version: String,
     events: Peekable<BoxStream<'static, kube::Result<WatchEvent<Lease>>>>,
     started_at: Moment,
+    /// The value of [`Link::generation`] when the watch started.
     link_generation: u64,
+}
+
+/// What a watch event reports about an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EventKind {
+    Written,
+    Deleted,
 }
 
 impl Watch {
@@ -58,16 +67,18 @@ impl Watch {
 
         // The selector also matches objects without our label, because a replica may wait for a lease that
         // another client holds.
-        let unwatched_collections = Collection::ALL.into_iter().filter(|collection| !collection.is_watched());
-        let unwatched_collections: Vec<_> =
-            unwatched_collections.map(|collection| collection.as_str()).collect();
+        let unwatched_collections: Vec<_> = Collection::ALL
+            .into_iter()
+            .filter(|collection| !collection.is_watched())
+            .map(|collection| collection.as_str())
+            .collect();
         let params = &WatchParams::default()
             .labels(&format!("{COLLECTION} notin ({})", unwatched_collections.join(",")))
             .timeout(WATCH_TIMEOUT_SECS);
 
-        let since = &*version;
+        let start = &*version;
         let events =
-            link.read(move |leases| async move { Ok(leases.watch(params, since).await?.boxed()) }).await;
+            link.read(move |leases| async move { Ok(leases.watch(params, start).await?.boxed()) }).await;
         let events = events.map_err(|error| failure(&error))?.peekable();
         Ok(Self { version, events, started_at: BootClock.now(), link_generation: link.generation() })
     }
@@ -96,17 +107,18 @@ impl KubernetesChanges {
         Ok(Self { link, topics: BTreeSet::new(), version, watch: Some(watch), next_watch: JoinSet::new() })
     }
 
-    /// Converts an event to a change, if it belongs to a topic.
-    fn on_event(&mut self, object: Lease, exists: bool) -> Option<Change> {
+    /// Records the resource version of an event, and returns its change if a subscribed topic covers it.
+    fn on_event(&mut self, object: Lease, kind: EventKind) -> Option<Change> {
         self.version.clone_from(&object.metadata.resource_version);
         let (key, document) = object::read(object);
         let change = match document {
-            Ok(document) if exists => Change::Written(key.clone(), document),
+            Ok(document) if kind == EventKind::Written => Change::Written(key.clone(), document),
             // If the object cannot be read, report it as removed. The caller then reads it, and gets the
             // error.
             _ => Change::Removed(key.clone()),
         };
-        self.topics.iter().any(|topic| topic.covers(&key)).then_some(change)
+        let is_subscribed = self.topics.iter().any(|topic| topic.covers(&key));
+        if is_subscribed { Some(change) } else { None }
     }
 }
 
@@ -146,16 +158,18 @@ impl Changes for KubernetesChanges {
 
             let change = match watch.events.next().await {
                 Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
-                    self.on_event(object, true)
+                    self.on_event(object, EventKind::Written)
                 }
-                Some(Ok(WatchEvent::Deleted(object))) => self.on_event(object, false),
+                Some(Ok(WatchEvent::Deleted(object))) => self.on_event(object, EventKind::Deleted),
                 Some(Ok(WatchEvent::Bookmark(bookmark))) => {
                     self.version = Some(bookmark.metadata.resource_version);
                     None
                 }
-                // The server no longer has the changes since then. It says so in an event, or as its whole
-                // answer.
-                Some(Ok(WatchEvent::Error(status)) | Err(Error::Api(status))) if status.code == 410 => {
+                // The resource version is too old, which the server reports in an event or as its whole
+                // answer. Restart from the current version, and then report `Change::Missed`.
+                Some(Ok(WatchEvent::Error(status)) | Err(Error::Api(status)))
+                    if status.code == StatusCode::GONE.as_u16() =>
+                {
                     self.watch = None;
                     self.version = None;
                     None
@@ -176,8 +190,8 @@ impl Changes for KubernetesChanges {
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
-        // A request has found the connection silent, or the credentials have changed. The next watch resumes
-        // this one.
+        // Drop the watch if its connection was replaced, after a timeout or for new credentials. `next` then
+        // resumes from the same resource version.
         self.watch.take_if(|watch| watch.link_generation != self.link.generation());
         let is_silent = self.watch.as_mut().is_some_and(Watch::is_silent);
         if is_silent { Err(StoreErrorKind::Unreachable.into()) } else { Ok(()) }

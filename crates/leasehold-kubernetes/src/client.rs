@@ -28,24 +28,27 @@ use std::{io, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn, util::BoxService};
 
-pub(crate) fn build(access: &Config, clock: Arc<ServerClock>) -> kube::Result<Client> {
+/// Builds a client with kube's layers for the URL and the credentials. Each response updates `clock`.
+pub(crate) fn build(config: &Config, clock: Arc<ServerClock>) -> kube::Result<Client> {
     ensure_provider();
     let http = legacy::Builder::new(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
-        .build::<_, Body>(build_connector(access)?);
+        .build::<_, Body>(build_connector(config)?);
     let service = ServiceBuilder::new()
-        .layer(access.base_uri_layer())
-        .option_layer(access.auth_layer()?)
-        .layer(access.extra_headers_layer()?)
+        .layer(config.base_uri_layer())
+        .option_layer(config.auth_layer()?)
+        .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
         .service(http);
-    Ok(Client::new(clock_layer(clock).layer(BoxService::new(service)), &access.default_namespace))
+    Ok(Client::new(clock_layer(clock).layer(BoxService::new(service)), &config.default_namespace))
 }
 
+/// Builds a TLS connector that offers HTTP/2, and tunnels through the proxy if one is configured. The connect
+/// timeout covers the tunnel and the handshake too.
 fn build_connector(
-    access: &Config,
+    config: &Config,
 ) -> kube::Result<impl legacy::connect::Connect + Clone + Send + Sync + use<>> {
-    let tunnel = access.proxy_url.as_ref().map(|proxy| proxy_tunnel(access, proxy)).transpose()?;
+    let tunnel = config.proxy_url.as_ref().map(|proxy| proxy_tunnel(config, proxy)).transpose()?;
     let transport = service_fn(move |server: Uri| {
         let tunnel = tunnel.clone();
         async move {
@@ -56,12 +59,14 @@ fn build_connector(
         }
     });
 
-    let mut tls = access.rustls_client_config()?;
+    let mut tls = config.rustls_client_config()?;
     tls.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
-    let limit = access.connect_timeout.unwrap_or(Duration::MAX);
-    Ok(HttpsConnector::new(transport, tls, false, server_name_resolver(access)?).map_future(
-        move |connecting| timeout(limit, connecting).unwrap_or_else(|_| Err(timed_out())).boxed(),
-    ))
+    let limit = config.connect_timeout.unwrap_or(Duration::MAX);
+    let force_https = false;
+    let connector = HttpsConnector::new(transport, tls, force_https, server_name_resolver(config)?);
+    Ok(connector.map_future(move |connecting| {
+        timeout(limit, connecting).unwrap_or_else(|_| Err(timed_out())).boxed()
+    }))
 }
 
 fn timed_out() -> BoxError {
@@ -75,23 +80,24 @@ fn direct_connector() -> Direct {
     Direct(tcp)
 }
 
-fn proxy_tunnel(access: &Config, proxy: &Uri) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
+fn proxy_tunnel(config: &Config, proxy: &Uri) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
     let tunnel =
-        Tunnel::new(proxy.clone(), access.rustls_https_connector_with_connector(direct_connector())?);
+        Tunnel::new(proxy.clone(), config.rustls_https_connector_with_connector(direct_connector())?);
     Ok(match proxy_login(proxy) {
         Some(login) => tunnel.with_auth(login),
         None => tunnel,
     })
 }
 
+/// Returns the `Proxy-Authorization` header for the `USER:PASSWORD@` of a proxy's URL, if it has one.
 fn proxy_login(proxy: &Uri) -> Option<HeaderValue> {
-    let (login, _) = proxy.authority()?.as_str().rsplit_once('@')?;
-    let login: Vec<u8> = percent_decode_str(login).collect();
+    let (userinfo, _) = proxy.authority()?.as_str().rsplit_once('@')?;
+    let login: Vec<u8> = percent_decode_str(userinfo).collect();
     format!("Basic {}", STANDARD.encode(login)).parse().ok()
 }
 
-fn server_name_resolver(access: &Config) -> kube::Result<Arc<dyn ResolveServerName + Send + Sync>> {
-    let Some(name) = access.tls_server_name.clone() else {
+fn server_name_resolver(config: &Config) -> kube::Result<Arc<dyn ResolveServerName + Send + Sync>> {
+    let Some(name) = config.tls_server_name.clone() else {
         return Ok(Arc::new(DefaultServerNameResolver::default()));
     };
     let name = name.try_into().map_err(|error| Error::RustlsTls(RustlsTlsError::InvalidServerName(error)))?;

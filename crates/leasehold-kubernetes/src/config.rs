@@ -11,8 +11,11 @@ use std::{fmt, path::PathBuf};
 /// The settings of a store, read from its [address](crate#addresses).
 #[derive(Debug, Clone)]
 pub struct Config {
+    /// The namespace of the leases; `None` for that of the context or the pod.
     pub(crate) namespace: Option<String>,
+    /// The context of the kubeconfig; `None` for the current one.
     pub(crate) context: Option<String>,
+    /// The kubeconfig file; `None` to look for one as `kubectl` does.
     pub(crate) kubeconfig: Option<PathBuf>,
     pub(crate) limits: Limits,
 }

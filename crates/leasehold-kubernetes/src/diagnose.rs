@@ -23,16 +23,10 @@ const MIN_VERSION: (u32, u32) = (1, 20);
 pub(crate) async fn findings(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
     let mut findings = Vec::new();
     let finding = |severity, code, text| Finding { severity, code, text };
-    match check_namespace(link).await {
-        Ok(()) => {}
-        Err(error) => {
-            let StoreErrorKind::NotLaidOut(why) = error.kind() else { return Err(error) };
-            findings.push(finding(
-                Severity::Danger,
-                "no-namespace",
-                format!("No lease can be stored: {why}."),
-            ));
-        }
+    if let Err(error) = check_namespace(link).await {
+        // `NotLaidOut` means that the namespace is missing. Any other error fails the diagnosis.
+        let StoreErrorKind::NotLaidOut(why) = error.kind() else { return Err(error) };
+        findings.push(finding(Severity::Danger, "no-namespace", format!("No lease can be stored: {why}.")));
     }
 
     findings.extend(missing_rights(link).await?);
@@ -65,7 +59,8 @@ pub(crate) async fn check_namespace(link: &Arc<Link>) -> Result<(), DriverError>
     let object = &object;
     match link.read(move |leases| async move { leases.create(params, object).await }).await {
         Ok(_) => Ok(()),
-        // Any other refusal of this object shows that the namespace exists.
+        // A missing namespace gives 404. These statuses (bad request, forbidden, conflict, invalid) refuse
+        // only the object or the user.
         Err(Error::Api(status)) if matches!(status.code, 400 | 403 | 409 | 422) => Ok(()),
         Err(error) => Err(failure(&error).with_unknown(false)),
     }
@@ -113,7 +108,7 @@ async fn missing_verbs(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverErro
         let response =
             reviews.create(&PostParams::default(), &review).await.map_err(|error| failure(&error))?;
         let is_allowed = response.status.is_none_or(|status| status.allowed);
-        Ok::<_, DriverError>((!is_allowed).then_some(verb))
+        Ok::<_, DriverError>(if is_allowed { None } else { Some(verb) })
     });
     Ok(try_join_all(checks).await?.into_iter().flatten().collect())
 }
@@ -121,7 +116,10 @@ async fn missing_verbs(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverErro
 /// Whether a version is below [`MIN_VERSION`]. Some clusters report a minor version such as `27+`.
 fn is_old(major: &str, minor: &str) -> bool {
     let parse_number = |text: &str| text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse::<u32>().ok();
-    parse_number(major).zip(parse_number(minor)).is_some_and(|version| version < MIN_VERSION)
+    match (parse_number(major), parse_number(minor)) {
+        (Some(major), Some(minor)) => (major, minor) < MIN_VERSION,
+        _ => false,
+    }
 }
 
 #[cfg(test)]

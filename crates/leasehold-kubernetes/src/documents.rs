@@ -30,13 +30,22 @@ use std::{
     time::Duration,
 };
 
-/// The largest note that fits the 256 KiB of annotations. A note is stored as text, which needs a third more
-/// space. The rest is for the lease, and for annotations of other programs.
+/// The largest note (the bytes that a holder leaves for the next) that fits the 256 KiB of annotations. A
+/// note is stored as text, which needs a third more space. The rest is for the lease, and for annotations of
+/// other programs.
 const MAX_NOTE_BYTES: usize = 184 * 1024;
 
 /// The shortest ttl. A busy API server needs some hundred milliseconds for a renewal, and other clients
 /// support only whole seconds.
 const MIN_TTL: Duration = Duration::from_secs(1);
+
+/// How soon a watch usually reports a change.
+const WAKE_UP_DELAY: Duration = Duration::from_millis(20);
+
+// HTTP status codes, which kube reports as plain numbers.
+const NOT_FOUND: u16 = 404;
+const CONFLICT: u16 = 409;
+const GONE: u16 = 410;
 
 /// The `Lease` objects of a namespace.
 pub struct KubernetesDocuments {
@@ -69,13 +78,13 @@ impl KubernetesDocuments {
         selection: Selection<'_>,
     ) -> Result<(ListedDocuments, Option<ListParams>), DriverError> {
         let request = &params;
-        let (objects, next) =
+        let (objects, continue_token) =
             match self.link.read(move |leases| async move { leases.list(request).await }).await {
                 Ok(page) => (page.items, page.metadata.continue_),
                 // The resource version of the first page was compacted. The server offers a token to continue
                 // at the current one.
                 Err(Error::Api(status))
-                    if status.code == 410
+                    if status.code == GONE
                         && status.metadata.as_ref().is_some_and(|list| list.continue_.is_some()) =>
                 {
                     (Vec::new(), status.metadata.and_then(|list| list.continue_))
@@ -88,10 +97,9 @@ impl KubernetesDocuments {
             let document = document.map_err(|problem| self.corrupt_error(&key, problem));
             (key, document)
         });
-        Ok((
-            documents.collect(),
-            next.filter(|next| !next.is_empty()).map(|next| params.continue_token(&next)),
-        ))
+        let next_params =
+            continue_token.filter(|token| !token.is_empty()).map(|token| params.continue_token(&token));
+        Ok((documents.collect(), next_params))
     }
 
     fn corrupt_error(&self, key: &Key, problem: String) -> DriverError {
@@ -168,27 +176,28 @@ impl Documents for KubernetesDocuments {
         match result {
             Ok(object) => {
                 let (_, document) = object::read(object);
-                // The object was written, but differs from the request, because the cluster may change
-                // objects.
+                // The cluster may modify an object as it stores it. If the result cannot be parsed, the write
+                // has still happened, so the error must not be reported as a refusal.
                 let document =
                     document.map_err(|problem| self.corrupt_error(key, problem).with_unknown(true));
                 Ok(Some(document?.revision))
             }
-            Err(Error::Api(status)) if status.code == 409 => Ok(None),
+            Err(Error::Api(status)) if status.code == CONFLICT => Ok(None),
             // The object was removed in the meantime.
-            Err(Error::Api(status)) if status.code == 404 && revision.is_some() => Ok(None),
+            Err(Error::Api(status)) if status.code == NOT_FOUND && revision.is_some() => Ok(None),
             Err(error) => Err(error::failure(&error)),
         }
     }
 
     async fn remove(&self, key: &Key, document: &Document) -> Result<bool, DriverError> {
+        // A revision is the JSON of the object as it was read.
         let metadata = serde_json::from_str::<Lease>(&document.revision).unwrap_or_default().metadata;
         let preconditions = Preconditions { resource_version: metadata.resource_version, uid: metadata.uid };
         let delete = DeleteParams::default().preconditions(preconditions);
         let name = names::name(key);
         match self.link.change(|leases| async move { leases.delete(&name, &delete).await }).await {
             Ok(_) => Ok(true),
-            Err(Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(false),
+            Err(Error::Api(status)) if matches!(status.code, NOT_FOUND | CONFLICT) => Ok(false),
             Err(error) => Err(error::failure(&error)),
         }
     }
@@ -212,6 +221,13 @@ impl Documents for KubernetesDocuments {
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
         diagnose::findings(&self.link).await
     }
+}
+
+/// Returns the scheme, host and port of a URL, without any credentials in it.
+fn server_url(url: &http::Uri) -> Option<String> {
+    let scheme = url.scheme_str()?;
+    let host = url.authority()?.as_str().rsplit('@').next()?;
+    Some(format!("{scheme}://{host}"))
 }
 
 fn too_large_error(content: &Content, excess: usize) -> StoreErrorKind {
@@ -243,19 +259,17 @@ impl Connect for KubernetesDocuments {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let access = access(config).await?;
+        let client_config = access(config).await?;
         let address =
-            Config { namespace: Some(access.default_namespace.clone()), ..config.clone() }.to_string();
-        let link = Arc::new(Link::new(config, access));
+            Config { namespace: Some(client_config.default_namespace.clone()), ..config.clone() }.to_string();
+        let link = Arc::new(Link::new(config, client_config));
         diagnose::check_namespace(&link).await?;
 
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
-        let url = &link.access().cluster_url;
-        let host = url.authority().and_then(|authority| authority.as_str().rsplit('@').next());
-        capabilities.server = url.scheme_str().zip(host).map(|(scheme, host)| format!("{scheme}://{host}"));
+        capabilities.server = server_url(&link.access().cluster_url);
         capabilities.min_ttl = MIN_TTL;
         capabilities.max_note = MAX_NOTE_BYTES;
-        capabilities.wake_up = Duration::from_millis(20);
+        capabilities.wake_up = WAKE_UP_DELAY;
         Ok(Self { link, address, capabilities, rights_check: Once::new() })
     }
 }

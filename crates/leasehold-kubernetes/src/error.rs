@@ -23,60 +23,59 @@ pub(crate) fn timed_out(limit: Duration) -> Error {
 
 /// Converts an error of the client, or a refusal by the server.
 pub(crate) fn failure(error: &Error) -> DriverError {
-    let (failure, message) = match error {
-        Error::Api(status) => return status_error(status),
-        Error::Service(error) if let Some(TimedOut(limit)) = error.downcast_ref() => {
-            return DriverError::unknown(StoreErrorKind::TimedOut(*limit))
-                .because("for a slow server, use a longer ttl or response_timeout");
+    match error {
+        Error::Api(status) => status_error(status),
+        Error::Service(cause) if let Some(TimedOut(limit)) = cause.downcast_ref() => {
+            DriverError::unknown(StoreErrorKind::TimedOut(*limit))
+                .because("for a slow server, use a longer ttl or response_timeout")
         }
-        Error::Service(error) if error.is::<NoCredentials>() => {
-            (DriverError::refused(StoreErrorKind::Denied), error.to_string())
-        }
-        // The output of a credentials program may contain a secret.
-        Error::Auth(_) => (
-            DriverError::refused(StoreErrorKind::Denied),
+        Error::Service(cause) if cause.is::<NoCredentials>() => denied(cause.to_string()),
+        // The cause is left out, because it may quote a secret from the output of a credential plugin.
+        Error::Auth(_) => denied(
             "cannot get the credentials that the kubeconfig names; `kubectl get lease` shows the reason"
                 .into(),
         ),
-        Error::RustlsTls(_) if causes("", error).contains("UnsupportedCertVersion") => (
-            DriverError::refused(StoreErrorKind::Denied),
-            "the kubeconfig's client certificate has X.509 version 1; sign it again with `-extfile FILE`, for version 3".into(),
+        Error::RustlsTls(_) if causes("", error).contains("UnsupportedCertVersion") => denied(
+            "the kubeconfig's client certificate has X.509 version 1; sign it again with `-extfile FILE`, \
+             for version 3"
+                .into(),
         ),
         // The kind is not `Config`, which would end an election: the files may be in the middle of being
         // replaced.
-        Error::InferKubeconfig(_) | Error::RustlsTls(_) => (
-            DriverError::refused(StoreErrorKind::Denied),
-            format!("a certificate or key of the kubeconfig cannot be used{}", causes("", error)),
-        ),
-        Error::SerdeError(error) => (
-            DriverError::unknown(StoreErrorKind::Other),
-            format!("the answer is not from a Kubernetes API server: {error}"),
-        ),
-        error => {
-            // Only the last cause has the details.
-            let message = causes("", error).trim_start_matches(": ").to_owned();
-            let kind = match untrusted(&message) {
-                // The general advice names the address, but here the certificates are configured in the
-                // kubeconfig.
-                Some(StoreErrorKind::Untrusted(why)) => {
-                    StoreErrorKind::Untrusted(why.replace("in the address", "in the kubeconfig").into())
-                }
-                _ => StoreErrorKind::Unreachable,
-            };
-            // Without a connection, nothing was sent.
-            let is_unknown = !message.contains("(Connect)");
-            let to_proxy = if message.contains("tunnel error") { "the proxy: " } else { "" };
-            (DriverError::unknown(kind).with_unknown(is_unknown), format!("{to_proxy}{}", unreachable(message)))
+        Error::InferKubeconfig(_) | Error::RustlsTls(_) => {
+            denied(format!("a certificate or key of the kubeconfig cannot be used{}", causes("", error)))
         }
+        Error::SerdeError(cause) => DriverError::unknown(StoreErrorKind::Other)
+            .because(format!("the answer is not from a Kubernetes API server: {cause}")),
+        _ => transport_error(error),
+    }
+}
+
+fn denied(message: String) -> DriverError {
+    DriverError::refused(StoreErrorKind::Denied).because(message)
+}
+
+/// Converts a failure of the connection, which is classified by the text of its causes.
+fn transport_error(error: &Error) -> DriverError {
+    let message = causes("", error).trim_start_matches(": ").to_owned();
+    let kind = match untrusted(&message) {
+        // The general advice names the address, but here the certificates are configured in the kubeconfig.
+        Some(StoreErrorKind::Untrusted(why)) => {
+            StoreErrorKind::Untrusted(why.replace("in the address", "in the kubeconfig").into())
+        }
+        _ => StoreErrorKind::Unreachable,
     };
-    failure.because(message)
+    // hyper marks a failure to connect with `(Connect)`. Only then is it certain that nothing was sent.
+    let is_unknown = !message.contains("(Connect)");
+    let prefix = if message.contains("tunnel error") { "the proxy: " } else { "" };
+    DriverError::unknown(kind).with_unknown(is_unknown).because(format!("{prefix}{}", unreachable(message)))
 }
 
 /// Converts an error that the server, or a gateway in front of it, has answered.
 fn status_error(status: &Status) -> DriverError {
     let message = &status.message;
     let refused = DriverError::refused;
-    let (failure, advice) = match status.code {
+    let (error, advice) = match status.code {
         401 => (refused(StoreErrorKind::Denied), "the server does not accept these credentials; renew them"),
         403 if message.contains("exceeded quota") => {
             (refused(StoreErrorKind::Full), "raise the quota of the namespace")
@@ -107,7 +106,7 @@ fn status_error(status: &Status) -> DriverError {
         _ => (refused(StoreErrorKind::Other), ""),
     };
     let message = if advice.is_empty() { message.clone() } else { format!("{message}; {advice}") };
-    failure.because(message)
+    error.because(message)
 }
 
 #[test]

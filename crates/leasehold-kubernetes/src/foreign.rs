@@ -2,8 +2,8 @@
 //! `kubectl`.
 //!
 //! Such a client changes the `spec`, and leaves our annotations as they are. It has no fencing tokens, so
-//! each of its terms gets one here: higher than that of the term before, and lower than that of the term
-//! after.
+//! each of its terms (a period with one holder) gets one here: higher than that of the term before, and lower
+//! than that of the term after.
 
 use k8s_openapi::api::coordination::v1::{Lease as Object, LeaseSpec};
 use leasehold_core::{
@@ -15,33 +15,31 @@ use leasehold_core::{
 use std::time::Duration;
 
 /// What leasehold last wrote to a lease.
-pub(crate) struct OwnWrite {
+pub(crate) struct LeaseholdWrite {
     pub(crate) content: Content,
     pub(crate) spec: LeaseSpec,
 }
 
-/// Derives the content of a lease from its spec, and from what leasehold last wrote.
+/// Derives the content of a lease from its spec, and from what leasehold last wrote. `written` is the result
+/// of [`last_write_time`].
 ///
 /// # Errors
 /// A description of the problem, if the text that leasehold wrote cannot be parsed.
 pub(crate) fn read(
     name: &LeaseName,
     spec: &LeaseSpec,
-    own_write: Option<&OwnWrite>,
+    our_write: Option<&LeaseholdWrite>,
     written: Option<u64>,
 ) -> Result<Content, String> {
-    let own_lease = own_write
-        .map(|own_write| Lease::from_text(&own_write.content.value))
-        .transpose()?
-        .unwrap_or_default();
+    let last_lease = match our_write {
+        Some(write) => Lease::from_text(&write.content.value)?,
+        None => Lease::default(),
+    };
     // The other client has ended our term, if there was one.
-    let mut lease = own_lease.settled(Liveness::Expired);
+    let mut lease = last_lease.settled(Liveness::Expired);
 
     let transitions = spec.lease_transitions.unwrap_or(0);
-    // The client that created the lease held it first, before any transition.
-    let own_transitions = own_write.map_or(-1, |own_write| own_write.spec.lease_transitions.unwrap_or(0));
-    // How many other holders there were since. A person may have set any number.
-    let foreign_terms = u64::try_from(transitions.saturating_sub(own_transitions)).unwrap_or(0);
+    let foreign_terms = count_foreign_terms(transitions, our_write);
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let acquired_at_micros = spec.acquire_time.as_ref().map_or(0, |time| time.0.as_microsecond());
 
@@ -67,7 +65,7 @@ pub(crate) fn read(
     }
 
     let duration = u64::try_from(spec.lease_duration_seconds.unwrap_or(0)).unwrap_or(0);
-    let version = own_write.map_or("", |own_write| &*own_write.content.version);
+    let version = our_write.map_or("", |our_write| &*our_write.content.version);
     Ok(Content {
         value: lease.to_text(),
         // The version stays the same as long as this client holds the lease.
@@ -76,24 +74,40 @@ pub(crate) fn read(
         writes: 0,
         written,
         place: 0,
-        attachment: own_write.and_then(|own_write| own_write.content.attachment.clone()),
+        attachment: our_write.and_then(|our_write| our_write.content.attachment.clone()),
     })
 }
 
-/// Returns when the object was last written at the latest, in milliseconds by the server's clock. `None` if
-/// the server's record does not cover renewals.
+/// Returns how many terms other clients have begun since leasehold's last write, given the current
+/// `leaseTransitions`.
+fn count_foreign_terms(transitions: i32, our_write: Option<&LeaseholdWrite>) -> u64 {
+    let terms = match our_write {
+        Some(write) => transitions.saturating_sub(write.spec.lease_transitions.unwrap_or(0)),
+        // Another client created the lease, and its first term did not count as a transition.
+        None => transitions.saturating_add(1),
+    };
+    // A person may have set any number, so the result can be negative.
+    u64::try_from(terms).unwrap_or(0)
+}
+
+/// Returns an upper bound for the time of the object's last write, in milliseconds by the server's clock.
+/// Returns `None` if `managedFields`, where the server records such times, does not cover renewals.
 pub(crate) fn last_write_time(object: &Object) -> Option<u64> {
     let managers = object.metadata.managed_fields.as_ref()?;
     let mut fields = managers.iter().filter_map(|manager| manager.fields_v1.as_ref());
-    fields.find(|fields| fields.0.pointer("/f:spec/f:renewTime").is_some())?;
+    let covers_renewals = fields.any(|set| set.0.pointer("/f:spec/f:renewTime").is_some());
+    if !covers_renewals {
+        return None;
+    }
     let times: Option<Vec<_>> =
         managers.iter().map(|manager| Some(manager.time.as_ref()?.0.as_second())).collect();
-    // The server cuts off the fraction of the second.
-    u64::try_from((times?.into_iter().max()? + 1) * 1_000).ok()
+    let latest_second = times?.into_iter().max()?;
+    // The server cuts off the fraction of the second, so round up.
+    u64::try_from((latest_second + 1) * 1_000).ok()
 }
 
-/// Returns when the holder last renewed a lease. Another client may tell an earlier time than the server, by
-/// a clock that may be wrong.
+/// Returns when the holder last renewed a lease, in milliseconds since 1970. For another client, this is the
+/// earlier of the server's time of the write and the client's `renewTime`, whose clock may be wrong.
 pub(crate) fn last_renewal_time(document: &Document) -> Option<u64> {
     let Content { version, written, .. } = &document.content;
     // Only the versions that `read` derives for other clients contain a slash.
@@ -117,6 +131,7 @@ fn to_replica_id(identity: &str) -> ReplicaId {
 /// Derives an attempt id that stays the same during another client's term, and differs from all ids of
 /// leasehold.
 fn derive_attempt_id(transitions: i32, acquired_at_micros: i64) -> AttemptId {
+    // The layout is four zero bytes, the number of transitions, and the time of the acquisition.
     let mut bytes = [0; 16];
     bytes[4..8].copy_from_slice(&transitions.to_be_bytes());
     bytes[8..].copy_from_slice(&acquired_at_micros.to_be_bytes());

@@ -6,6 +6,7 @@ use crate::{
     error::{self, NoCredentials},
     plugin,
 };
+use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client, Error, api::PostParams};
 use leasehold_core::driver::{
@@ -22,14 +23,18 @@ use std::{
 
 /// The lifetime of credentials that name none, such as those in files.
 const DEFAULT_CREDENTIAL_LIFETIME: Duration = Duration::from_mins(10);
+/// The delay that API Priority and Fairness asks for. It sends that only in a header, which kube drops.
+const THROTTLED_RETRY_SECS: u32 = 1;
 
 /// Returns the parameters of a write, which name leasehold as the field manager.
 pub(crate) fn post_params() -> PostParams {
     PostParams { field_manager: Some("leasehold".into()), ..PostParams::default() }
 }
 
+/// The client of the API server. It logs in and connects when needed.
 pub(crate) struct Link {
     config: Config,
+    /// kube's configuration as it was loaded when the store was opened.
     access: kube::Config,
     clock: Arc<ServerClock>,
     login: Credentials<Login, NoCredentials>,
@@ -42,19 +47,30 @@ struct Login {
     pool: Pool<Client>,
 }
 
-/// What the server said, which may be a refusal.
-struct Answer<T>(kube::Result<T>);
+/// A response of the server, which may have an error status. Transport errors are never wrapped in this.
+struct Answer<T> {
+    result: kube::Result<T>,
+}
+
+/// Whether a request may be sent a second time while the first is unanswered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hedging {
+    Allowed,
+    Forbidden,
+}
 
 impl<T> Reply for Answer<T> {
     fn status(&self) -> u16 {
-        if let Err(Error::Api(status)) = &self.0 { status.code } else { 200 }
+        if let Err(Error::Api(status)) = &self.result { status.code } else { StatusCode::OK.as_u16() }
     }
 
     fn retry_after(&self) -> Option<u32> {
-        let Err(Error::Api(status)) = &self.0 else { return None };
-        // API Priority and Fairness gives its delay of one second only in a header, which kube drops.
-        let seconds = status.details.as_ref().map(|details| details.retry_after_seconds);
-        seconds.or_else(|| (status.code == 429).then_some(1))
+        let Err(Error::Api(status)) = &self.result else { return None };
+        match &status.details {
+            Some(details) => Some(details.retry_after_seconds),
+            None if status.code == StatusCode::TOO_MANY_REQUESTS.as_u16() => Some(THROTTLED_RETRY_SECS),
+            None => None,
+        }
     }
 }
 
@@ -93,7 +109,7 @@ impl Link {
         &self,
         request: impl Fn(Api<Lease>) -> F + Send + Sync,
     ) -> kube::Result<T> {
-        self.send(true, request).await
+        self.send(Hedging::Allowed, request).await
     }
 
     /// Sends a change. It is repeated only after a refusal.
@@ -101,22 +117,23 @@ impl Link {
         &self,
         request: impl FnOnce(Api<Lease>) -> F + Clone + Send + Sync,
     ) -> kube::Result<T> {
-        self.send(false, |leases| request.clone()(leases)).await
+        self.send(Hedging::Forbidden, |leases| request.clone()(leases)).await
     }
 
     async fn send<T: Send, F: Future<Output = kube::Result<T>> + Send>(
         &self,
-        is_repeatable: bool,
+        hedging: Hedging,
         request: impl Fn(Api<Lease>) -> F + Send + Sync,
     ) -> kube::Result<T> {
         let limits = self.limits();
-        let mut was_refused = false;
-        let request = |client: Arc<Client>| {
+        let is_repeatable = hedging == Hedging::Allowed;
+        let mut is_retry = false;
+        let attempt = |client: Arc<Client>| {
             let answer = request(Api::namespaced(Client::clone(&client), &self.access.default_namespace));
             // Boxed, because the client's futures are large.
             Box::pin(async move {
                 match answer.await {
-                    answer @ (Ok(_) | Err(Error::Api(_))) => Ok(Answer(answer)),
+                    result @ (Ok(_) | Err(Error::Api(_))) => Ok(Answer { result }),
                     Err(error) => Err(error),
                 }
             })
@@ -128,18 +145,19 @@ impl Link {
             // connection. Other requests wait longer, because handshakes add to the load of a busy server.
             let hedge_delay = if is_renewal() { limits.renewal_patience() } else { limits.patience() };
             let answer =
-                login.pool.send(limits, hedge_delay, is_repeatable, || self.connect(&login), &request);
+                login.pool.send(limits, hedge_delay, is_repeatable, || self.connect(&login), &attempt);
             let answer = answer.await.unwrap_or_else(|| Err(error::timed_out(limits.request())))?;
-            if answer.status() != 401 {
+            if answer.status() != StatusCode::UNAUTHORIZED.as_u16() {
                 self.login.accepted();
-                return answer.0;
+                return answer.result;
             }
 
             // The credentials were rejected. Discard them, and retry once with new ones.
             self.login.refused(|current| std::ptr::eq(current, &*login));
-            if std::mem::replace(&mut was_refused, true) {
-                return answer.0;
+            if is_retry {
+                return answer.result;
             }
+            is_retry = true;
         }
     }
 
@@ -168,11 +186,12 @@ async fn log_in(
     mut client_config: kube::Config,
     is_first: bool,
 ) -> Result<(Login, Duration), NoCredentials> {
-    // The kubeconfig may be gone, or its current context may be another cluster by now.
+    // The kubeconfig may be gone, or its current context may be another cluster by now. In both cases, keep
+    // the original configuration, so that the store never moves to other leases.
     if !is_first
         && let Ok(new_config) = access(&config).await
-        && (&new_config.cluster_url, &new_config.default_namespace)
-            == (&client_config.cluster_url, &client_config.default_namespace)
+        && new_config.cluster_url == client_config.cluster_url
+        && new_config.default_namespace == client_config.default_namespace
     {
         client_config = new_config;
     }

@@ -11,17 +11,24 @@ use sha2::{Digest, Sha256};
 const GENERATED_PREFIX: &str = "leasehold.";
 /// How many characters of the original name a generated name contains.
 const READABLE_CHARS: usize = 80;
+/// How many bytes of SHA-256 a digest keeps. 128 bits are enough to rule out collisions.
+const DIGEST_BYTES: usize = 16;
+/// Kubernetes' limit for the name of an object, which is a DNS subdomain.
+const MAX_SUBDOMAIN_BYTES: usize = 253;
+/// Kubernetes' limit for the name of a namespace, which is a DNS label.
+const MAX_NAMESPACE_BYTES: usize = 63;
 
 /// Returns the name of an entry's object: a DNS subdomain of at most 253 characters.
 pub(crate) fn name(key: &Key) -> String {
     if is_plain(key) {
         return key.group.to_string();
     }
-    let readable = key.group.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    let readable: String = readable.chars().take(READABLE_CHARS).collect();
-    let readable = match readable.trim_matches('-') {
+    let sanitized = key.group.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    let truncated: String = sanitized.chars().take(READABLE_CHARS).collect();
+    let readable = match truncated.trim_matches('-') {
+        // A part of a DNS name must not be empty.
         "" => "x",
-        readable => readable,
+        trimmed => trimmed,
     };
     format!("{GENERATED_PREFIX}{}.{readable}.{}", key.collection.as_str(), digest(&[&key.group, &key.item]))
 }
@@ -38,29 +45,30 @@ pub(crate) fn group_label(group: &str) -> String {
     digest(&[group])
 }
 
-/// Returns 128 bits of a hash, enough to rule out collisions.
+/// Returns a hash in hex. Each part is preceded by its length, so that `["ab", "c"]` and `["a", "bc"]`
+/// differ.
 fn digest(parts: &[&str]) -> String {
-    let mut digest = Sha256::new();
+    let mut hasher = Sha256::new();
     for part in parts {
-        digest.update(part.len().to_be_bytes());
-        digest.update(part);
+        hasher.update(part.len().to_be_bytes());
+        hasher.update(part);
     }
-    digest.finalize()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+    hasher.finalize()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Whether a name is valid in Kubernetes: parts of lower-case letters, digits and `-`, separated by dots.
 fn is_subdomain(name: &str) -> bool {
-    let is_part = |part: &str| {
-        let ends = part.chars().next().into_iter().chain(part.chars().next_back());
-        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-        !part.is_empty() && part.chars().all(is_allowed) && !ends.into_iter().any(|c| c == '-')
-    };
-    name.len() <= 253 && name.split('.').all(is_part)
+    name.len() <= MAX_SUBDOMAIN_BYTES && name.split('.').all(is_subdomain_part)
+}
+
+fn is_subdomain_part(part: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    !part.is_empty() && part.chars().all(is_allowed) && !part.starts_with('-') && !part.ends_with('-')
 }
 
 /// Whether `name` is a valid name of a namespace.
 pub(crate) fn is_namespace(name: &str) -> bool {
-    name.len() <= 63 && !name.contains('.') && is_subdomain(name)
+    name.len() <= MAX_NAMESPACE_BYTES && !name.contains('.') && is_subdomain(name)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! spec. If the copy differs from the spec, another client has changed the lease.
 
 use crate::{
-    foreign::{self, OwnWrite},
+    foreign::{self, LeaseholdWrite},
     names, spec,
 };
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -27,6 +27,7 @@ const STATE: &str = "leasehold/state";
 const SPEC: &str = "leasehold/spec";
 /// The annotation with the name of the entry, if the object has another name.
 const NAME: &str = "leasehold/name";
+/// The annotation with the item of the entry's key, which is written together with [`NAME`].
 const ITEM: &str = "leasehold/item";
 const ANNOTATIONS: [&str; 5] = [VALUE, STATE, SPEC, NAME, ITEM];
 
@@ -61,50 +62,49 @@ pub(crate) fn build(key: &Key, content: &Content, revision: Option<&Revision>) -
     }
 
     let size: usize = annotations.iter().map(|(name, text)| name.len() + text.len()).sum();
-    match size.checked_sub(MAX_ANNOTATION_BYTES + 1) {
-        None => Ok(object),
-        Some(excess) => Err(excess + 1),
+    if size > MAX_ANNOTATION_BYTES {
+        return Err(size - MAX_ANNOTATION_BYTES);
     }
+    Ok(object)
 }
 
 /// Reads an object as a document, or returns what is wrong with it. The revision is the object without our
 /// own parts, so that the next write keeps those of other programs. Without a stored key, the key is that of
 /// the object's name.
 pub(crate) fn read(mut object: Lease) -> (Key, Result<Document, String>) {
-    let annotations = object.metadata.annotations.as_mut();
-    let mut own_annotations: BTreeMap<&str, String> = BTreeMap::new();
-    if let Some(annotations) = annotations {
-        own_annotations
-            .extend(ANNOTATIONS.iter().filter_map(|name| Some((*name, annotations.remove(*name)?))));
-    }
+    let annotations = take_annotations(&mut object);
 
     let name = object.metadata.name.as_deref().unwrap_or_default();
-    let collection = object.metadata.labels.as_ref().and_then(|labels| labels.get(COLLECTION));
-    let collection = collection.and_then(|name| Collection::named(name));
+    let label = object.metadata.labels.as_ref().and_then(|labels| labels.get(COLLECTION));
+    let collection = label.and_then(|name| Collection::named(name));
     let key = Key::new(
         collection.unwrap_or(Collection::Lease),
-        own_annotations.get(NAME).map_or(name, String::as_str),
-        own_annotations.get(ITEM).map_or("", String::as_str),
+        annotations.get(NAME).map_or(name, String::as_str),
+        annotations.get(ITEM).map_or("", String::as_str),
     );
     if names::name(&key) != name {
         let problem = format!("its annotations {NAME} and {ITEM} are those of another object");
         return (Key::new(key.collection, name, ""), Err(problem));
     }
 
-    let content = parse_content(&key, &own_annotations, &object);
-    // The server keeps its own record of field managers.
+    let content = parse_content(&key, &annotations, &object);
+    // The server keeps its own record of field managers, so the next write need not send them back.
     object.metadata.managed_fields = None;
     let revision = serde_json::to_string(&object).map_err(|error| error.to_string());
     let document = content.and_then(|content| Ok(Document { revision: revision?.into(), content }));
     (key, document)
 }
 
-fn parse_content(
-    key: &Key,
-    own_annotations: &BTreeMap<&str, String>,
-    object: &Lease,
-) -> Result<Content, String> {
-    let own_content = match (own_annotations.get(VALUE), own_annotations.get(STATE)) {
+/// Removes leasehold's annotations from an object, and returns them.
+fn take_annotations(object: &mut Lease) -> BTreeMap<&'static str, String> {
+    let Some(annotations) = &mut object.metadata.annotations else { return BTreeMap::new() };
+    ANNOTATIONS.into_iter().filter_map(|name| Some((name, annotations.remove(name)?))).collect()
+}
+
+/// Parses the content from leasehold's annotations, or derives it from the spec if another client has changed
+/// the lease. An error describes what is wrong with the object.
+fn parse_content(key: &Key, annotations: &BTreeMap<&str, String>, object: &Lease) -> Result<Content, String> {
+    let stored_content = match (annotations.get(VALUE), annotations.get(STATE)) {
         (Some(value), Some(state)) => {
             let state = Content::from_json(state.as_bytes());
             let state = state.map_err(|problem| format!("its annotation {STATE}: {problem}"))?;
@@ -115,23 +115,24 @@ fn parse_content(
     };
 
     if key.collection != Collection::Lease {
-        return own_content.ok_or_else(|| format!("it has no annotation {VALUE}"));
+        return stored_content.ok_or_else(|| format!("it has no annotation {VALUE}"));
     }
-    if let Some(content) = &own_content {
+    if let Some(content) = &stored_content {
         lease::Lease::from_text(&content.value)
             .map_err(|problem| format!("its annotation {VALUE}: {problem}"))?;
     }
 
     // A spec that differs from leasehold's copy was written by another client.
-    let own_spec = own_annotations.get(SPEC).map(|spec| serde_json::from_str::<LeaseSpec>(spec)).transpose();
-    let own_spec = own_spec.map_err(|error| format!("its annotation {SPEC}: {error}"))?.unwrap_or_default();
+    let stored_spec = annotations.get(SPEC).map(|spec| serde_json::from_str::<LeaseSpec>(spec)).transpose();
+    let stored_spec =
+        stored_spec.map_err(|error| format!("its annotation {SPEC}: {error}"))?.unwrap_or_default();
     let spec = object.spec.clone().unwrap_or_default();
-    match own_content {
-        Some(content) if own_spec == spec => Ok(content),
-        own_content => {
+    match stored_content {
+        Some(content) if stored_spec == spec => Ok(content),
+        stored_content => {
             let name = LeaseName::from_stored(key.group.clone()).map_err(|error| error.to_string())?;
-            let own_write = own_content.map(|content| OwnWrite { content, spec: own_spec });
-            foreign::read(&name, &spec, own_write.as_ref(), foreign::last_write_time(object))
+            let our_write = stored_content.map(|content| LeaseholdWrite { content, spec: stored_spec });
+            foreign::read(&name, &spec, our_write.as_ref(), foreign::last_write_time(object))
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Runs the credential plugin that a kubeconfig names with `exec`.
 //!
-//! `kube` would run it three times for each client, and refresh its token within a request.
+//! This is not left to `kube`, which would run the plugin three times for each client, and make a request
+//! wait while it refreshes the token.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::jiff::Timestamp;
@@ -18,6 +19,8 @@ use tokio::{sync::oneshot, time::timeout};
 
 /// The most bytes that a plugin may print.
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
+/// How often a running plugin is checked for its exit.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Deserialize)]
 struct ExecCredential {
@@ -33,7 +36,10 @@ struct Status {
     expiration_timestamp: Option<String>,
 }
 
-/// Replaces the user's plugin by the credentials that it prints. Returns their lifetime, if they have one.
+/// Replaces the user's plugin by the credentials that it prints.
+///
+/// Returns their lifetime, which is `Duration::MAX` if they do not expire. Returns `None` if the lifetime is
+/// unknown, because no plugin was run or the expiry is in the past.
 ///
 /// An error quotes neither arguments nor output, which may contain secrets.
 pub(crate) async fn resolve(user: &mut AuthInfo, is_first_login: bool) -> Result<Option<Duration>, String> {
@@ -80,7 +86,11 @@ fn build_command(program: &str, exec: &ExecConfig, is_first_login: bool) -> Comm
     let inherit_if = |inherits| if inherits { Stdio::inherit() } else { Stdio::null() };
     let mut command = Command::new(program);
     command.args(exec.args.iter().flatten());
-    command.envs(exec.env.iter().flatten().filter_map(|pair| pair.get("name").zip(pair.get("value"))));
+    for variable in exec.env.iter().flatten() {
+        if let (Some(name), Some(value)) = (variable.get("name"), variable.get("value")) {
+            command.env(name, value);
+        }
+    }
     command.env("KUBERNETES_EXEC_INFO", info.to_string());
     command.stdin(inherit_if(is_interactive)).stdout(Stdio::piped()).stderr(inherit_if(may_interact));
     command
@@ -100,6 +110,7 @@ async fn run_in_thread(mut command: Command) -> Result<Vec<u8>, String> {
     }
 }
 
+/// Blocks until the command exits, and returns its output. Kills it once `is_abandoned` returns `true`.
 fn run(command: &mut Command, is_abandoned: impl Fn() -> bool) -> Result<Vec<u8>, String> {
     let mut child = command.spawn().map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => "cannot be started: it is not installed, or not on PATH".to_owned(),
@@ -111,14 +122,14 @@ fn run(command: &mut Command, is_abandoned: impl Fn() -> bool) -> Result<Vec<u8>
     let reader = thread::spawn(move || {
         let mut output = Vec::new();
         stdout?.take(MAX_OUTPUT_BYTES + 1).read_to_end(&mut output).ok()?;
-        Some(output).filter(|output| output.len() as u64 <= MAX_OUTPUT_BYTES)
+        if output.len() as u64 > MAX_OUTPUT_BYTES { None } else { Some(output) }
     });
 
     while matches!(child.try_wait(), Ok(None)) {
         if is_abandoned() {
             child.kill().ok();
         }
-        thread::sleep(Duration::from_millis(5));
+        thread::sleep(EXIT_POLL_INTERVAL);
     }
 
     let status = child.wait().map_err(|error| format!("cannot be waited for: {error}"))?;

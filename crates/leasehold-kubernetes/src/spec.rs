@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// client-go reads `renewTime` in whole seconds, so it may notice a renewal later by up to this time.
 const RENEW_TIME_RESOLUTION: Duration = Duration::from_secs(1);
+/// The duration of a lease without a holder. client-go writes the same when it releases a lease.
+const RELEASED_DURATION_SECS: u128 = 1;
 
 /// Builds the spec of a lease, with the fields that client-go sets. `before` is the previous spec.
 pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
@@ -24,10 +26,9 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
         Owner::Successor(successor) => (successor.as_str(), None),
         Owner::Nobody => ("", None),
     };
-    let duration = match content.ttl {
+    let duration_secs = match content.ttl {
         Some(ttl) if !holder.is_empty() => (ttl + RENEW_TIME_RESOLUTION).as_nanos().div_ceil(1_000_000_000),
-        // client-go does the same when it releases a lease.
-        _ => 1,
+        _ => RELEASED_DURATION_SECS,
     };
 
     let is_new_holder =
@@ -41,17 +42,20 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
     // The holders of a shared lease write far more often than a single holder, and would push `renewTime`
     // ever further ahead of the clock. Once it leads by more than a TTL, it is reset: client-go takes any
     // change for a renewal, even a step back.
-    let lead =
-        earliest.zip(content.written).map(|(next, now)| Duration::from_millis(next.saturating_sub(now)));
-    if lease.holder().is_some_and(|holder| holder.replica.is_shared()) && lead > content.ttl {
+    let is_shared = lease.holder().is_some_and(|holder| holder.replica.is_shared());
+    if is_shared
+        && let (Some(next), Some(now), Some(ttl)) = (earliest, content.written, content.ttl)
+        && Duration::from_millis(next.saturating_sub(now)) > ttl
+    {
         earliest = None;
     }
 
     LeaseSpec {
         holder_identity: Some(holder.to_owned()),
-        lease_duration_seconds: Some(i32::try_from(duration).unwrap_or(i32::MAX)),
+        lease_duration_seconds: Some(i32::try_from(duration_secs).unwrap_or(i32::MAX)),
         acquire_time: since.or(content.written).and_then(micro_time),
-        // The estimate of the server's time becomes more accurate, and may have been ahead before.
+        // `written` is an estimate of the server's time, and can step back. Take the maximum, so that
+        // `renewTime` is not before the acquisition or the previous renewal.
         renew_time: content.written.max(since).max(earliest).and_then(micro_time),
         lease_transitions: Some(transitions.saturating_add(is_new_holder.into())),
         ..LeaseSpec::default()

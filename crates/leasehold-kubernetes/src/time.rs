@@ -7,27 +7,29 @@ use leasehold_core::{BootClock, Clock, driver::ServerClock};
 use std::{error::Error, sync::Arc, time::Duration};
 use tower::util::MapFutureLayer;
 
-type Answer<B> = BoxFuture<'static, Result<Response<B>, Box<dyn Error + Send + Sync>>>;
+type ResponseFuture<B> = BoxFuture<'static, Result<Response<B>, Box<dyn Error + Send + Sync>>>;
 
 /// Returns a layer around the client that reads the time from each answer.
 pub(crate) fn clock_layer<B: 'static>(
     clock: Arc<ServerClock>,
-) -> MapFutureLayer<impl Fn(Answer<B>) -> Answer<B> + Clone> {
-    MapFutureLayer::new(move |answer: Answer<B>| -> Answer<B> {
+) -> MapFutureLayer<impl Fn(ResponseFuture<B>) -> ResponseFuture<B> + Clone> {
+    MapFutureLayer::new(move |future: ResponseFuture<B>| -> ResponseFuture<B> {
         let clock = clock.clone();
         let sent_at = BootClock.now();
         Box::pin(async move {
-            let answer = answer.await;
-            if let Some(time) = answer.as_ref().ok().and_then(time) {
+            let result = future.await;
+            if let Ok(response) = &result
+                && let Some(time) = server_time(response)
+            {
                 clock.learn_seconds(time, sent_at);
             }
-            answer
+            result
         })
     })
 }
 
 /// Parses the `Date` header into the time since 1970.
-fn time<T>(answer: &Response<T>) -> Option<Duration> {
+fn server_time<T>(answer: &Response<T>) -> Option<Duration> {
     let date = answer.headers().get(DATE)?.to_str().ok()?;
     let time = DateTimeParser::new().parse_timestamp(date).ok()?;
     Some(Duration::from_secs(time.as_second().try_into().ok()?))
@@ -40,7 +42,7 @@ mod tests {
     #[test]
     fn the_date_of_an_answer_is_a_time() {
         let answer = Response::builder().header(DATE, "Sun, 06 Nov 1994 08:49:37 GMT").body(()).unwrap();
-        assert_eq!(time(&answer), Some(Duration::from_secs(784_111_777)));
-        assert_eq!(time(&Response::new(())), None);
+        assert_eq!(server_time(&answer), Some(Duration::from_secs(784_111_777)));
+        assert_eq!(server_time(&Response::new(())), None);
     }
 }

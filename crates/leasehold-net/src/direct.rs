@@ -6,6 +6,7 @@ use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use leasehold_core::driver::link::{first_ok, lookup};
 use std::{
     error::Error,
+    net::SocketAddr,
     task::{Context, Poll},
     time::Duration,
 };
@@ -28,18 +29,27 @@ impl Direct {
         let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
         let default_port = if server.scheme_str() == Some("https") { 443 } else { 80 };
         let mut addresses = lookup(host, server.port_u16().unwrap_or(default_port)).await?;
+        move_other_family_second(&mut addresses);
 
-        // The other IP version comes second, because all addresses of the first may be unreachable.
-        if let Some(other) = addresses.iter().position(|address| address.is_ipv4() != addresses[0].is_ipv4())
-        {
-            addresses[1..=other].rotate_right(1);
-        }
-
+        let Self(connector) = &self;
         let mut attempts = Vec::new();
         for address in addresses {
-            attempts.push(self.0.clone().call(format!("http://{address}").parse()?));
+            attempts.push(connector.clone().call(format!("http://{address}").parse()?));
         }
-        Ok(first_ok(HEAD_START, attempts, |_| false).await.ok_or("the host name has no address")??)
+        // No TCP error is more informative than another, so the last one is reported.
+        match first_ok(HEAD_START, attempts, |_| false).await {
+            Some(result) => Ok(result?),
+            None => Err("the host name has no address".into()),
+        }
+    }
+}
+
+/// Moves the first address of the other IP version to the second place, and keeps the order of the rest. If
+/// one IP version is unreachable, a connection is then delayed by only one [`HEAD_START`].
+fn move_other_family_second(addresses: &mut [SocketAddr]) {
+    let Some(first) = addresses.first() else { return };
+    if let Some(index) = addresses.iter().position(|address| address.is_ipv4() != first.is_ipv4()) {
+        addresses[1..=index].rotate_right(1);
     }
 }
 

@@ -47,20 +47,28 @@ pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Conn
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
 
-    let from_env = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase())).unwrap_or_default();
-    // Under CGI, the header `Proxy` of any request sets `HTTP_PROXY`, so it is ignored there.
-    let http = if variable("REQUEST_METHOD").is_some() { String::new() } else { from_env("HTTP_PROXY") };
-    #[allow(deprecated, reason = "older versions of hyper-util lack `build_lossy`, which does the same")]
-    let proxies =
-        Matcher::builder().http(http).https(from_env("HTTPS_PROXY")).no(from_env("NO_PROXY")).build();
-    let tcp = Proxied { tcp: Direct(tcp), proxies: proxies.into() };
+    let proxied = Proxied { tcp: Direct(tcp), proxies: proxies_from_env().into() };
 
     let tls = tls.cloned().unwrap_or_default();
     let config = tls.config()?;
+    let force_https = false;
     Ok(match tls.server_name {
-        Some(name) => HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name))),
-        None => HttpsConnector::new(tcp, config, false, Arc::new(DefaultServerNameResolver::default())),
+        Some(name) => {
+            HttpsConnector::new(proxied, config, force_https, Arc::new(FixedServerNameResolver::new(name)))
+        }
+        None => {
+            HttpsConnector::new(proxied, config, force_https, Arc::new(DefaultServerNameResolver::default()))
+        }
     })
+}
+
+/// Reads `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, or else their lowercase forms.
+#[allow(deprecated, reason = "older versions of hyper-util lack `build_lossy`, which does the same")]
+fn proxies_from_env() -> Matcher {
+    let from_env = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase())).unwrap_or_default();
+    // Under CGI, the header `Proxy` of any request sets `HTTP_PROXY`, so it is ignored there.
+    let http = if variable("REQUEST_METHOD").is_some() { String::new() } else { from_env("HTTP_PROXY") };
+    Matcher::builder().http(http).https(from_env("HTTPS_PROXY")).no(from_env("NO_PROXY")).build()
 }
 
 /// Opens a tunnel by `CONNECT` as `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say, but not to a loopback or
@@ -85,23 +93,25 @@ impl Proxied {
         let host = server.host().unwrap_or_default();
         // The proxy's address is not shown, because a malformed one may contain part of the password.
         let describe_failure =
-            |why: &str| format!("the proxy of {env_name} does not connect to {host} ({why})");
+            |cause: &str| format!("the proxy of {env_name} does not connect to {host} ({cause})");
 
         let mut tunnel = pin!(open_tunnel(self.tcp.clone(), proxy, server.clone()));
         let mut direct = pin!(async { self.tcp.call(server.clone()).await.ok() });
-        let (direct, why) = match timeout(HEAD_START, &mut tunnel).await {
+        let (direct_stream, cause) = match timeout(HEAD_START, &mut tunnel).await {
             Ok(Ok(stream)) => return Ok(stream),
+            // The proxy has failed, so try a direct connection for a short time.
             Ok(Err(error)) => (timeout(HEAD_START, direct).await.ok().flatten(), root_cause(&*error)),
+            // The proxy is slow, so race it against a direct connection.
             Err(_) => tokio::select! {
                 result = tunnel => return result.map_err(|error| describe_failure(&root_cause(&*error)).into()),
                 Some(stream) = &mut direct => (Some(stream), "no answer".to_owned()),
             },
         };
 
-        let stream = direct.ok_or_else(|| describe_failure(&why))?;
+        let stream = direct_stream.ok_or_else(|| describe_failure(&cause))?;
         warn_once(&format!(
             "{}, so the connection is direct; add the host to NO_PROXY",
-            describe_failure(&why)
+            describe_failure(&cause)
         ));
         Ok(stream)
     }
@@ -119,7 +129,7 @@ async fn open_tunnel(tcp: Direct, proxy: Intercept, server: Uri) -> ConnectResul
 }
 
 /// Whether `server` is a loopback or link-local address, which a proxy would take for its own host.
-/// `fd00:ec2::` serves the credentials of EC2 hosts.
+/// The prefix `fd00:ec2::` counts as local too, because an EC2 host gets its own credentials there.
 fn is_local(server: &Uri) -> bool {
     let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
     match host.parse() {

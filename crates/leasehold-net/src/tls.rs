@@ -124,12 +124,13 @@ impl TlsClient {
             (None, Some(folder)) => rustls_native_certs::load_certs_from_paths(None, Some(folder)).certs,
         };
         let mut roots = RootCertStore::empty();
-        match roots.add_parsable_certificates(authorities) {
-            (0, _) => {
-                refuse("the file or folder of the certificate authorities contains no usable certificate")
-            }
-            _ => Ok(Some(roots)),
+        let (added, _ignored) = roots.add_parsable_certificates(authorities);
+        if added == 0 {
+            return refuse(
+                "the file or folder of the certificate authorities contains no usable certificate",
+            );
         }
+        Ok(Some(roots))
     }
 }
 
@@ -146,30 +147,30 @@ pub fn ensure_provider() -> &'static Arc<CryptoProvider> {
     CryptoProvider::get_default().expect("one is installed")
 }
 
-/// Loads the client's certificate and key, and checks that they match. The check of rustls cannot read X.509
-/// version 1, which servers accept.
+/// Loads the client's certificate and key, and checks that they match. The check is made here, because that
+/// of rustls cannot read certificates of X.509 version 1, which servers accept.
 fn load_identity(
     certificate: &Secret,
     key: &Secret,
     provider: &CryptoProvider,
 ) -> Result<SingleCertAndKey, StoreErrorKind> {
     let chain = parse_certificates("the client certificate", certificate)?;
-    let key = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).or_else(|_| {
+    let key_der = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).or_else(|_| {
         refuse("the file of the client's key contains no PEM private key, or an encrypted one")
     })?;
-    let key = provider.key_provider.load_private_key(key).or_else(|_| {
+    let signing_key = provider.key_provider.load_private_key(key_der).or_else(|_| {
         refuse("the client's key must be RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
     })?;
-    if key
-        .public_key()
-        .zip(key_of(&chain[0]))
-        .is_some_and(|(public_key, certificate_key)| public_key != certificate_key)
+    if let Some(public_key) = signing_key.public_key()
+        && let Some(certificate_key) = key_of(&chain[0])
+        && public_key != certificate_key
     {
         return refuse("the client certificate and its key do not match");
     }
-    Ok(CertifiedKey::new(chain, key).into())
+    Ok(CertifiedKey::new(chain, signing_key).into())
 }
 
+/// Parses at least one PEM certificate. `what` names the file in the error.
 fn parse_certificates(what: &str, pem: &Secret) -> Result<Vec<CertificateDer<'static>>, StoreErrorKind> {
     match CertificateDer::pem_slice_iter(pem.reveal().as_bytes()).collect::<Result<Vec<_>, _>>() {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),

@@ -38,21 +38,37 @@ fn system_roots() -> Result<&'static RootCertStore, Error> {
         return Ok(roots);
     }
     let mut roots = RootCertStore::empty();
-    match roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs) {
-        (0, _) => Err(CertificateError::UnknownIssuer.into()),
-        _ => Ok(ROOTS.get_or_init(|| roots)),
+    let (added, _ignored) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if added == 0 {
+        // An empty store is not cached, so the next handshake tries to load the authorities again.
+        return Err(CertificateError::UnknownIssuer.into());
     }
+    Ok(ROOTS.get_or_init(|| roots))
 }
 
 /// Returns the public key in a certificate of any version.
 pub(crate) fn key_of(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    Certificate::from_der(certificate)
-        .ok()?
-        .tbs_certificate
-        .subject_public_key_info
-        .to_der()
-        .ok()
-        .map(Into::into)
+    let parsed = Certificate::from_der(certificate).ok()?;
+    let key = parsed.tbs_certificate.subject_public_key_info.to_der().ok()?;
+    Some(key.into())
+}
+
+impl Verifier {
+    /// Whether a TLS 1.2 signature was made with the key in a certificate of any X.509 version. rustls has no
+    /// TLS 1.2 check for a raw key, so this tries each algorithm of the signature scheme directly.
+    fn is_signed_by_raw_key(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> bool {
+        let Ok(certificate) = Certificate::from_der(cert) else { return false };
+        let key = certificate.tbs_certificate.subject_public_key_info.subject_public_key;
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
+        schemes
+            .flat_map(|(_, algorithms)| *algorithms)
+            .any(|algorithm| algorithm.verify_signature(key.raw_bytes(), message, dss.signature()).is_ok())
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -90,22 +106,13 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, cert, dss, &self.algorithms).or_else(|error| {
-            // rustls has no TLS 1.2 check for a raw key. So for a certificate that it may have failed to
-            // parse, try each algorithm of the signature scheme directly.
-            let (Verify::Nothing, Ok(certificate)) = (self.verify, Certificate::from_der(cert)) else {
-                return Err(error);
-            };
-            let key = certificate.tbs_certificate.subject_public_key_info.subject_public_key;
-            let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
-            schemes
-                .flat_map(|(_, algorithms)| *algorithms)
-                .find(|algorithm| {
-                    algorithm.verify_signature(key.raw_bytes(), message, dss.signature()).is_ok()
-                })
-                .map(|_| HandshakeSignatureValid::assertion())
-                .ok_or(error)
-        })
+        match crypto::verify_tls12_signature(message, cert, dss, &self.algorithms) {
+            // rustls may have failed only because it cannot parse the certificate.
+            Err(_) if self.verify == Verify::Nothing && self.is_signed_by_raw_key(message, cert, dss) => {
+                Ok(HandshakeSignatureValid::assertion())
+            }
+            result => result,
+        }
     }
 
     fn verify_tls13_signature(

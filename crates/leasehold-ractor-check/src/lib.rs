@@ -12,6 +12,7 @@
 #[cfg(not(feature = "cluster"))]
 mod cluster {
     struct Probe<T>(T);
+    /// A type that is a message only through ractor's blanket impl, which `cluster` removes.
     struct Plain;
 
     impl<T: ractor::Message> Probe<T> {
@@ -58,6 +59,7 @@ mod async_trait {
     trait Unboxed {}
     impl Unboxed for Native {}
 
+    /// Compiles only if `pre_start` returns an unboxed future, so that `kind` resolves to the fallback.
     fn check<A: Actor>(actor: &A, me: ActorRef<A::Msg>, arguments: A::Arguments) -> impl Unboxed {
         Probe(actor.pre_start(me, arguments)).kind()
     }

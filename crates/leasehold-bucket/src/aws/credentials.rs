@@ -1,7 +1,7 @@
 //! Credential providers for `object_store`: a cache for this crate's sources, and a wrapper that explains the
 //! failures of the built-in ones.
 
-use super::source::{Source, denied, no_credentials_error, transient_error};
+use super::source::{FetchedCredential, Source, denied, no_credentials_error, transient_error};
 use crate::{error::NoCredentials, wire::Wire};
 use futures_util::future::BoxFuture;
 use leasehold_core::{
@@ -33,9 +33,21 @@ fn to_client_error(error: DriverError) -> Error {
 pub(super) struct Cached {
     source: Source,
     wire: Wire,
-    /// The last credentials, when they were fetched, and for how long they are used.
-    // Not a mutex, which wakes one request at a time, so that under load its queue would never drain.
-    last: RwLock<Option<(Arc<AwsCredential>, Moment, Duration)>>,
+    // An `RwLock`, because a mutex wakes one request at a time, so under load its queue would never drain.
+    last: RwLock<Option<CachedKeys>>,
+}
+
+struct CachedKeys {
+    keys: Arc<AwsCredential>,
+    fetched_at: Moment,
+    /// How long after `fetched_at` the keys are used.
+    max_age: Duration,
+}
+
+impl CachedKeys {
+    fn is_fresh(&self) -> bool {
+        BootClock.now().since(self.fetched_at) < self.max_age
+    }
 }
 
 impl Cached {
@@ -55,27 +67,29 @@ impl CredentialProvider for Cached {
 
     fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
         Box::pin(async {
-            let fresh_keys = |last: &Option<(Arc<AwsCredential>, Moment, Duration)>| {
-                let (keys, fetched_at, max_age) = last.as_ref()?;
-                (BootClock.now().since(*fetched_at) < *max_age).then(|| keys.clone())
-            };
-            if let Some(keys) = fresh_keys(&*self.last.read().await) {
-                return Ok(keys);
+            if let Some(cached) = &*self.last.read().await
+                && cached.is_fresh()
+            {
+                return Ok(cached.keys.clone());
             }
 
             // Another task may have fetched credentials while this one waited for the lock.
             let mut last = self.last.write().await;
-            if let Some(keys) = fresh_keys(&last) {
-                return Ok(keys);
+            if let Some(cached) = &*last
+                && cached.is_fresh()
+            {
+                return Ok(cached.keys.clone());
             }
 
-            let (keys, lifetime) = self.source.fetch(&self.wire).await.map_err(to_client_error)?;
+            let FetchedCredential { keys, lifetime } =
+                self.source.fetch(&self.wire).await.map_err(to_client_error)?;
             let max_age = match self.source {
                 // A profile's keys are not cached, because other programs write new ones into the file.
                 Source::Keys(_) => Duration::ZERO,
                 _ => lifetime.unwrap_or(Duration::MAX).saturating_sub(REFRESH_MARGIN),
             };
-            Ok(last.insert((keys.into(), BootClock.now(), max_age)).0.clone())
+            let cached = last.insert(CachedKeys { keys: keys.into(), fetched_at: BootClock.now(), max_age });
+            Ok(cached.keys.clone())
         })
     }
 }
@@ -94,6 +108,7 @@ impl ExplainingProvider {
         Self { provider, is_host_role_fallback: is_host_role_fallback.into() }
     }
 
+    /// Classifies a failure of the provider as transient, as a denial, or as a lack of any credentials.
     fn explain(&self, error: &Error) -> DriverError {
         let cause = root_cause(error);
         // Only the status is kept, and the body of the answer is left out.

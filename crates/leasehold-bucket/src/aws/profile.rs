@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, env, path::PathBuf};
 /// The settings of one section. A setting that is indented below another has both names: `s3.endpoint_url`.
 type Section = BTreeMap<String, String>;
 
+/// The merged settings of one profile from both files.
 #[derive(Default)]
 pub(super) struct Profile {
     pub(super) name: String,
@@ -41,22 +42,26 @@ impl Profile {
 
         // Later sections override earlier ones, so the credentials file takes precedence.
         let mut settings: Section = sections.into_iter().flatten().flatten().collect();
+        // A profile can refer to a `services` section, whose endpoint for S3 overrides the general one.
         if let Some(services) = settings.get("services") {
-            let Some(mut services) = parse_section(&config, &format!("services {services}")) else {
+            let Some(mut section) = parse_section(&config, &format!("services {services}")) else {
                 return refuse(format!(
                     "the services {services:?} of the AWS profile {name:?} are not defined"
                 ));
             };
-            settings.extend(services.remove("s3.endpoint_url").map(|url| ("endpoint_url".into(), url)));
+            if let Some(url) = section.remove("s3.endpoint_url") {
+                settings.insert("endpoint_url".into(), url);
+            }
         }
         Ok(Self { name, is_named, settings })
     }
 
+    /// Returns a setting without the quotes around it, or `None` if it is missing or empty.
     pub(super) fn get(&self, name: &str) -> Option<String> {
         let value = self.settings.get(name)?;
         // Quotes are significant in a command.
         let value = if name == "credential_process" { value } else { value.trim_matches(['"', '\'']) };
-        Some(value.to_owned()).filter(|value| !value.is_empty())
+        if value.is_empty() { None } else { Some(value.to_owned()) }
     }
 }
 
@@ -73,18 +78,25 @@ fn read_aws_file(setting: &str, default_name: &str) -> Result<String, StoreError
         .or_else(|problem| refuse(format!("{} {problem}; name another file in {setting}", path.display())))
 }
 
+/// Removes a comment at the end of a line. `#` and `;` begin one only after a space or a tab.
+fn strip_trailing_comment(mut line: &str) -> &str {
+    for marker in [" #", " ;", "\t#", "\t;"] {
+        if let Some((content, _)) = line.split_once(marker) {
+            line = content;
+        }
+    }
+    line
+}
+
 /// Parses the INI section with this heading. Returns `None` if there is none.
 fn parse_section(text: &str, heading: &str) -> Option<Section> {
     let mut section = None::<Section>;
     let mut is_inside = false;
-    // The last setting without a value, and its indentation.
+    // The last setting without a value, and its indentation. Lines that are indented further belong to it.
     let mut parent = None::<(String, usize)>;
     for line in text.split(['\r', '\n']) {
         let indentation = line.len() - line.trim_start().len();
-        let line = [" #", " ;", "\t#", "\t;"]
-            .iter()
-            .fold(line, |line, comment| line.split_once(comment).map_or(line, |(content, _)| content))
-            .trim();
+        let line = strip_trailing_comment(line).trim();
 
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_inside = name.replace(['"', '\''], "").split_whitespace().eq(heading.split_whitespace());
@@ -99,7 +111,8 @@ fn parse_section(text: &str, heading: &str) -> Option<Section> {
             let mut name = name.trim().to_ascii_lowercase();
             match &parent {
                 Some((outer, depth)) if indentation > *depth => name = format!("{outer}.{name}"),
-                _ => parent = value.is_empty().then(|| (name.clone(), indentation)),
+                _ if value.is_empty() => parent = Some((name.clone(), indentation)),
+                _ => parent = None,
             }
             section.get_or_insert_default().insert(name, value.trim().to_owned());
         }

@@ -20,19 +20,25 @@ use tokio::{io::AsyncReadExt, process::Command, task::spawn_blocking, time::time
 /// The time limit of a credential program. It is long, because the program may ask a person or a slow
 /// service.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
+/// How much of a credential program's output is read.
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// The addresses of the ECS and EKS credential agents, which may be asked over plain HTTP.
 const AGENT_ADDRESSES: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 
-/// Credentials, and for how long they are valid, if they expire.
-pub(super) type FetchedCredential = (AwsCredential, Option<Duration>);
+/// The credentials that a [`Source`] has returned.
+pub(super) struct FetchedCredential {
+    pub(super) keys: AwsCredential,
+    /// How long the keys remain valid; `None` if they do not expire.
+    pub(super) lifetime: Option<Duration>,
+}
 
+/// Where credentials come from.
 #[derive(Clone)]
 pub(super) enum Source {
     /// The keys in the profile of this name.
     Keys(String),
-    /// A command line, and its description for errors. The arguments may be secrets.
-    Program(Vec<String>, String),
+    /// A program that prints credentials. Errors show `description`, because `argv` may contain secrets.
+    Program { argv: Vec<String>, description: String },
     /// The URL of a container's credential endpoint, and its authorization token.
     Container(Uri, Option<Secret>),
     /// No credentials are configured, and the host's role is disabled.
@@ -57,41 +63,41 @@ impl Source {
         let name = &profile.name;
         let login_settings = ["role_arn", "sso_session", "sso_start_url", "login_session"];
         if let Some(setting) = login_settings.iter().find(|setting| profile.get(setting).is_some()) {
-            let words =
+            let argv =
                 ["aws", "configure", "export-credentials", &format!("--profile={name}")].map(str::to_owned);
             let description =
-                format!("`{}` (version 2 of the AWS CLI, for the profile's {setting})", words.join(" "));
-            return Ok(Some(Self::Program(words.into(), description)));
+                format!("`{}` (version 2 of the AWS CLI, for the profile's {setting})", argv.join(" "));
+            return Ok(Some(Self::Program { argv: argv.into(), description }));
         }
 
-        if profile.get("aws_access_key_id").or_else(|| profile.get("aws_secret_access_key")).is_some() {
+        if profile.get("aws_access_key_id").is_some() || profile.get("aws_secret_access_key").is_some() {
             return Ok(Some(Self::Keys(name.clone())));
         }
 
         let Some(command) = profile.get("credential_process") else { return Ok(None) };
         let description = format!("the credential_process of the AWS profile {name:?}");
         match shlex::split(&command) {
-            Some(words) if !words.is_empty() => Ok(Some(Self::Program(words, description))),
+            Some(argv) if !argv.is_empty() => Ok(Some(Self::Program { argv, description })),
             _ => refuse(format!("{description} is not a command: check its quotes")),
         }
     }
 
     /// Returns the container credential endpoint that the environment names, if any.
     pub(super) fn of_container() -> Result<Option<Self>, StoreErrorKind> {
-        const NAME: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-        const FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
-        let Some(uri) = variable(NAME).map(|text| parse_url(NAME, &text)).transpose()? else {
+        const URI_VARIABLE: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+        const TOKEN_FILE_VARIABLE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+        let Some(uri) = variable(URI_VARIABLE).map(|text| parse_url(URI_VARIABLE, &text)).transpose()? else {
             return Ok(None);
         };
-        if let Some(path) = variable(FILE) {
-            return Ok(Some(Self::Container(uri, Some(Secret::in_file(FILE, &path)?))));
+        if let Some(path) = variable(TOKEN_FILE_VARIABLE) {
+            return Ok(Some(Self::Container(uri, Some(Secret::in_file(TOKEN_FILE_VARIABLE, &path)?))));
         }
 
-        let host = Host::parse(uri.host().unwrap_or_default(), 80, NAME)?;
-        if uri.scheme_str() == Some("http") && !host.is_loopback() && !AGENT_ADDRESSES.contains(&&*host.name)
-        {
+        let host = Host::parse(uri.host().unwrap_or_default(), 80, URI_VARIABLE)?;
+        let is_local = host.is_loopback() || AGENT_ADDRESSES.contains(&&*host.name);
+        if uri.scheme_str() == Some("http") && !is_local {
             return refuse(format!(
-                "{NAME} needs https://, unless it names this host or the agent of ECS or EKS"
+                "{URI_VARIABLE} needs https://, unless it names this host or the agent of ECS or EKS"
             ));
         }
         Ok(Some(Self::Container(uri, variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(Secret::new))))
@@ -101,8 +107,8 @@ impl Source {
         let (response, description) = match self {
             Self::Nothing => return Err(no_credentials_error()),
             Self::Keys(name) => (Some(read_profile_keys(name)?), "the AWS profile"),
-            Self::Program(words, description) => {
-                (serde_json::from_slice(&run_program(words, description).await?).ok(), &**description)
+            Self::Program { argv, description } => {
+                (serde_json::from_slice(&run_program(argv, description).await?).ok(), &**description)
             }
             Self::Container(uri, token) => (
                 serde_json::from_slice(&fetch_from_container(uri, token.as_ref(), wire).await?).ok(),
@@ -117,20 +123,27 @@ impl Source {
 }
 
 impl CredentialResponse {
+    /// Returns `None` if the expiry is malformed, or if the key id or the token cannot be sent in a header.
     fn validate(self) -> Option<FetchedCredential> {
-        let expires_at =
-            self.expiration.map(|expires_at| expires_at.parse::<Timestamp>()).transpose().ok()?;
-        let lifetime = expires_at
-            .map(|expires_at| expires_at.duration_since(Timestamp::now()).try_into().unwrap_or_default());
+        let lifetime = match self.expiration {
+            Some(text) => {
+                let expires_at: Timestamp = text.parse().ok()?;
+                // An expiry in the past gives a lifetime of zero.
+                Some(Duration::try_from(expires_at.duration_since(Timestamp::now())).unwrap_or_default())
+            }
+            None => None,
+        };
         let token = self.session_token.filter(|token| !token.is_empty());
         let is_valid = fits_a_header(&self.access_key_id) && token.as_deref().is_none_or(fits_a_header);
-        is_valid.then_some((
-            AwsCredential { key_id: self.access_key_id, secret_key: self.secret_access_key, token },
-            lifetime,
-        ))
+        if !is_valid {
+            return None;
+        }
+        let keys = AwsCredential { key_id: self.access_key_id, secret_key: self.secret_access_key, token };
+        Some(FetchedCredential { keys, lifetime })
     }
 }
 
+/// Whether the text is printable ASCII, and so is valid in an HTTP header.
 pub(super) fn fits_a_header(text: &str) -> bool {
     text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
 }
@@ -149,9 +162,9 @@ fn read_profile_keys(name: &str) -> Result<CredentialResponse, StoreErrorKind> {
 }
 
 /// Runs a credential program, and returns its standard output.
-async fn run_program(words: &[String], description: &str) -> Result<Vec<u8>, DriverError> {
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+async fn run_program(argv: &[String], description: &str) -> Result<Vec<u8>, DriverError> {
+    let mut command = Command::new(&argv[0]);
+    command.args(&argv[1..]).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
     // The child is spawned from another thread, because the application may reap all children of its main
     // thread.
     let child = spawn_blocking(move || command.spawn()).await.unwrap_or_else(|error| Err(error.into()));
@@ -166,7 +179,8 @@ async fn run_program(words: &[String], description: &str) -> Result<Vec<u8>, Dri
     };
     match timeout(PROGRAM_TIMEOUT, exit).await {
         Ok(Ok(status)) if !status.success() => Err(denied(format!("{description} has failed ({status})"))),
-        // If the child was reaped elsewhere all the same, its output decides.
+        // `wait` fails if the application has reaped the child. The exit status is then unknown, so return
+        // the output, which the caller validates.
         Ok(_) => Ok(output),
         Err(_) => Err(transient_error(format!("{description} did not end within {PROGRAM_TIMEOUT:?}"))),
     }

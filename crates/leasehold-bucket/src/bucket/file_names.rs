@@ -1,8 +1,9 @@
 //! Rewrites keys for MinIO, which keeps each part of a key as a file name, and refuses parts that cannot be
 //! one.
 //!
-//! Such a part is written as `^HEAD^/^TAIL`. That is done only if the service refuses it, so that no earlier
-//! version can have a lease under the plain key. In names, `^` is percent-encoded.
+//! Such a part is cut in half, and written as `^HEAD^/^TAIL`. This is unambiguous, because a `^` in a name is
+//! percent-encoded. Keys are rewritten only for a service that refuses the plain key. On any other service,
+//! an earlier version of this crate may hold the same lease under the plain key.
 
 use super::Bucket;
 use crate::error::{failure, is_missing};
@@ -12,23 +13,31 @@ use object_store::{ObjectStoreExt, path::Path};
 /// The longest file name, in bytes.
 const MAX_FILE_NAME_BYTES: usize = 255;
 
-fn is_refused(part: &str) -> bool {
+fn is_invalid_file_name(part: &str) -> bool {
     part.len() > MAX_FILE_NAME_BYTES || matches!(part.trim(), "." | "..")
+}
+
+/// Splits a part of a key in two if it is not a valid file name.
+fn escape_part(part: &str) -> String {
+    if !is_invalid_file_name(part) {
+        return part.to_owned();
+    }
+    let (head, tail) = part.split_at(part.floor_char_boundary(part.len() / 2));
+    format!("^{head}^/^{tail}")
 }
 
 impl Bucket {
     /// Returns the key under which the service stores `path`.
     pub(super) async fn to_service_path(&self, path: &Path) -> Result<Path, DriverError> {
-        if !path.as_ref().split('/').any(is_refused)
-            || !*self.has_file_names.get_or_try_init(|| self.probe()).await?
-        {
+        if !path.as_ref().split('/').any(is_invalid_file_name) {
             return Ok(path.clone());
         }
-        let parts = path.as_ref().split('/').map(|part| {
-            let (head, tail) = part.split_at(part.floor_char_boundary(part.len() / 2));
-            if is_refused(part) { format!("^{head}^/^{tail}") } else { part.to_owned() }
-        });
-        Ok(Path::parse(parts.collect::<Vec<_>>().join("/")).unwrap_or_else(|_| path.clone()))
+        let requires_file_names = *self.has_file_names.get_or_try_init(|| self.probe()).await?;
+        if !requires_file_names {
+            return Ok(path.clone());
+        }
+        let parts: Vec<_> = path.as_ref().split('/').map(escape_part).collect();
+        Ok(Path::parse(parts.join("/")).unwrap_or_else(|_| path.clone()))
     }
 
     /// Whether the service refuses a key with a part that is too long for a file name.

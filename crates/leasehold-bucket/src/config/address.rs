@@ -7,6 +7,7 @@ use leasehold_core::{
 };
 use leasehold_net::TlsClient;
 
+/// Parses `s3://BUCKET[/PREFIX][?PARAMETERS]`.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let address = normalize(address)?;
     let Some(rest) = address.strip_prefix("s3://") else {
@@ -27,6 +28,11 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         config = config.with_prefix(&decode(prefix)?)?;
     }
 
+    apply_parameters(config, query)
+}
+
+/// Applies the query of an address to `config`. Unknown parameters are an error.
+fn apply_parameters(mut config: Config, query: &str) -> Result<Config, StoreErrorKind> {
     let mut parameters = Parameters::read("a store in a bucket", query)?;
     // Other clients need these parameters for path-style requests, which are the default here.
     parameters.ignore("s3ForcePathStyle forcePathStyle force_path_style use_path_style awssdk");
@@ -55,12 +61,12 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     Ok(config)
 }
 
+/// Checks that an endpoint is `http[s]://HOST[:PORT]`, and removes a trailing slash.
 fn parse_endpoint(value: String) -> Result<String, StoreErrorKind> {
     let host = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
     let is_host = |host: &str| !host.is_empty() && !host.contains(['@', '/', '?', '#']);
-    if host.is_some_and(|host| is_host(host.strip_suffix('/').unwrap_or(host)))
-        && value.parse::<http::Uri>().is_ok()
-    {
+    let has_only_host = host.is_some_and(|host| is_host(host.strip_suffix('/').unwrap_or(host)));
+    if has_only_host && value.parse::<http::Uri>().is_ok() {
         return Ok(value.strip_suffix('/').map(ToOwned::to_owned).unwrap_or(value));
     }
     refuse(

@@ -34,6 +34,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(20);
 /// key of the cluster changes.
 const MIN_INTERVAL_WITHOUT_KEYS: Duration = Duration::from_millis(500);
 
+/// Watches one prefix by repeated blocking queries, and finds the changes between consecutive answers.
 pub(super) struct Query {
     pub(super) collection: Collection,
     /// The prefix of the keys that the query covers.
@@ -55,6 +56,7 @@ pub(super) struct Query {
 /// The query in progress.
 struct PendingQuery {
     connections: Arc<Connections>,
+    /// Resolves to the time at which the query was sent, and its result.
     answer: BoxFuture<'static, (Moment, Result<Answer, Failure>)>,
 }
 
@@ -75,6 +77,7 @@ impl Query {
             pending: None,
             has_failed: false,
         };
+        // With no topics, this only records the state with which later answers are compared.
         query.read(client, &BTreeSet::new()).await?;
         Ok(query)
     }
@@ -99,7 +102,8 @@ impl Query {
         result
     }
 
-    /// Narrows the prefix. All later changes have a higher index than the last answer.
+    /// Switches to a prefix that covers fewer keys. No read is needed, because the next query continues from
+    /// the index of the last answer.
     pub(super) fn narrow(&mut self, path_prefix: String) {
         if path_prefix != self.path_prefix {
             self.path_prefix = path_prefix;
@@ -107,11 +111,12 @@ impl Query {
         }
     }
 
-    /// Repeats the query if the connection may be silent.
-    pub(super) fn check(&mut self, client: &KvClient) {
+    /// Drops the query in progress if its connections have been replaced. The next poll sends it again.
+    pub(super) fn restart_if_stale(&mut self, client: &KvClient) {
         self.pending.take_if(|pending| !client.link.is_latest(&pending.connections));
     }
 
+    /// Reads the prefix without blocking, and returns the changes of `topics` since the last answer.
     async fn read(
         &mut self,
         client: &KvClient,
@@ -150,16 +155,13 @@ impl Query {
             Err(failure) if failure.is_connection_failure() && !had_failed => Ok(Vec::new()),
             Err(failure) => Err(DriverError::from(failure).with_unknown(false)),
             Ok(answer) => {
-                self.interval = if answer.status == StatusCode::NOT_FOUND {
-                    MIN_INTERVAL_WITHOUT_KEYS
-                } else {
-                    MIN_INTERVAL.max(Duration::from_secs_f64(answer.body.len() as f64 / MAX_BYTES_PER_SECOND))
-                };
+                self.interval = interval_after(&answer);
                 self.on_answer(client, topics, &answer).map_err(|error| error.with_unknown(false))
             }
         })
     }
 
+    /// Creates the next query, which waits for the rest of the interval before it is sent.
     fn start_request(&self, client: &Arc<KvClient>) -> Result<PendingQuery, Failure> {
         let target =
             format!("{}&index={}&wait={}s", recurse_path(&self.path_prefix), self.index, MAX_WAIT.as_secs());
@@ -208,10 +210,18 @@ impl Query {
     }
 }
 
+/// Returns the shortest time between the query that got this answer and the next one.
+fn interval_after(answer: &Answer) -> Duration {
+    if answer.status == StatusCode::NOT_FOUND {
+        return MIN_INTERVAL_WITHOUT_KEYS;
+    }
+    MIN_INTERVAL.max(Duration::from_secs_f64(answer.body.len() as f64 / MAX_BYTES_PER_SECOND))
+}
+
 fn to_change(client: &KvClient, pair: &Pair) -> Option<Change> {
     Some(match pair.document(&client.keys)? {
         (key, Ok(document)) => Change::Written(key, document),
-        // The error is reported to the caller that reads the document.
+        // An unparsable document is reported as removed. The subscriber gets the error when it reads it.
         (key, Err(_)) => Change::Removed(key),
     })
 }

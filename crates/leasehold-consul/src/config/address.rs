@@ -1,6 +1,9 @@
 //! Parses a `consul://` or `consuls://` address into a [`Config`].
 
-use super::{Config, Limits, environment};
+use super::{
+    Config, Limits,
+    environment::{self, Agent},
+};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Parameters, Secret, decode, normalize, refuse, secret_variable},
@@ -14,26 +17,28 @@ const MAX_PREFIX_BYTES: usize = 100;
 const DEFAULT_PORT: u16 = 8500;
 const DEFAULT_TLS_PORT: u16 = 8501;
 
+/// Parses `consul[s]://[:TOKEN@][HOST][/PREFIX][?QUERY]`, and completes it from the environment.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a token anywhere.
     let address = normalize(address)?;
     let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of a Consul store: write consul://HOST:PORT");
     };
-    let (is_encrypted, default_port) = match scheme {
-        "consul" => (false, DEFAULT_PORT),
-        "consuls" => (true, DEFAULT_TLS_PORT),
+    let has_tls_scheme = match scheme {
+        "consul" => false,
+        "consuls" => true,
         _ => {
             return refuse("this is not a scheme of Consul stores: write consul:// or consuls://");
         }
     };
 
-    // The rest has the form `[:TOKEN@]HOST[/PREFIX][?QUERY]`.
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (before_query, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("a Consul store", query)?;
-    let (userinfo, rest) =
-        rest.rsplit_once('@').map_or((None, rest), |(userinfo, rest)| (Some(userinfo), rest));
-    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let (userinfo, location) = match before_query.rsplit_once('@') {
+        Some((userinfo, location)) => (Some(userinfo), location),
+        None => (None, before_query),
+    };
+    let (host, path) = location.split_once('/').unwrap_or((location, ""));
     if host.contains(',') {
         return refuse(
             "the address must name one agent, usually that of this host; the agent knows all servers, and asks another \
@@ -43,12 +48,9 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     parameters.alias("dc", "datacenter")?;
     parameters.alias("ns", "namespace")?;
 
-    // Without a host, the environment names the agent. The other `CONSUL_*` environment variables apply only
-    // if they are meant for this agent, so that their credentials are not sent to another one.
-    let (agent, is_encrypted) = match host {
-        "" => environment::agent().map(|(agent, with_tls)| (agent, with_tls || is_encrypted))?,
-        _ => (Host::parse(host, default_port, "consul://HOST:PORT")?, is_encrypted),
-    };
+    let Agent { host: agent, is_encrypted } = resolve_agent(host, has_tls_scheme)?;
+    // The `CONSUL_*` environment variables apply only if they are meant for this agent, so that their
+    // credentials are not sent to another one.
     let uses_environment = environment::applies_to(&agent, is_encrypted);
     if uses_environment {
         environment::apply_scope_variables(&mut parameters, !host.is_empty())?;
@@ -65,9 +67,10 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         datacenter: take_name(&mut parameters, "datacenter")?,
         namespace: take_name(&mut parameters, "namespace")?,
         limits: Limits::read(&mut parameters)?,
-        tls: match uses_environment && is_encrypted {
-            true => environment::tls(&mut parameters)?,
-            false => TlsClient::read(&mut parameters, is_encrypted, "consuls")?,
+        tls: if uses_environment && is_encrypted {
+            environment::tls(&mut parameters)?
+        } else {
+            TlsClient::read(&mut parameters, is_encrypted, "consuls")?
         },
         token: match parameters.secret("token")?.or(inline_token) {
             None if uses_environment => environment::token(),
@@ -83,10 +86,21 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     Ok(config)
 }
 
+/// Returns the agent at `host`, or the one that the environment names if `host` is empty.
+fn resolve_agent(host: &str, has_tls_scheme: bool) -> Result<Agent, StoreErrorKind> {
+    if host.is_empty() {
+        let mut agent = environment::agent()?;
+        agent.is_encrypted |= has_tls_scheme;
+        return Ok(agent);
+    }
+    let default_port = if has_tls_scheme { DEFAULT_TLS_PORT } else { DEFAULT_PORT };
+    Ok(Agent { host: Host::parse(host, default_port, "consul://HOST:PORT")?, is_encrypted: has_tls_scheme })
+}
+
 /// Parses the token before the `@`. It is written as a password, so that programs which hide passwords in
 /// addresses also hide the token.
-fn parse_userinfo_token(token: &str) -> Result<Secret, StoreErrorKind> {
-    match token.strip_prefix(':') {
+fn parse_userinfo_token(userinfo: &str) -> Result<Secret, StoreErrorKind> {
+    match userinfo.strip_prefix(':') {
         Some(token) => decode(token).map(Secret::new),
         None => refuse("Consul has tokens instead of users: write consul://:TOKEN@HOST:PORT"),
     }

@@ -6,15 +6,26 @@ use leasehold_core::{
 };
 use leasehold_net::TlsClient;
 
-/// Returns the agent that `CONSUL_HTTP_ADDR` names, and whether it speaks TLS.
-pub(super) fn agent() -> Result<(Host, bool), StoreErrorKind> {
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
+
+/// Where an agent listens, and whether it speaks TLS.
+pub(super) struct Agent {
+    pub(super) host: Host,
+    pub(super) is_encrypted: bool,
+}
+
+/// Returns the agent that `CONSUL_HTTP_ADDR` names.
+pub(super) fn agent() -> Result<Agent, StoreErrorKind> {
     let Some(address) = variable("CONSUL_HTTP_ADDR") else {
         return refuse("the address names no host: write consul://HOST:PORT, or set CONSUL_HTTP_ADDR");
     };
-    let (scheme, host) = address.split_once("://").unwrap_or(("http", &address));
+    let (scheme, authority) = address.split_once("://").unwrap_or(("http", &address));
     let is_encrypted = scheme == "https" || is_set_to("CONSUL_HTTP_SSL", true);
-    match (scheme, Host::parse(host.trim_end_matches('/'), if is_encrypted { 443 } else { 80 }, "")) {
-        ("http" | "https", Ok(host)) if !host.name.contains(['/', '@']) => Ok((host, is_encrypted)),
+    let default_port = if is_encrypted { HTTPS_PORT } else { HTTP_PORT };
+    // The parser's error is replaced below, so it needs no example of an address.
+    match (scheme, Host::parse(authority.trim_end_matches('/'), default_port, "")) {
+        ("http" | "https", Ok(host)) if !host.name.contains(['/', '@']) => Ok(Agent { host, is_encrypted }),
         _ => refuse(
             "CONSUL_HTTP_ADDR must be HOST:PORT, with http:// or https://; sockets and paths are not supported",
         ),
@@ -30,14 +41,18 @@ pub(super) fn applies_to(address_agent: &Host, is_encrypted: bool) -> bool {
         );
         return false;
     }
-    variable("CONSUL_HTTP_ADDR").is_none()
-        || agent().is_ok_and(|(env_agent, with_tls)| {
-            env_agent.is_same(address_agent) && (is_encrypted || !with_tls)
-        })
+    if variable("CONSUL_HTTP_ADDR").is_none() {
+        // The variables are not tied to any agent.
+        return true;
+    }
+    let Ok(env_agent) = agent() else { return false };
+    let is_downgrade = env_agent.is_encrypted && !is_encrypted;
+    env_agent.host.is_same(address_agent) && !is_downgrade
 }
 
-/// Applies the namespace variable, and rejects the partition variable. Both would select another set of
-/// leases, so an address with a host ignores them with a warning, as earlier versions ignored them.
+/// Applies the namespace variable, and rejects the partition variable. If the address has a host, both are
+/// ignored with a warning instead. Earlier versions ignored them for such an address, so applying them would
+/// give old and new replicas different sets of leases.
 pub(super) fn apply_scope_variables(
     parameters: &mut Parameters,
     has_host: bool,
@@ -51,20 +66,23 @@ pub(super) fn apply_scope_variables(
         warn_once(problem);
     }
 
-    match (is_set("CONSUL_NAMESPACE") && !parameters.has("namespace"), has_host) {
-        (true, true) => warn_once(
-            "CONSUL_NAMESPACE is not used for an address with a host: add namespace= to the address on all replicas, or unset it",
-        ),
-        (true, false) => parameters.or_variable("namespace", "CONSUL_NAMESPACE"),
-        (false, _) => {}
+    if is_set("CONSUL_NAMESPACE") && !parameters.has("namespace") {
+        if has_host {
+            warn_once(
+                "CONSUL_NAMESPACE is not used for an address with a host: add namespace= to the address on all replicas, or unset it",
+            );
+        } else {
+            parameters.or_variable("namespace", "CONSUL_NAMESPACE");
+        }
     }
     Ok(())
 }
 
 /// Reads the TLS settings from the address, and takes the missing ones from the environment.
 pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, StoreErrorKind> {
-    let skips_verification =
-        is_set_to("CONSUL_HTTP_SSL_VERIFY", false) && !parameters.has("ca") && !parameters.has("skip_verify");
+    // No variable may turn verification off if the address itself configures it.
+    let address_sets_verification = parameters.has("ca") || parameters.has("skip_verify");
+    let skips_verification = is_set_to("CONSUL_HTTP_SSL_VERIFY", false) && !address_sets_verification;
     parameters.or_variable("ca", "CONSUL_CACERT");
     if skips_verification && (parameters.has("ca") || variable("CONSUL_CAPATH").is_some()) {
         warn_once(
@@ -75,30 +93,31 @@ pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, Stor
     parameters.or_variable("cert", "CONSUL_CLIENT_CERT");
     parameters.or_variable("key", "CONSUL_CLIENT_KEY");
     parameters.or_variable("server_name", "CONSUL_TLS_SERVER_NAME");
-    Ok(TlsClient::read(parameters, true, "consuls")?.map(|mut tls| {
-        tls.ca_folder = variable("CONSUL_CAPATH").map(Into::into);
-        if skips_verification {
-            tls.verify = leasehold_net::Verify::Nothing;
-        }
-        tls
-    }))
+    let is_encrypted = true;
+    let Some(mut client) = TlsClient::read(parameters, is_encrypted, "consuls")? else { return Ok(None) };
+    client.ca_folder = variable("CONSUL_CAPATH").map(Into::into);
+    if skips_verification {
+        client.verify = leasehold_net::Verify::Nothing;
+    }
+    Ok(Some(client))
 }
 
 /// Reads the token from its file or variable. An unreadable file causes only a warning, because the agent may
 /// need no token.
 pub(super) fn token() -> Option<Secret> {
-    const FILE: &str = "CONSUL_HTTP_TOKEN_FILE";
+    const FILE_VARIABLE: &str = "CONSUL_HTTP_TOKEN_FILE";
     let read = |path: String| {
-        Secret::in_file(FILE, &path).inspect_err(|problem| warn_once(&problem.to_string())).ok()
+        Secret::in_file(FILE_VARIABLE, &path).inspect_err(|problem| warn_once(&problem.to_string())).ok()
     };
-    match (variable(FILE).and_then(read), variable("CONSUL_HTTP_TOKEN")) {
+    match (variable(FILE_VARIABLE).and_then(read), variable("CONSUL_HTTP_TOKEN")) {
         (Some(file), _) if !file.reveal().is_empty() => Some(file),
-        (file, env_token) => env_token.map(Secret::new).or(file),
+        (_, Some(env_token)) => Some(Secret::new(env_token)),
+        (empty_file, None) => empty_file,
     }
 }
 
-/// Whether a variable is set to the boolean `wanted`, in one of Go's spellings.
-fn is_set_to(name: &str, wanted: bool) -> bool {
-    let words = if wanted { ["1", "t", "true"] } else { ["0", "f", "false"] };
+/// Whether a variable is set to the boolean `expected`, in one of Go's spellings.
+fn is_set_to(name: &str, expected: bool) -> bool {
+    let words = if expected { ["1", "t", "true"] } else { ["0", "f", "false"] };
     variable(name).is_some_and(|value| words.contains(&&*value.to_ascii_lowercase()))
 }

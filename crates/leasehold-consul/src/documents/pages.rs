@@ -18,6 +18,7 @@ const MAX_PAGE_DOCUMENTS: usize = 2 * PAGE;
 
 /// What one request reads.
 enum Part {
+    /// All documents whose name starts with this prefix.
     Prefix(String),
     /// A single document, whose name is the prefix of too many others.
     One(Key),
@@ -29,11 +30,12 @@ impl ConsulDocuments {
         self.parts(collection, prefix).map_ok(read).try_flatten_stream().boxed()
     }
 
+    /// Lists the keys whose name starts with `prefix`, and plans the requests that read their documents.
     async fn parts(&self, collection: Collection, prefix: &str) -> Result<Vec<Part>, DriverError> {
         let path_prefix = self.client.keys.prefix_of_selection(collection, Selection::Prefix(prefix));
         let target = format!("kv/{}?keys&consistent", utf8_percent_encode(&path_prefix, ENCODE_SET));
-        let (paths, _) =
-            pairs::parse_list::<String>(&self.client.link.call(&Method::GET, &target, Bytes::new()).await?)?;
+        let answer = self.client.link.call(&Method::GET, &target, Bytes::new()).await?;
+        let (paths, _index) = pairs::parse_list::<String>(&answer)?;
         let mut keys: Vec<_> = paths.iter().filter_map(|path| self.client.keys.read(path)).collect();
         keys.retain(|key| key.group.starts_with(prefix));
         keys.sort_unstable();
@@ -44,24 +46,33 @@ impl ConsulDocuments {
         match part {
             Part::Prefix(prefix) => self.list(collection, Selection::Prefix(&prefix)).await,
             Part::One(key) => match self.read(&key).await {
-                Err(error) if !error.is_unreadable() => Err(error),
-                read => Ok(read.transpose().map(|read| (key, read)).into_iter().collect()),
+                Ok(Some(document)) => Ok(vec![(key, Ok(document))]),
+                Ok(None) => Ok(Vec::new()),
+                // An unparsable document is listed with its error, and does not fail the page.
+                Err(error) if error.is_unreadable() => Ok(vec![(key, Err(error))]),
+                Err(error) => Err(error),
             },
         }
     }
 }
 
-/// Splits sorted keys into parts of at most one page. All their groups begin with the same `common` bytes.
-fn split(keys: &[Key], common: usize) -> Vec<Part> {
-    if (1..=MAX_PAGE_DOCUMENTS).contains(&keys.len()) {
-        return vec![Part::Prefix(keys[0].group[..common].to_owned())];
+/// Splits sorted keys into parts of at most one page. Their names (`Key::group`) must all begin with the
+/// same `common_len` bytes. Keys that exceed a page are divided by their next character, recursively.
+fn split(keys: &[Key], common_len: usize) -> Vec<Part> {
+    let Some(first) = keys.first() else { return Vec::new() };
+    if keys.len() <= MAX_PAGE_DOCUMENTS {
+        return vec![Part::Prefix(first.group[..common_len].to_owned())];
     }
-    let next = |key: &Key| key.group[common..].chars().next();
-    let parts = keys.chunk_by(|a, b| next(a) == next(b)).flat_map(|keys| match next(&keys[0]) {
-        Some(next) => split(keys, common + next.len_utf8()),
-        None => keys.iter().cloned().map(Part::One).collect(),
-    });
-    parts.collect()
+    let next_char = |key: &Key| key.group[common_len..].chars().next();
+    let mut parts = Vec::new();
+    for chunk in keys.chunk_by(|a, b| next_char(a) == next_char(b)) {
+        match next_char(&chunk[0]) {
+            Some(character) => parts.extend(split(chunk, common_len + character.len_utf8())),
+            // The name is the common prefix itself, so no longer prefix can select it.
+            None => parts.extend(chunk.iter().cloned().map(Part::One)),
+        }
+    }
+    parts
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::{Config, Limits, environment, members::members};
+use super::{Config, Limits, environment, members::parse_endpoints};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Parameters, normalize, refuse},
@@ -11,6 +11,7 @@ use std::sync::Arc;
 /// The longest prefix of keys, in bytes.
 const MAX_PREFIX_BYTES: usize = 100;
 
+/// Parses `etcd[s]://[USER:PASSWORD@][HOST:PORT,…][?PARAMETERS]`, and completes it from the environment.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password
     // anywhere.
@@ -18,24 +19,25 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of an etcd store: write etcd://HOST:PORT");
     };
-    let is_encrypted = match scheme {
+    let has_tls_scheme = match scheme {
         "etcd" => false,
         "etcds" => true,
         _ => return refuse("this is not a scheme of etcd stores: write etcd:// or etcds://"),
     };
 
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (authority, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("an etcd store", query)?;
-    let (login, hosts) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let (user_info, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
     parameters.alias("cacert", "ca")?;
 
     // Without hosts in the address, the environment names the members.
-    let (members, with_tls) = match hosts {
+    let endpoints = match hosts {
         "" | "/" => environment::endpoints()?,
-        _ => members(hosts).map(|(members, with_tls)| (members, with_tls == Some(true)))?,
+        _ => parse_endpoints(hosts)?,
     };
-    let is_encrypted = is_encrypted || with_tls;
-    let mut login = parameters.login(login)?;
+    let is_encrypted = has_tls_scheme || endpoints.requires_tls();
+    let members = endpoints.members;
+    let mut login = parameters.login(user_info)?;
     environment::fill(&members, is_encrypted, &mut parameters, &mut login);
 
     let config = Config {

@@ -2,7 +2,7 @@
 
 use super::Config;
 use http::{HeaderValue, header::USER_AGENT};
-use kube::config::{Context, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::{AuthInfo, Context, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, MAX_FILE_BYTES, read_file, refuse, variable, warn_changed},
@@ -12,6 +12,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The round trips that a new connection takes: one for TCP, and one for TLS.
+const HANDSHAKE_ROUND_TRIPS: u32 = 2;
+const HTTPS_PORT: u16 = 443;
+
 /// Loads the client configuration as `kubectl` does: from the kubeconfig, or in a pod without one from its
 /// service account.
 pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKind> {
@@ -19,19 +23,19 @@ pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKi
     let may_use_pod = !is_explicit && variable("KUBERNETES_SERVICE_HOST").is_some();
     let kubeconfig = load_kubeconfig(config, may_use_pod).or_else(refuse_kubeconfig)?;
     let current_context = kubeconfig.current_context.as_ref().filter(|name| !name.is_empty());
-    let mut access = match config.context.as_ref().or(current_context).cloned() {
+    let mut client_config = match config.context.as_ref().or(current_context).cloned() {
         None if may_use_pod => from_service_account(config)?,
         context => from_context(config, kubeconfig, context, may_use_pod).await?,
     };
 
-    access.connect_timeout = Some(config.limits.connect(2));
-    access
+    client_config.connect_timeout = Some(config.limits.connect(HANDSHAKE_ROUND_TRIPS));
+    client_config
         .headers
         .push((USER_AGENT, HeaderValue::from_static(concat!("leasehold/", env!("CARGO_PKG_VERSION")))));
     if let Some(namespace) = &config.namespace {
-        access.default_namespace.clone_from(namespace);
+        client_config.default_namespace.clone_from(namespace);
     }
-    Ok(access)
+    Ok(client_config)
 }
 
 /// Merges the kubeconfig files. Missing ones are skipped, unless nothing else names a cluster.
@@ -52,6 +56,7 @@ fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
         // `read_from` also resolves the relative paths in the file.
         Ok(file) if file.is_file() && file.len() <= MAX_FILE_BYTES => Kubeconfig::read_from(path),
         _ => {
+            // kube would read a pipe or an oversized file without a limit, so `read_file` reads those.
             let read_error = |problem| KubeconfigError::ReadConfig(io::Error::other(problem), path.into());
             Kubeconfig::from_yaml(&read_file(path).map_err(read_error)?)
         }
@@ -83,7 +88,7 @@ fn check_file_sizes(kubeconfig: &Kubeconfig, context: &Context) -> Result<(), St
 }
 
 fn from_service_account(config: &Config) -> Result<kube::Config, StoreErrorKind> {
-    let mut access = kube::Config::incluster().or_else(|error| {
+    let mut client_config = kube::Config::incluster().or_else(|error| {
         refuse(format!(
             "this pod has no service account token for its cluster: {error}; check automountServiceAccountToken in \
              its manifest"
@@ -92,15 +97,15 @@ fn from_service_account(config: &Config) -> Result<kube::Config, StoreErrorKind>
 
     if let Some(namespace) = variable("POD_NAMESPACE")
         && config.namespace.is_none()
-        && namespace != access.default_namespace
+        && namespace != client_config.default_namespace
     {
         warn_changed(
             "POD_NAMESPACE names the namespace, as it does for kubectl; earlier versions used that of the service account. \
              Write kubernetes:NAMESPACE",
         );
-        access.default_namespace = namespace;
+        client_config.default_namespace = namespace;
     }
-    Ok(access)
+    Ok(client_config)
 }
 
 /// Builds the client configuration from the kubeconfig's context `name`, and corrects it where kube differs
@@ -118,28 +123,17 @@ async fn from_context(
     let cluster = kubeconfig.clusters.iter().find(|cluster| cluster.name == context.cluster);
     let has_proxy_url = cluster.and_then(|entry| entry.cluster.as_ref()?.proxy_url.as_ref()).is_some();
     let options = KubeConfigOptions { context: name, ..KubeConfigOptions::default() };
-    let mut access =
+    let mut client_config =
         kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.or_else(refuse_kubeconfig)?;
 
     // `kubectl` refuses this combination too.
-    if access.accept_invalid_certs && access.root_cert.is_some() {
+    if client_config.accept_invalid_certs && client_config.root_cert.is_some() {
         return refuse(
             "the kubeconfig has insecure-skip-tls-verify beside a certificate authority, which would not be used: remove one",
         );
     }
 
-    // kube would send a line end as part of the token. A file without one is left to kube, which reads it
-    // again each minute.
-    if access.auth_info.token.is_none()
-        && let Some(path) = access.auth_info.token_file.clone()
-    {
-        let text =
-            read_file(path.as_ref()).or_else(|problem| refuse(format!("the tokenFile {path} {problem}")))?;
-        if !Path::new(&path).metadata().is_ok_and(|file| file.len() == text.trim().len() as u64) {
-            access.auth_info.token = Some(text.trim().into());
-            access.auth_info.token_file = None;
-        }
-    }
+    trim_token_file(&mut client_config.auth_info)?;
 
     if may_use_pod {
         if config.namespace.is_none() && context.namespace.is_none_or(|namespace| namespace.is_empty()) {
@@ -154,22 +148,51 @@ async fn from_context(
         );
     }
 
+    adjust_proxy(&mut client_config, has_proxy_url)?;
+    Ok(client_config)
+}
+
+/// Replaces a token file by its trimmed content if it has white space, such as a final newline, which kube
+/// would send as part of the token. Any other file is left to kube, which reads it again each minute.
+fn trim_token_file(user: &mut AuthInfo) -> Result<(), StoreErrorKind> {
+    if user.token.is_some() {
+        return Ok(());
+    }
+    let Some(path) = &user.token_file else { return Ok(()) };
+    let text =
+        read_file(Path::new(path)).or_else(|problem| refuse(format!("the tokenFile {path} {problem}")))?;
+    let token = text.trim();
+    let has_only_token = Path::new(path).metadata().is_ok_and(|file| file.len() == token.len() as u64);
+    if !has_only_token {
+        user.token = Some(token.into());
+        user.token_file = None;
+    }
+    Ok(())
+}
+
+/// Removes a proxy that `kubectl` would not use, and refuses an unsupported one. `has_proxy_url` is whether
+/// the proxy comes from the kubeconfig, as opposed to `HTTPS_PROXY`.
+fn adjust_proxy(client_config: &mut kube::Config, has_proxy_url: bool) -> Result<(), StoreErrorKind> {
     // As in `kubectl`, HTTPS_PROXY applies neither to loopback addresses nor to plain HTTP.
-    let server = Host::parse(access.cluster_url.host().unwrap_or_default(), 443, "");
-    if !has_proxy_url
-        && (server.is_ok_and(|host| host.is_loopback()) || access.cluster_url.scheme_str() == Some("http"))
-    {
-        access.proxy_url = None;
+    let server = Host::parse(client_config.cluster_url.host().unwrap_or_default(), HTTPS_PORT, "");
+    let is_loopback = server.is_ok_and(|host| host.is_loopback());
+    let is_plain = client_config.cluster_url.scheme_str() == Some("http");
+    if !has_proxy_url && (is_loopback || is_plain) {
+        client_config.proxy_url = None;
     }
 
     // This is checked here, because kube's error would show the proxy's password.
-    if access.proxy_url.as_ref().is_some_and(|proxy| !matches!(proxy.scheme_str(), Some("http" | "https"))) {
+    if client_config
+        .proxy_url
+        .as_ref()
+        .is_some_and(|proxy| !matches!(proxy.scheme_str(), Some("http" | "https")))
+    {
         let setting = if has_proxy_url { "proxy-url in the kubeconfig" } else { "HTTPS_PROXY" };
         return refuse(format!(
             "{setting} must begin with http:// or https://; other proxies are not supported"
         ));
     }
-    Ok(access)
+    Ok(())
 }
 
 fn refuse_kubeconfig<T>(error: KubeconfigError) -> Result<T, StoreErrorKind> {

@@ -7,22 +7,23 @@ use leasehold_core::{
     driver::address::{Parameters, decode, normalize, refuse},
 };
 
+/// Parses `kubernetes:[NAMESPACE][?PARAMETERS]`.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let address = normalize(address)?;
     let Some(rest) = address.strip_prefix("kubernetes:") else {
         return refuse("this is not the address of a Kubernetes store: write kubernetes:NAMESPACE");
     };
 
-    let (namespace, query) = rest.split_once('?').unwrap_or((rest, ""));
-    if namespace.contains(['/', '@']) {
+    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+    if path.contains(['/', '@']) {
         // The message omits the address, because one with a server may also contain a password.
         return refuse(
             "the address must not name a server or credentials, which come from the kubeconfig or the pod: write \
              kubernetes:NAMESPACE",
         );
     }
-    let namespace = Some(decode(namespace)?).filter(|namespace| !namespace.is_empty());
-    if namespace.as_ref().is_some_and(|namespace| !names::is_namespace(namespace)) {
+    let namespace = decode(path)?;
+    if !namespace.is_empty() && !names::is_namespace(&namespace) {
         return refuse(
             "this is not a valid namespace: use 1 to 63 lower-case letters, digits and -, as in kubernetes:my-app",
         );
@@ -30,7 +31,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
 
     let mut parameters = Parameters::read("a Kubernetes store", query)?;
     let config = Config {
-        namespace,
+        namespace: if namespace.is_empty() { None } else { Some(namespace) },
         context: take_non_empty(&mut parameters, "context")?,
         kubeconfig: take_non_empty(&mut parameters, "kubeconfig")?.map(Into::into),
         limits: Limits::read(&mut parameters)?,
