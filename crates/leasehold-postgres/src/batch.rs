@@ -13,17 +13,19 @@ use leasehold_core::driver::Key;
 use std::{sync::Arc, time::Duration};
 use tokio_postgres::types::ToSql;
 
+/// The parameters of a batch: one array for each column, with one element for each request.
 type Arrays<'a> = Vec<Box<dyn ToSql + Send + Sync + 'a>>;
 
-/// One caller's part of a statement.
-pub(crate) trait Part: Sized + Send + Sync + 'static {
-    /// How long the request waits for a new connection to log in, before it borrows the renewal connection.
+/// One caller's request within a batch.
+pub(crate) trait BatchRequest: Sized + Send + Sync + 'static {
+    /// How long the request waits for a new connection to log in, before it borrows the connection that the
+    /// pool keeps for lease renewals.
     const LOGIN_WAIT: Duration = LOCK_TIMEOUT;
 
     fn statement(statements: &Statements) -> &Statement;
 
     /// Returns the parameters of the statement: one array for each column.
-    fn arrays(parts: &[Self]) -> Arrays<'_>;
+    fn arrays(requests: &[Self]) -> Arrays<'_>;
 }
 
 fn key_arrays<'a>(keys: impl Iterator<Item = &'a Key>) -> Arrays<'a> {
@@ -31,75 +33,86 @@ fn key_arrays<'a>(keys: impl Iterator<Item = &'a Key>) -> Arrays<'a> {
     vec![Box::new(collections), Box::new(names), Box::new(items)]
 }
 
-/// Collects one field of all parts into an array parameter.
+/// Collects one field of all requests into an array parameter.
 fn array<'a, P, T: ToSql + Send + Sync + 'a>(
-    parts: &'a [P],
+    requests: &'a [P],
     field: impl Fn(&'a P) -> T,
 ) -> Box<dyn ToSql + Send + Sync + 'a> {
-    Box::new(parts.iter().map(field).collect::<Vec<_>>())
+    Box::new(requests.iter().map(field).collect::<Vec<_>>())
 }
 
 /// Reads an entry.
 pub(crate) struct Get(pub(crate) Key);
 
-impl Part for Get {
+impl BatchRequest for Get {
     fn statement(statements: &Statements) -> &Statement {
         &statements.get
     }
 
-    fn arrays(parts: &[Self]) -> Arrays<'_> {
-        key_arrays(parts.iter().map(|part| &part.0))
+    fn arrays(requests: &[Self]) -> Arrays<'_> {
+        key_arrays(requests.iter().map(|Self(key)| key))
     }
 }
 
 /// Lists the group of this key.
 pub(crate) struct List(pub(crate) Key);
 
-impl Part for List {
+impl BatchRequest for List {
     fn statement(statements: &Statements) -> &Statement {
         &statements.list_groups
     }
 
-    fn arrays(parts: &[Self]) -> Arrays<'_> {
-        vec![array(parts, |part| part.0.collection.as_str()), array(parts, |part| &*part.0.group)]
+    fn arrays(requests: &[Self]) -> Arrays<'_> {
+        vec![array(requests, |Self(key)| key.collection.as_str()), array(requests, |Self(key)| &*key.group)]
     }
 }
 
-/// Writes a value, but no new attachment.
+/// The state that an entry must be in for a conditional change to apply.
+#[derive(Clone, Copy)]
+pub(crate) struct ExpectedState {
+    pub(crate) version: i64,
+    pub(crate) is_live: bool,
+}
+
+/// Writes a value. The entry's attachment, a blob stored beside the value, can be kept or removed, but not
+/// replaced.
 #[derive(Clone)]
 pub(crate) struct Put {
     pub(crate) key: Key,
     pub(crate) value: Arc<str>,
+    /// A random number stored with the write, by which the writer recognizes it if the answer is lost.
     pub(crate) stamp: i64,
     /// The ttl in seconds.
     pub(crate) ttl: Option<f64>,
+    /// The advisory lock key of the writer's session, if the entry is to end with that session.
     pub(crate) session: Option<i64>,
     pub(crate) keeps_attachment: bool,
+    /// The notification channel for changes of this entry, if it has one.
     pub(crate) channel: Option<i32>,
-    /// The version that the entry must have, and whether it must be live.
-    pub(crate) expected: Option<(i64, bool)>,
+    /// With `None`, the entry must be absent, unless the write is unconditional.
+    pub(crate) expected: Option<ExpectedState>,
     /// Whether the write is unconditional.
-    pub(crate) always: bool,
+    pub(crate) is_unconditional: bool,
 }
 
-impl Part for Put {
+impl BatchRequest for Put {
     fn statement(statements: &Statements) -> &Statement {
         &statements.put_all
     }
 
-    fn arrays(parts: &[Self]) -> Arrays<'_> {
-        let mut arrays = key_arrays(parts.iter().map(|part| &part.key));
+    fn arrays(requests: &[Self]) -> Arrays<'_> {
+        let mut arrays = key_arrays(requests.iter().map(|request| &request.key));
         arrays.extend([
-            array(parts, |part| &*part.value),
-            array(parts, |part| part.stamp),
-            array(parts, |part| part.ttl),
-            array(parts, |part| part.session),
-            array(parts, |part| part.keeps_attachment),
-            array(parts, |part| part.channel),
-            array(parts, |part| part.expected.map(|(version, _)| version)),
-            array(parts, |part| part.expected.map(|(_, live)| live)),
-            array(parts, |part| part.always),
-            array(parts, |part| part.key.collection.is_permanent()),
+            array(requests, |request| &*request.value),
+            array(requests, |request| request.stamp),
+            array(requests, |request| request.ttl),
+            array(requests, |request| request.session),
+            array(requests, |request| request.keeps_attachment),
+            array(requests, |request| request.channel),
+            array(requests, |request| request.expected.map(|state| state.version)),
+            array(requests, |request| request.expected.map(|state| state.is_live)),
+            array(requests, |request| request.is_unconditional),
+            array(requests, |request| request.key.collection.is_permanent()),
         ]);
         arrays
     }
@@ -108,18 +121,18 @@ impl Part for Put {
 /// Removes an entry, whatever its version.
 pub(crate) struct Delete(pub(crate) Key);
 
-impl Part for Delete {
+impl BatchRequest for Delete {
     fn statement(statements: &Statements) -> &Statement {
         &statements.delete
     }
 
-    fn arrays(parts: &[Self]) -> Arrays<'_> {
-        let mut arrays = key_arrays(parts.iter().map(|part| &part.0));
-        arrays.extend([
-            array(parts, |_| None::<i64>),
-            array(parts, |_| None::<bool>),
-            array(parts, |_| None::<f64>),
-        ]);
+    fn arrays(requests: &[Self]) -> Arrays<'_> {
+        let mut arrays = key_arrays(requests.iter().map(|Self(key)| key));
+        // The statement also serves conditional removals. Nulls turn its conditions off.
+        let versions = array(requests, |_| None::<i64>);
+        let live_flags = array(requests, |_| None::<bool>);
+        let ttls = array(requests, |_| None::<f64>);
+        arrays.extend([versions, live_flags, ttls]);
         arrays
     }
 }
@@ -131,15 +144,16 @@ pub(crate) struct Notify {
     pub(crate) text: String,
 }
 
-impl Part for Notify {
-    // A process may end right after its last release.
+impl BatchRequest for Notify {
+    // A process may exit right after it releases its last lease, so the notification must not wait for a
+    // login.
     const LOGIN_WAIT: Duration = Duration::ZERO;
 
     fn statement(statements: &Statements) -> &Statement {
         &statements.notify
     }
 
-    fn arrays(parts: &[Self]) -> Arrays<'_> {
-        vec![array(parts, |part| &*part.channel), array(parts, |part| &*part.text)]
+    fn arrays(requests: &[Self]) -> Arrays<'_> {
+        vec![array(requests, |request| &*request.channel), array(requests, |request| &*request.text)]
     }
 }

@@ -13,11 +13,14 @@ use std::{ops::Range, time::Duration};
 
 /// The number of channels for leases, and for messages.
 const CHANNELS_PER_COLLECTION: i32 = 32;
-/// The longest payload of a notification, with some room to spare.
+/// The longest payload that is sent, safely below PostgreSQL's limit of 8,000 bytes.
 const MAX_PAYLOAD_BYTES: usize = 7_900;
+/// The fields of a payload, one on each line: collection, group, item, version, session, remaining
+/// microseconds and value. The value is last, because it may contain line breaks.
+const PAYLOAD_FIELDS: usize = 7;
 
 /// Returns the channel on which changes of an entry are announced, if there is one.
-pub(crate) fn of(collection: Collection, group: &str) -> Option<i32> {
+pub(crate) fn for_group(collection: Collection, group: &str) -> Option<i32> {
     let first_channel = match collection {
         Collection::Lease => 0,
         Collection::Message => CHANNELS_PER_COLLECTION,
@@ -29,11 +32,11 @@ pub(crate) fn of(collection: Collection, group: &str) -> Option<i32> {
 }
 
 /// Returns the channels that cover a topic.
-pub(crate) fn of_topic(topic: &Topic) -> Range<i32> {
+pub(crate) fn for_topic(topic: &Topic) -> Range<i32> {
     let channel = match topic {
         Topic::Leases => return 0..CHANNELS_PER_COLLECTION,
-        Topic::Lease(name) => of(Collection::Lease, name.as_str()),
-        Topic::Messages(replica) => of(Collection::Message, replica.as_str()),
+        Topic::Lease(name) => for_group(Collection::Lease, name.as_str()),
+        Topic::Messages(replica) => for_group(Collection::Message, replica.as_str()),
         Topic::Session(_) => None,
     };
     channel.map_or(0..0, |channel| channel..channel + 1)
@@ -46,26 +49,26 @@ pub(crate) fn name(schema: &Schema, channel: i32) -> String {
 
 /// Returns the first key of the channels' advisory locks. The second key is the number of the channel.
 pub(crate) fn lock_class(schema: &Schema) -> i32 {
+    // The shift clears the sign bit, so the key is never negative.
     (checksum(&format!("leasehold channels of {schema}")) >> 1).cast_signed()
 }
 
 /// Encodes a notification. If the entry is too long, the payload has only its key, and listeners read the
 /// entry themselves.
-pub(crate) fn write(key: &Key, entry: &Entry) -> String {
+pub(crate) fn encode(key: &Key, entry: &Entry) -> String {
     let Key { collection, group, item } = key;
-    let key = format!("{}\n{group}\n{item}", collection.as_str());
+    let key_fields = format!("{}\n{group}\n{item}", collection.as_str());
     let session = entry.session.as_deref().unwrap_or_default();
     let remaining_micros = entry.liveness.left().as_micros();
-    let payload = format!("{key}\n{}\n{session}\n{remaining_micros}\n{}", entry.version, entry.value);
-    if payload.len() > MAX_PAYLOAD_BYTES { key } else { payload }
+    let payload = format!("{key_fields}\n{}\n{session}\n{remaining_micros}\n{}", entry.version, entry.value);
+    if payload.len() > MAX_PAYLOAD_BYTES { key_fields } else { payload }
 }
 
 /// Decodes a notification. Returns `None` if leasehold did not send it.
-pub(crate) fn read(text: &str) -> Option<Event> {
-    let mut parts = text.splitn(7, '\n');
+pub(crate) fn decode(text: &str) -> Option<Event> {
+    let mut parts = text.splitn(PAYLOAD_FIELDS, '\n');
     let mut next = || parts.next();
-    let collection = next()?;
-    let collection = Collection::named(collection)?;
+    let collection = Collection::named(next()?)?;
     let key = Key::new(collection, next()?, next()?);
 
     let (Some(version), Some(session), Some(remaining_micros), Some(value)) =
@@ -77,7 +80,7 @@ pub(crate) fn read(text: &str) -> Option<Event> {
         0 => Liveness::Expired,
         remaining_micros => Liveness::Live(Duration::from_micros(remaining_micros)),
     };
-    let session = Some(session).filter(|session| !session.is_empty()).map(Into::into);
+    let session = if session.is_empty() { None } else { Some(session.into()) };
     Some(Event::Changed(key, Entry { version: version.into(), value: value.into(), liveness, session }))
 }
 
@@ -96,11 +99,11 @@ mod tests {
         };
         for session in [None, Some("12".into())] {
             entry.session = session;
-            assert_eq!(read(&write(&key, &entry)), Some(Event::Changed(key.clone(), entry.clone())));
+            assert_eq!(decode(&encode(&key, &entry)), Some(Event::Changed(key.clone(), entry.clone())));
         }
         entry.value = "x".repeat(MAX_PAYLOAD_BYTES).into();
-        assert_eq!(read(&write(&key, &entry)), Some(Event::Touched(key)));
-        assert_eq!(read("somebody else's"), None);
+        assert_eq!(decode(&encode(&key, &entry)), Some(Event::Touched(key)));
+        assert_eq!(decode("somebody else's"), None);
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub async fn fenced<C: GenericClient + Sync>(
     Mark::new(resource.clone(), lease.clone()).accept(tx, fence).await
 }
 
+/// The highest fencing token that a resource has accepted from a lease.
 #[deprecated = "use `leasehold_fence::postgres::Marks`"]
 #[derive(Debug, Clone)]
 pub struct Mark(fence::Marks, leasehold_core::Mark);
@@ -45,14 +46,17 @@ impl Mark {
     }
 
     pub fn in_schema(self, schema: Schema) -> Self {
-        Self(fence::Marks::in_schema(&identifier(&schema)), self.1)
+        let Self(_, mark) = self;
+        Self(fence::Marks::in_schema(&identifier(&schema)), mark)
     }
 
     pub async fn accept<C: GenericClient + Sync>(&self, tx: &C, fence: Fence) -> Result<(), FencedError> {
-        self.0.accept(tx, &self.1, fence).await
+        let Self(marks, mark) = self;
+        marks.accept(tx, mark, fence).await
     }
 }
 
+/// A column that stores the highest accepted fencing token of each row.
 #[deprecated = "use `leasehold_fence::postgres::FenceColumn`"]
 #[derive(Debug, Clone)]
 pub struct FenceColumn(fence::FenceColumn, TableName);
@@ -67,12 +71,15 @@ impl FenceColumn {
         C: GenericClient + Sync,
         K: ToSql + Sync,
     {
-        // The names appear only in messages.
-        let mark = leasehold_core::Mark::new(self.1.to_string(), "unnamed").map_err(FencedError::failed)?;
-        self.0.accept(tx, &mark, key, key_type, fence).await
+        let Self(column, table) = self;
+        // The old API takes no lease name. A placeholder is enough, because the name appears only in error
+        // messages.
+        let mark = leasehold_core::Mark::new(table.to_string(), "unnamed").map_err(FencedError::failed)?;
+        column.accept(tx, &mark, key, key_type, fence).await
     }
 }
 
+/// A trigger that rejects writes to a table under a stale fencing token.
 #[deprecated = "use `leasehold_fence::postgres::FenceTrigger`"]
 #[derive(Debug, Clone)]
 pub struct FenceTrigger(fence::FenceTrigger);

@@ -20,6 +20,9 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// How long a connection may be idle before the operating system probes it, and how long it may then be
 /// silent.
 const KEEPALIVE: Duration = Duration::from_secs(10);
+/// How many keepalive probes may go unanswered. They are spaced so that all fit within [`KEEPALIVE`].
+const KEEPALIVE_PROBES: u32 = 3;
+const DEFAULT_PORT: u16 = 5432;
 
 /// The settings of a store, read from its [address](crate#addresses).
 #[derive(Clone)]
@@ -32,8 +35,11 @@ pub struct Config {
     pub(crate) tls: Tls,
     pub(crate) schema: Schema,
     pub(crate) limits: Limits,
+    /// The size of the connection pool.
     pub(crate) connections: usize,
+    /// How often a subscription checks whether the process of a lease holder has ended.
     pub(crate) session_poll: Duration,
+    /// Whether opening the store creates or upgrades its schema.
     pub(crate) migrates: bool,
     /// Whether a read-only session of the primary is accepted, for a client that only reads.
     pub(crate) allows_read_only: bool,
@@ -91,7 +97,10 @@ impl Config {
         }
 
         server.connect_timeout(self.limits.connect(1));
-        server.keepalives_idle(KEEPALIVE).keepalives_interval(KEEPALIVE / 4).keepalives_retries(3);
+        server
+            .keepalives_idle(KEEPALIVE)
+            .keepalives_interval(KEEPALIVE / (KEEPALIVE_PROBES + 1))
+            .keepalives_retries(KEEPALIVE_PROBES);
         server.tcp_user_timeout(KEEPALIVE);
         Ok((server, self.tls.connector()?))
     }
@@ -99,9 +108,8 @@ impl Config {
     /// Returns the address as errors and spans show it: without user, password and parameters, except for a
     /// schema other than the default.
     pub(crate) fn address(&self) -> Arc<str> {
-        let ports = self.server.get_ports();
-        let port = |index: usize| ports.get(index).or_else(|| ports.first()).copied().unwrap_or(5432);
-        let host = |(index, host): (usize, &Host)| match host {
+        let port = |index| port_of_host(&self.server, index);
+        let format_host = |(index, host): (usize, &Host)| match host {
             _ if let Some(ip) = self.server.get_hostaddrs().get(index) => {
                 SocketAddr::new(*ip, port(index)).to_string()
             }
@@ -110,7 +118,7 @@ impl Config {
             #[cfg(unix)]
             Host::Unix(path) => format!("{}:{}", path.display(), port(index)),
         };
-        let hosts: Vec<_> = self.server.get_hosts().iter().enumerate().map(host).collect();
+        let hosts: Vec<_> = self.server.get_hosts().iter().enumerate().map(format_host).collect();
 
         let database = self.server.get_dbname().unwrap_or_default();
         let schema = match self.schema.as_str() {
@@ -119,6 +127,12 @@ impl Config {
         };
         format!("postgres://{}/{database}{schema}", hosts.join(",")).into()
     }
+}
+
+/// Returns the port of the host at `index`. As in libpq, a single port applies to all hosts.
+pub(crate) fn port_of_host(server: &tokio_postgres::Config, index: usize) -> u16 {
+    let ports = server.get_ports();
+    ports.get(index).or_else(|| ports.first()).copied().unwrap_or(DEFAULT_PORT)
 }
 
 impl leasehold_postgres_locks::Connector for Config {

@@ -1,5 +1,9 @@
 //! One connection to the server: runs statements within time limits, and tracks whether the server still
 //! answers.
+//!
+//! A connection is *doubted* when an answer is late, and has *timed out* when a request has exceeded its time
+//! limit. The pool avoids it in both cases, until a successful answer clears the marks. A *retired*
+//! connection is never used again.
 
 use crate::{
     error::{Fault, describe_error, unreplicated_error},
@@ -33,9 +37,9 @@ pub(crate) struct Backend {
     pub(crate) pid: i32,
     /// The server's time just after the process started. A process with the same pid that started later is
     /// another one.
-    pub(crate) since: SystemTime,
+    pub(crate) seen_at: SystemTime,
     /// When the server started. After a failover, another server may have a process with the same pid.
-    pub(crate) server_since: SystemTime,
+    pub(crate) server_started_at: SystemTime,
 }
 
 /// A connection. Requests are answered in order. It closes when this is dropped.
@@ -52,7 +56,7 @@ pub(crate) struct Connection {
     prepared: [OnceLock<tokio_postgres::Statement>; MAX_PREPARED],
     /// Requests without an answer so far, including those whose caller has stopped waiting.
     pending_count: AtomicUsize,
-    is_silent: AtomicBool,
+    has_timed_out: AtomicBool,
     is_doubted: AtomicBool,
     is_retired: AtomicBool,
     /// How many commits have stopped waiting for a synchronous standby.
@@ -60,6 +64,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    /// Spawns the task that drives the connection. The backend is a placeholder until [`Self::set_backend`]
+    /// is called, because it takes a query to identify it.
     pub(crate) fn new(
         (client, connection): Login,
         notifications: Option<mpsc::Sender<Notification>>,
@@ -75,11 +81,15 @@ impl Connection {
             unreplicated_commits,
             limits,
             runtime,
-            backend: Backend { pid: 0, since: SystemTime::UNIX_EPOCH, server_since: SystemTime::UNIX_EPOCH },
+            backend: Backend {
+                pid: 0,
+                seen_at: SystemTime::UNIX_EPOCH,
+                server_started_at: SystemTime::UNIX_EPOCH,
+            },
             is_direct: false,
             prepared: [const { OnceLock::new() }; MAX_PREPARED],
             pending_count: AtomicUsize::new(0),
-            is_silent: AtomicBool::new(false),
+            has_timed_out: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
             is_retired: AtomicBool::new(false),
         }
@@ -102,8 +112,9 @@ impl Connection {
         self.is_direct
     }
 
+    /// Whether new requests should use this connection.
     pub(crate) fn is_usable(&self) -> bool {
-        self.may_answer() && !self.is_silent() && !self.is_doubted.load(Ordering::Relaxed)
+        self.may_answer() && !self.has_timed_out() && !self.is_doubted.load(Ordering::Relaxed)
     }
 
     /// Whether the connection has not failed, although its answers may be late.
@@ -112,8 +123,8 @@ impl Connection {
     }
 
     /// Whether a request has timed out since the last answer. The backend may be waiting for something.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.is_silent.load(Ordering::Relaxed)
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
     }
 
     /// Takes the connection out of use. It closes after its last answer.
@@ -163,7 +174,7 @@ impl Connection {
     }
 
     /// Runs the first statement, before the connection is shared.
-    pub(crate) async fn query_new(&self, statement: &Statement) -> Result<Vec<Row>, Fault> {
+    pub(crate) async fn query_first(&self, statement: &Statement) -> Result<Vec<Row>, Fault> {
         self.with_timeout(self.client.query_typed(&statement.sql, &[])).await
     }
 
@@ -175,22 +186,24 @@ impl Connection {
         answer
     }
 
-    async fn with_timeout<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
+    /// Awaits `request` within the response timeout, and records whether the server still answers.
+    async fn with_timeout<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
         let limit = self.limits.for_caller(self.limits.response());
-        match timeout(limit, answer).await {
+        match timeout(limit, request).await {
             Ok(answer) => {
                 let answer = answer?;
-                self.is_silent.store(false, Ordering::Relaxed);
+                self.has_timed_out.store(false, Ordering::Relaxed);
                 self.is_doubted.store(false, Ordering::Relaxed);
                 Ok(answer)
             }
             Err(_) => {
-                self.is_silent.store(true, Ordering::Relaxed);
-                Err(Fault::Silence(limit))
+                self.has_timed_out.store(true, Ordering::Relaxed);
+                Err(Fault::Timeout(limit))
             }
         }
     }
 
+    /// Sends a statement. On a direct connection, a frequent statement is prepared at its first use.
     async fn send(
         &self,
         statement: &Statement,
@@ -210,15 +223,16 @@ impl Connection {
                 return self.client.query(prepared, values).await;
             }
 
-            // The statement is prepared and run in one round trip. A process that runs one job uses most
-            // statements only once.
+            // The first use runs unprepared, pipelined with the preparation. An extra round trip would not
+            // pay off in a short-lived process, which uses most statements only once.
             let preparing = async {
                 // The prepared statement is stored at once, because the caller may not wait for the rows.
                 if let Ok(prepared) = self.client.prepare_typed(&statement.sql, &statement.types).await {
                     self.prepared[index].get_or_init(|| prepared);
                 }
             };
-            Box::pin(join(preparing, run_unprepared())).await.1
+            let ((), rows) = Box::pin(join(preparing, run_unprepared())).await;
+            rows
         };
         or_doubt(doubt_after, self.with_timeout(answer), || self.doubt()).await
     }
@@ -226,15 +240,16 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // The client sends `Terminate` by itself, but would keep the socket open while it waits for an
-        // answer.
-        if self.is_silent() || self.pending_requests() > 0 {
+        // The client closes the socket by itself, but only after all answers have arrived. They may never
+        // arrive, so the task is aborted if any is outstanding.
+        if self.has_timed_out() || self.pending_requests() > 0 {
             self.task.abort();
         }
     }
 }
 
-/// A request in progress. If its caller drops it before the answer, this still notices when no answer comes.
+/// Counts a request as pending. If the caller is cancelled, a background task keeps the count until the
+/// server answers or the connection times out.
 struct Request {
     connection: Arc<Connection>,
     is_answered: bool,
@@ -273,9 +288,8 @@ async fn drive(
     while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
         match message {
             Ok(AsyncMessage::Notification(notification)) => {
-                if notifications
-                    .as_ref()
-                    .is_some_and(|notifications_tx| notifications_tx.try_send(notification).is_err())
+                if let Some(notifications_tx) = &notifications
+                    && notifications_tx.try_send(notification).is_err()
                 {
                     return;
                 }

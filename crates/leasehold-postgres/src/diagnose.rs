@@ -32,6 +32,15 @@ const QUEUE_WARNING_PERCENT: i64 = 50;
 /// The age from which a transaction is reported. It delays the vacuum of its database, while each renewal
 /// leaves a dead row.
 const OLD_TRANSACTION_SECS: i64 = 3_600;
+/// A statement or transaction timeout below this is reported, because it may cancel renewals.
+const MIN_STATEMENT_TIMEOUT_MS: i64 = 1_000;
+/// An idle timeout below this is reported, because listening connections are only used once a second.
+const MIN_IDLE_TIMEOUT_MS: i64 = 2_000;
+/// The share of the server's connections in use from which it is reported.
+const CONNECTIONS_WARNING_PERCENT: i64 = 90;
+
+/// The server's settings and state by name, as the queries above return them.
+type Facts = HashMap<String, String>;
 
 /// Returns the settings and conditions that endanger leases, the worst first.
 pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
@@ -39,7 +48,7 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     let sequence =
         format!("SELECT 'lagging-sequence', ids {}", lagging_sequence(pool.server.config.schema()));
     let sql = format!("{SETTINGS} UNION ALL {CONDITIONS} UNION ALL {NOTIFY_QUEUE_SQL} UNION ALL {sequence}");
-    for row in pool.ask(pool.renewal_slot(), &Statements::read(sql), &[]).await?.rows {
+    for row in pool.query(pool.renewal_slot(), &Statements::read(sql), &[]).await?.rows {
         let name: String = row.try_get(0).map_err(Fault::from)?;
         let value: Option<String> = row.try_get(1).map_err(Fault::from)?;
         facts.insert(name, value.unwrap_or_default());
@@ -79,96 +88,142 @@ fn capitalize(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-fn check_facts(facts: &HashMap<String, String>) -> Vec<Finding> {
-    let fact = |name: &str| facts.get(name).map(String::as_str);
-    let number = |name: &str| fact(name).and_then(|value| value.parse::<i64>().ok());
-    let mut findings = Vec::new();
-    let mut add = |severity, code, text: String| findings.push(Finding { severity, code, text });
+fn fact<'a>(facts: &'a Facts, name: &str) -> Option<&'a str> {
+    facts.get(name).map(String::as_str)
+}
 
-    if fact("recovery") == Some("true") {
+fn number(facts: &Facts, name: &str) -> Option<i64> {
+    fact(facts, name)?.parse().ok()
+}
+
+fn check_facts(facts: &Facts) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    check_writable(facts, &mut findings);
+    check_sequence(facts, &mut findings);
+    check_durability(facts, &mut findings);
+    check_replication(facts, &mut findings);
+    check_encoding(facts, &mut findings);
+    check_timeouts(facts, &mut findings);
+    check_open_transactions(facts, &mut findings);
+    check_connections(facts, &mut findings);
+    findings
+}
+
+fn check_writable(facts: &Facts, findings: &mut Vec<Finding>) {
+    if fact(facts, "recovery") == Some("true") {
         let text = "This server is a standby, which accepts no writes. Use the address of the primary, or list all hosts in one address.";
-        add(Severity::Danger, "standby", text.to_owned());
+        findings.push(Finding { severity: Severity::Danger, code: "standby", text: text.to_owned() });
     }
-    if fact("default_transaction_read_only") == Some("on") {
+    if fact(facts, "default_transaction_read_only") == Some("on") {
         let text = "default_transaction_read_only is on for this user, so no lease can be acquired. Turn it off for \
                     the user or the database.";
-        add(Severity::Danger, "read-only", text.to_owned());
+        findings.push(Finding { severity: Severity::Danger, code: "read-only", text: text.to_owned() });
     }
+}
 
-    if let Some(sequence) = fact("lagging-sequence") {
+fn check_sequence(facts: &Facts, findings: &mut Vec<Finding>) {
+    if let Some(sequence) = fact(facts, "lagging-sequence") {
         let text = format!(
             "The sequence {sequence} is behind its table, as after logical replication, so new candidates and messages \
              overtake earlier ones. Run `leasehold doctor --migrate --store URL` as its owner."
         );
-        add(Severity::Warning, "sequence-behind", text);
+        findings.push(Finding { severity: Severity::Warning, code: "sequence-behind", text });
     }
+}
 
-    if fact("fsync") == Some("off") {
+fn check_durability(facts: &Facts, findings: &mut Vec<Finding>) {
+    if fact(facts, "fsync") == Some("off") {
         let text = "fsync is off. A crash of the machine may damage the whole database, including leases and fence \
                     counters. Turn it on.";
-        add(Severity::Danger, "fsync-off", text.to_owned());
-    } else if fact("full_page_writes") == Some("off") {
+        findings.push(Finding { severity: Severity::Danger, code: "fsync-off", text: text.to_owned() });
+    } else if fact(facts, "full_page_writes") == Some("off") {
         let text = "full_page_writes is off. A power loss may damage pages with leases, unless the file system \
                     prevents it. Turn it on.";
-        add(Severity::Warning, "full-page-writes-off", text.to_owned());
+        findings.push(Finding {
+            severity: Severity::Warning,
+            code: "full-page-writes-off",
+            text: text.to_owned(),
+        });
     }
-    if fact("synchronous_commit") == Some("off") {
+    if fact(facts, "synchronous_commit") == Some("off") {
         let text = "synchronous_commit is off for this user. A crash of the server loses the latest changes, and two \
                     replicas may then hold one lease until the first one's lease ends. Turn it on for the user that \
                     leasehold connects as.";
-        add(Severity::Danger, "synchronous-commit-off", text.to_owned());
+        findings.push(Finding {
+            severity: Severity::Danger,
+            code: "synchronous-commit-off",
+            text: text.to_owned(),
+        });
     }
+}
 
-    if number("standbys").is_some_and(|standbys| standbys > 0)
-        && fact("synchronous_standby_names").is_none_or(str::is_empty)
+fn check_replication(facts: &Facts, findings: &mut Vec<Finding>) {
+    if number(facts, "standbys").is_some_and(|standbys| standbys > 0)
+        && fact(facts, "synchronous_standby_names").is_none_or(str::is_empty)
     {
         let text = "Replication is asynchronous. A standby that is promoted may lack the latest leases and fence \
                     tokens. Replicas that are still running restore the counters that they know. Set \
                     synchronous_standby_names, and none is lost.";
-        add(Severity::Info, "failover-may-lose", text.to_owned());
+        findings.push(Finding { severity: Severity::Info, code: "failover-may-lose", text: text.to_owned() });
     }
-    if fact("synchronous_commit") == Some("local")
-        && fact("synchronous_standby_names").is_some_and(|names| !names.is_empty())
+    if fact(facts, "synchronous_commit") == Some("local")
+        && fact(facts, "synchronous_standby_names").is_some_and(|names| !names.is_empty())
     {
         let text = "synchronous_commit is local for this user, so its commits do not wait for the synchronous standby, and a \
                     failover may lose leases. Turn it on for the user that leasehold connects as.";
-        add(Severity::Warning, "failover-may-lose", text.to_owned());
+        findings.push(Finding {
+            severity: Severity::Warning,
+            code: "failover-may-lose",
+            text: text.to_owned(),
+        });
     }
+}
 
-    if fact("server_encoding").is_some_and(|encoding| encoding != "UTF8") {
+fn check_encoding(facts: &Facts, findings: &mut Vec<Finding>) {
+    if fact(facts, "server_encoding").is_some_and(|encoding| encoding != "UTF8") {
         let text = "The encoding of the database is not UTF8, so names with characters outside its encoding cannot be \
                     stored. Use a database with encoding UTF8.";
-        add(Severity::Warning, "encoding", text.to_owned());
+        findings.push(Finding { severity: Severity::Warning, code: "encoding", text: text.to_owned() });
     }
+}
 
+/// Reports timeouts that are too short. A value of 0 turns a timeout off.
+fn check_timeouts(facts: &Facts, findings: &mut Vec<Finding>) {
     for (name, code) in
         [("statement_timeout", "statement-timeout"), ("transaction_timeout", "transaction-timeout")]
     {
-        if let Some(millis) = number(name).filter(|millis| (1..1_000).contains(millis)) {
+        if let Some(millis) =
+            number(facts, name).filter(|millis| (1..MIN_STATEMENT_TIMEOUT_MS).contains(millis))
+        {
             let text = format!(
                 "{name} is {millis} ms for this user, so renewals that take longer are cancelled. Set it to 0, or to \
                  more than a second, for the user that leasehold connects as."
             );
-            add(Severity::Warning, code, text);
+            findings.push(Finding { severity: Severity::Warning, code, text });
         }
     }
-    if let Some(millis) = number("idle_session_timeout").filter(|millis| (1..2_000).contains(millis)) {
+    if let Some(millis) =
+        number(facts, "idle_session_timeout").filter(|millis| (1..MIN_IDLE_TIMEOUT_MS).contains(millis))
+    {
         let text = format!(
             "idle_session_timeout is {millis} ms. It ends the connection that listens for changes and serves as the \
              crash witness. Set it to 0, or to more than ten seconds, for the user that leasehold connects as."
         );
-        add(Severity::Warning, "idle-session-timeout", text);
+        findings.push(Finding { severity: Severity::Warning, code: "idle-session-timeout", text });
     }
+}
 
-    if fact("sees-all") == Some("false") {
+/// Reports long transactions, which delay vacuum and can fill the notification queue.
+fn check_open_transactions(facts: &Facts, findings: &mut Vec<Finding>) {
+    if fact(facts, "sees-all") == Some("false") {
         let text = "This user cannot see the sessions of other users, so their old transactions, which slow down renewals, \
                     were not checked. Ask as a user with the role pg_read_all_stats.";
-        add(Severity::Info, "blind", text.to_owned());
+        findings.push(Finding { severity: Severity::Info, code: "blind", text: text.to_owned() });
     }
 
-    let oldest = fact("oldest-transaction").and_then(|oldest| oldest.split_once(' '));
+    let oldest = fact(facts, "oldest-transaction").and_then(|oldest| oldest.split_once(' '));
     let oldest = oldest.and_then(|(secs, session)| Some((secs.parse::<i64>().ok()?, session)));
-    if let Some(percent) = number("notify-queue").filter(|percent| *percent >= QUEUE_WARNING_PERCENT) {
+    if let Some(percent) = number(facts, "notify-queue").filter(|percent| *percent >= QUEUE_WARNING_PERCENT) {
         let mut text = format!(
             "The server's notification queue is {percent} % full. When it is full, replicas find changes only by \
              polling. A session that listens in a transaction that stays open prevents the queue from being emptied"
@@ -179,7 +234,7 @@ fn check_facts(facts: &HashMap<String, String>) -> Vec<Finding> {
             }
             None => write!(text, "; a superuser finds it in pg_stat_activity."),
         };
-        add(Severity::Warning, "notify-queue", text);
+        findings.push(Finding { severity: Severity::Warning, code: "notify-queue", text });
     }
     if let Some((secs, session)) = oldest.filter(|(secs, _)| *secs >= OLD_TRANSACTION_SECS) {
         let text = format!(
@@ -187,23 +242,27 @@ fn check_facts(facts: &HashMap<String, String>) -> Vec<Finding> {
              cleaned up, and renewals become slower. End that session.",
             format_age(secs)
         );
-        add(Severity::Warning, "old-transaction", text);
+        findings.push(Finding { severity: Severity::Warning, code: "old-transaction", text });
     }
+}
 
-    if let (Some(clients), Some(max_connections)) = (number("clients"), number("max_connections")) {
-        let usable_connections = max_connections - number("superuser_reserved_connections").unwrap_or(0);
-        if usable_connections > 0 && clients * 10 >= usable_connections * 9 {
+fn check_connections(facts: &Facts, findings: &mut Vec<Finding>) {
+    if let (Some(clients), Some(max_connections)) =
+        (number(facts, "clients"), number(facts, "max_connections"))
+    {
+        let usable_connections =
+            max_connections - number(facts, "superuser_reserved_connections").unwrap_or(0);
+        if usable_connections > 0 && clients * 100 >= usable_connections * CONNECTIONS_WARNING_PERCENT {
             let text = format!(
                 "{clients} of {usable_connections} connections are in use. When none is left, replicas can neither renew nor \
                  acquire leases. Raise max_connections, or put the other clients behind a pooler."
             );
-            add(Severity::Warning, "connections-nearly-full", text);
+            findings.push(Finding { severity: Severity::Warning, code: "connections-nearly-full", text });
         }
     }
-    findings
 }
 
-/// Formats a duration in its largest unit.
+/// Formats a duration in the largest unit of which it has at least two.
 fn format_age(secs: i64) -> String {
     let units = [("days", 86_400), ("hours", 3_600), ("minutes", 60)];
     match units.iter().find(|(_, unit)| secs >= unit * 2) {

@@ -10,7 +10,7 @@ use crate::{
     entry::{Keys, StoredEntry, request_index},
     error::Fault,
     layout,
-    pool::Pool,
+    pool::{BatchOutcome, Pool},
     server::Server,
     session::Session,
     statements::Statement,
@@ -34,6 +34,16 @@ use std::{
 
 /// How often expired entries are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The expected time until a subscriber is notified of a change: about a millisecond on one host, plus an
+/// allowance for the network.
+const NOTIFICATION_LATENCY: Duration = Duration::from_millis(5);
+/// The expected time until a subscriber finds a change without notifications, at its next periodic check.
+const POLLING_LATENCY: Duration = Duration::from_secs(1);
+
+// Listings append these two columns to those that `StoredEntry::read` parses.
+const NAME_COLUMN: usize = 7;
+const ITEM_COLUMN: usize = 8;
 
 /// Leases in a PostgreSQL database, with all operations of a store. See [`PostgresDriver`] for its
 /// connections.
@@ -66,7 +76,7 @@ impl PostgresDriver {
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Vec<tokio_postgres::Row>, DriverError> {
-        Ok(self.pool.ask(self.pool.renewal_slot(), statement, values).await?.rows)
+        Ok(self.pool.query(self.pool.renewal_slot(), statement, values).await?.rows)
     }
 
     /// Reads entries as they are stored, with one answer for each, in order.
@@ -74,28 +84,28 @@ impl PostgresDriver {
         let mut results: Vec<_> = keys.iter().map(|_| Ok(None)).collect();
         let sent_at = BootClock.now();
         let caller = self.pool.batchers.gets.enter();
-        if let [key] = keys
-            && let Some(answer) = self.pool.ask_in_batch(&caller, || Get(key.clone())).await
-        {
-            let stored = |row| Ok(self.read_row(key.collection, row, sent_at)?);
-            let rows =
-                answer.as_ref().map(|answer| &answer.rows).map_err(|error| error.clone().with_unknown(false));
-            return vec![rows.and_then(|rows| rows.first().map_or(Ok(None), stored))];
+        if let [key] = keys {
+            match self.pool.query_in_batch(&caller, || Get(key.clone())).await {
+                BatchOutcome::Answered(answer) => {
+                    let Some(row) = answer.rows.first() else { return vec![Ok(None)] };
+                    return vec![self.read_row(key.collection, row, sent_at).map_err(DriverError::from)];
+                }
+                // A read changes nothing, so its outcome is never unknown.
+                BatchOutcome::Failed(error) => return vec![Err(error.with_unknown(false))],
+                BatchOutcome::NotExecuted => {}
+            }
         }
 
         let Keys { collections, names, items } = keys.iter().collect();
         match self.query_rows(&self.pool.server.statements.get, &[&collections, &names, &items]).await {
             Ok(rows) => {
                 for row in &rows {
-                    let Some((index, key)) =
-                        request_index(row).ok().and_then(|index| Some((index, keys.get(index)?)))
-                    else {
-                        continue;
-                    };
+                    let Ok(index) = request_index(row) else { continue };
+                    let Some(key) = keys.get(index) else { continue };
                     results[index] = self.read_row(key.collection, row, sent_at).map_err(DriverError::from);
                 }
             }
-            Err(error) => results.iter_mut().for_each(|result| *result = Err(error.clone())),
+            Err(error) => results.fill_with(|| Err(error.clone())),
         }
         results
     }
@@ -114,16 +124,17 @@ impl PostgresDriver {
         let sent_at = BootClock.now();
         let caller = self.pool.batchers.lists.enter();
         let statement = &self.pool.server.statements.list_group;
-        match self.pool.ask_in_batch(&caller, || List(Key::new(collection, group, ""))).await {
-            Some(answer) => self.parse_entries(
-                collection,
-                &answer.map_err(|error| error.with_unknown(false))?.rows,
-                sent_at,
-            ),
-            None => self.query_entries(collection, statement, &[&collection.as_str(), &group]).await,
+        match self.pool.query_in_batch(&caller, || List(Key::new(collection, group, ""))).await {
+            BatchOutcome::Answered(answer) => self.parse_entries(collection, &answer.rows, sent_at),
+            BatchOutcome::Failed(error) => Err(error.with_unknown(false)),
+            BatchOutcome::NotExecuted => {
+                self.query_entries(collection, statement, &[&collection.as_str(), &group]).await
+            }
         }
     }
 
+    /// Parses the rows of a listing. An unreadable entry is listed with its error, so that it does not hide
+    /// the others.
     fn parse_entries(
         &self,
         collection: Collection,
@@ -132,13 +143,14 @@ impl PostgresDriver {
     ) -> Result<Listed, DriverError> {
         let mut entries = Vec::with_capacity(rows.len());
         for row in rows {
-            // Listings append the name and the item to the columns that `StoredEntry::read` parses.
-            let name = row.try_get(7).map_err(Fault::from)?;
-            let item = row.try_get(8).map_err(Fault::from)?;
-            let stored = self.read_row(collection, row, sent_at).map_err(DriverError::from).transpose();
-            entries.extend(
-                stored.map(|stored| (Key::new(collection, name, item), stored.map(|stored| stored.entry))),
-            );
+            let name = row.try_get(NAME_COLUMN).map_err(Fault::from)?;
+            let item = row.try_get(ITEM_COLUMN).map_err(Fault::from)?;
+            let entry = match self.read_row(collection, row, sent_at) {
+                Ok(Some(stored)) => Ok(stored.entry),
+                Ok(None) => continue,
+                Err(fault) => Err(DriverError::from(fault)),
+            };
+            entries.push((Key::new(collection, name, item), entry));
         }
         Ok(entries)
     }
@@ -152,8 +164,30 @@ impl PostgresDriver {
         sent_at: Moment,
     ) -> Result<Option<StoredEntry>, Fault> {
         let stored = StoredEntry::read(row)?;
-        self.pool.server.learn_time(stored.now, sent_at);
-        Ok(Some(stored).filter(|stored| collection.is_permanent() || stored.entry.liveness.is_live()))
+        self.pool.server.record_time(stored.now, sent_at);
+        if collection.is_permanent() || stored.entry.liveness.is_live() { Ok(Some(stored)) } else { Ok(None) }
+    }
+
+    /// Applies swaps that all have the same kind of [`Write`]. Extensions and removals share one statement,
+    /// and puts run concurrently.
+    async fn swap_chunk(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        let statements = &self.pool.server.statements;
+        let statement = match swaps {
+            [swap @ Swap { write: Write::Put(value), .. }] => return vec![self.put(swap, value).await],
+            [swap @ Swap { write: Write::Delete, condition: Condition::Always, .. }] => {
+                return self.delete(swap).await;
+            }
+            [Swap { write: Write::Extend, .. }, ..] => &statements.extend,
+            [Swap { write: Write::Delete, .. }, ..] => &statements.delete,
+            _ => {
+                let puts = swaps.iter().map(async |swap| match &swap.write {
+                    Write::Put(value) => self.put(swap, value).await,
+                    Write::Extend | Write::Delete => Err(StoreErrorKind::Other.into()),
+                });
+                return join_all(puts).await;
+            }
+        };
+        self.change_all(statement, &swaps.iter().collect::<Vec<_>>()).await
     }
 
     /// Removes expired entries from time to time, in the background.
@@ -169,12 +203,15 @@ impl PostgresDriver {
     }
 }
 
+/// Removes expired entries. A failure is only logged, because reads ignore such entries anyway.
 async fn sweep(pool: &Arc<Pool>) {
-    let expiring_collections: Vec<_> =
-        Collection::ALL.into_iter().filter(|collection| !collection.is_permanent()).collect();
-    let expiring_collections: Vec<&str> = expiring_collections.into_iter().map(Collection::as_str).collect();
+    let expiring_collections: Vec<&str> = Collection::ALL
+        .into_iter()
+        .filter(|collection| !collection.is_permanent())
+        .map(Collection::as_str)
+        .collect();
     if let Err(error) =
-        pool.ask(pool.renewal_slot(), &pool.server.statements.sweep, &[&expiring_collections]).await
+        pool.query(pool.renewal_slot(), &pool.server.statements.sweep, &[&expiring_collections]).await
     {
         tracing::debug!(error = %error.kind(), "expired entries were not removed");
     }
@@ -205,7 +242,11 @@ impl Driver for PostgresDriver {
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
-        self.read(keys).await.into_iter().map(|read| Ok(read?.and_then(|stored| stored.until))).collect()
+        self.read(keys)
+            .await
+            .into_iter()
+            .map(|read| Ok(read?.and_then(|stored| stored.expires_at_ms)))
+            .collect()
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
@@ -222,35 +263,16 @@ impl Driver for PostgresDriver {
         if swaps.iter().any(|swap| !swap.key.collection.is_permanent()) {
             self.sweep_if_due();
         }
-        let statements = &self.pool.server.statements;
 
-        // Changes of the same kind are sent together.
-        let parts =
+        let chunks =
             swaps.chunk_by(|a, b| std::mem::discriminant(&a.write) == std::mem::discriminant(&b.write));
-        let parts = parts.map(async |part| {
-            let statement = match part {
-                [Swap { write: Write::Put(value), .. }] => return vec![self.put(&part[0], value).await],
-                [Swap { write: Write::Delete, condition: Condition::Always, .. }] => {
-                    return self.delete(&part[0]).await;
-                }
-                [Swap { write: Write::Extend, .. }, ..] => &statements.extend,
-                [Swap { write: Write::Delete, .. }, ..] => &statements.delete,
-                many => {
-                    let puts = many.iter().map(async |swap| match &swap.write {
-                        Write::Put(value) => self.put(swap, value).await,
-                        Write::Extend | Write::Delete => Err(StoreErrorKind::Other.into()),
-                    });
-                    return join_all(puts).await;
-                }
-            };
-            self.change_all(statement, &part.iter().collect::<Vec<_>>()).await
-        });
-        join_all(parts).await.into_iter().flatten().collect()
+        join_all(chunks.map(async |chunk| self.swap_chunk(chunk).await)).await.into_iter().flatten().collect()
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let statements = &self.pool.server.statements;
-        // Only `prune` lists all gates. Otherwise only writers remove expired entries.
+        // Sweeps are normally started by writes, but `prune` must clean an idle store too. It is recognized
+        // as the only caller that lists all gates (locks on resources).
         if selection == Selection::Prefix("") && collection == Collection::Gate {
             sweep(&self.pool).await;
         }
@@ -272,6 +294,7 @@ impl Driver for PostgresDriver {
             // The prefix is checked here. In the statement, it would make the server read all rows after the
             // last match.
             page.retain(|(key, _)| key.group.starts_with(prefix));
+            // Only a full page can have a successor, which starts after this page's last key.
             let next = page.get(PAGE - 1).map(|(last, _)| Some(last.clone()));
             Ok((page, next))
         })
@@ -308,8 +331,8 @@ impl Connect for PostgresDriver {
 
         // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the check that must
         // succeed.
-        let findings = async { Ok(diagnose::diagnose(&pool).await.unwrap_or_default()) };
-        let ((), findings) = Box::pin(try_join(layout::check_version(&pool), findings)).await?;
+        let diagnosis = async { Ok(diagnose::diagnose(&pool).await.unwrap_or_default()) };
+        let ((), findings) = Box::pin(try_join(layout::check_version(&pool), diagnosis)).await?;
         for finding in findings {
             finding.log(&config.address());
         }
@@ -318,13 +341,8 @@ impl Connect for PostgresDriver {
         capabilities.crash_witness = true;
         // A promoted standby may lack the latest changes, unless replication is synchronous.
         capabilities.failover_may_lose = true;
-        capabilities.wake_up = match pool.server.has_notifications() {
-            // Measured on one host: a notification takes about a millisecond. This value leaves room for a
-            // network.
-            true => Duration::from_millis(5),
-            // The subscription reads everything at each of its checks.
-            false => Duration::from_secs(1),
-        };
+        capabilities.wake_up =
+            if pool.server.has_notifications() { NOTIFICATION_LATENCY } else { POLLING_LATENCY };
 
         let session = Session::new(pool.clone());
         Ok(Self { pool, session, address: config.address(), capabilities, last_sweep: AtomicU64::new(0) })

@@ -8,6 +8,16 @@ use leasehold_core::{
 use std::time::SystemTime;
 use tokio_postgres::Row;
 
+// The columns of every statement that returns entries.
+const POSITION_COLUMN: usize = 0;
+pub(crate) const VERSION_COLUMN: usize = 1;
+pub(crate) const VALUE_COLUMN: usize = 2;
+const EXPIRY_COLUMN: usize = 3;
+const SERVER_TIME_COLUMN: usize = 4;
+const SESSION_COLUMN: usize = 5;
+/// Whether the session that the entry is bound to has ended. Null if it is bound to none.
+const ORPHANED_COLUMN: usize = 6;
+
 /// The keys of several entries, as parameters of a statement.
 #[derive(Default)]
 pub(crate) struct Keys<'a> {
@@ -34,18 +44,18 @@ pub(crate) struct StoredEntry {
     /// The server's clock at the time of reading.
     pub(crate) now: SystemTime,
     /// The expiry, in milliseconds since 1970.
-    pub(crate) until: Option<u64>,
+    pub(crate) expires_at_ms: Option<u64>,
 }
 
 impl StoredEntry {
-    /// Reads the columns of an entry, after the first column.
+    /// Parses a row. Expiry is judged by the server's clock, which the row includes.
     pub(crate) fn read(row: &Row) -> Result<Self, Fault> {
-        let version: i64 = row.try_get(1)?;
-        let value: &str = row.try_get(2)?;
-        let expires_at: Option<SystemTime> = row.try_get(3)?;
-        let now: SystemTime = row.try_get(4)?;
-        let session: Option<i64> = row.try_get(5)?;
-        let is_orphaned = row.try_get::<_, Option<bool>>(6)?.unwrap_or(false);
+        let version: i64 = row.try_get(VERSION_COLUMN)?;
+        let value: &str = row.try_get(VALUE_COLUMN)?;
+        let expires_at: Option<SystemTime> = row.try_get(EXPIRY_COLUMN)?;
+        let now: SystemTime = row.try_get(SERVER_TIME_COLUMN)?;
+        let session: Option<i64> = row.try_get(SESSION_COLUMN)?;
+        let is_orphaned = row.try_get::<_, Option<bool>>(ORPHANED_COLUMN)?.unwrap_or(false);
 
         let remaining =
             expires_at.and_then(|end| end.duration_since(now).ok()).filter(|remaining| !remaining.is_zero());
@@ -61,15 +71,16 @@ impl StoredEntry {
             liveness,
             session: session.map(|session| session.to_string().into()),
         };
-        let until = expires_at
+        let expires_at_ms = expires_at
             .and_then(|end| end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis().try_into().ok());
-        Ok(Self { entry, now, until })
+        Ok(Self { entry, now, expires_at_ms })
     }
 }
 
-/// Returns the position of an answer among the requested entries: the first column, counted from 1.
+/// Returns the zero-based index of the request that a row answers. SQL counts positions from 1. A lower
+/// position yields `usize::MAX`, which matches no request.
 pub(crate) fn request_index(row: &Row) -> Result<usize, Fault> {
-    Ok(usize::try_from(row.try_get::<_, i64>(0)? - 1).unwrap_or(usize::MAX))
+    Ok(usize::try_from(row.try_get::<_, i64>(POSITION_COLUMN)? - 1).unwrap_or(usize::MAX))
 }
 
 /// Returns a random number, for the stamp that identifies a write or the key of a session's lock.

@@ -18,15 +18,20 @@ pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// [`unless_hidden`](crate::statements::unless_hidden).
 pub(crate) const HIDDEN: SqlState = SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE;
 
-/// Why a request returned no rows.
+// SQLSTATE classes, which are the first two characters of a code.
+const CONNECTION_EXCEPTION: &str = "08";
+const INSUFFICIENT_RESOURCES: &str = "53";
+const OPERATOR_INTERVENTION: &str = "57";
+
+/// Why a request failed.
 #[derive(Debug)]
 pub(crate) enum Fault {
     /// The server or the client reported an error.
     Postgres(tokio_postgres::Error),
     /// No answer came within the time limit.
-    Silence(Duration),
-    /// There was no connection, or the request was not sent.
-    Known(DriverError),
+    Timeout(Duration),
+    /// An error that this crate has already classified, such as a failed login.
+    Driver(DriverError),
 }
 
 impl From<tokio_postgres::Error> for Fault {
@@ -37,13 +42,13 @@ impl From<tokio_postgres::Error> for Fault {
 
 impl From<DriverError> for Fault {
     fn from(error: DriverError) -> Self {
-        Self::Known(error)
+        Self::Driver(error)
     }
 }
 
 impl From<StoreErrorKind> for Fault {
     fn from(kind: StoreErrorKind) -> Self {
-        Self::Known(kind.into())
+        Self::Driver(kind.into())
     }
 }
 
@@ -52,8 +57,8 @@ impl From<StoreErrorKind> for Fault {
 impl From<Fault> for DriverError {
     fn from(fault: Fault) -> Self {
         match fault {
-            Fault::Known(error) => error,
-            Fault::Silence(waited) => Self::unknown(StoreErrorKind::TimedOut(waited))
+            Fault::Driver(error) => error,
+            Fault::Timeout(waited) => Self::unknown(StoreErrorKind::TimedOut(waited))
                 .because("for a slow server, use a longer ttl or response_timeout"),
             Fault::Postgres(error) => {
                 let is_refusal = error.as_db_error().is_some_and(is_rollback);
@@ -63,11 +68,13 @@ impl From<Fault> for DriverError {
     }
 }
 
-/// Whether the server itself has rolled back the statement. Poolers send no untranslated severity, and the
-/// codes below come from a server that has lost another one.
+/// Whether the server itself has rolled back the statement.
+///
+/// A pooler's error proves no rollback, and is recognized by its lack of an untranslated severity. Nor do the
+/// two excluded kinds of code, which a server sends when it has lost its connection to another server.
 fn is_rollback(error: &DbError) -> bool {
     error.parsed_severity() == Some(Severity::Error)
-        && !error.code().code().starts_with("08")
+        && !error.code().code().starts_with(CONNECTION_EXCEPTION)
         && *error.code() != SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN
 }
 
@@ -79,15 +86,15 @@ pub(crate) fn unreplicated_error() -> DriverError {
 }
 
 impl Fault {
-    fn db(&self) -> Option<&DbError> {
+    fn db_error(&self) -> Option<&DbError> {
         match self {
             Self::Postgres(error) => error.as_db_error(),
-            Self::Silence(_) | Self::Known(_) => None,
+            Self::Timeout(_) | Self::Driver(_) => None,
         }
     }
 
     pub(crate) fn code(&self) -> Option<&SqlState> {
-        self.db().map(DbError::code)
+        self.db_error().map(DbError::code)
     }
 
     /// Whether the server rolled back the request only because of a conflict with another transaction.
@@ -100,8 +107,8 @@ impl Fault {
     /// Whether the server of this connection is gone, silent, or no longer accepts writes.
     pub(crate) fn ends_connection(&self) -> bool {
         match self {
-            Self::Known(_) => false,
-            Self::Silence(_) => true,
+            Self::Driver(_) => false,
+            Self::Timeout(_) => true,
             Self::Postgres(error) => !error.as_db_error().is_some_and(is_rollback) || self.is_read_only(),
         }
     }
@@ -113,16 +120,16 @@ impl Fault {
     /// Whether a login may have failed only because of the settings that were sent with it. PgBouncer and
     /// Supavisor then answer `08P01`, Amazon RDS Proxy `0A000`, and Neon passes PgBouncer's words on.
     pub(crate) fn may_refuse_settings(&self) -> bool {
-        self.db().is_some_and(|db| {
+        self.db_error().is_some_and(|db| {
             let codes = [SqlState::PROTOCOL_VIOLATION, SqlState::FEATURE_NOT_SUPPORTED];
             db.message().contains(relayed::NO_SETTINGS)
-                || codes.contains(db.code()) && relayed::permanent_error(db).is_none()
+                || (codes.contains(db.code()) && relayed::permanent_error(db).is_none())
         })
     }
 }
 
-/// Formats the error of the client or server, in one line. The error chain would repeat it. The server's
-/// details are left out, because they may contain stored data.
+/// Formats an error of the client or server as one line, with advice if there is any. The server's `DETAIL`
+/// field is left out, because it may contain stored data.
 pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     if error.code() == Some(&HIDDEN) {
         return "row security could hide leases from this role; give the role a policy with USING (true) on the store's tables, and no restrictive one".to_owned();
@@ -188,7 +195,7 @@ fn advice(code: &SqlState) -> Option<&'static str> {
 /// Returns the SQLSTATE that describes an error, which may differ from the one that was sent.
 fn effective_code(error: &DbError) -> &SqlState {
     match relayed::permanent_error(error) {
-        Some(PermanentError::Like(code)) => code,
+        Some(PermanentError::Equivalent(code)) => code,
         // The store's reads fail with this code on a server that accepts no writes.
         _ if *error.code() == SqlState::ACTIVE_SQL_TRANSACTION => &SqlState::READ_ONLY_SQL_TRANSACTION,
         _ => error.code(),
@@ -204,7 +211,7 @@ fn classify_db_error(error: &DbError) -> StoreErrorKind {
         Some(PermanentError::Denied) => return StoreErrorKind::Denied,
         Some(PermanentError::Stopped(why)) => return StoreErrorKind::NotWriting((*why).into()),
         Some(PermanentError::Config(why)) => return StoreErrorKind::Config((*why).into()),
-        Some(PermanentError::Like(_)) | None => {}
+        Some(PermanentError::Equivalent(_)) | None => {}
     }
 
     match *effective_code(error) {
@@ -234,10 +241,11 @@ fn classify_db_error(error: &DbError) -> StoreErrorKind {
     }
 
     match error.code().code().get(..2) {
-        // SQLSTATE classes: connections, resources, operator intervention.
-        Some("08" | "53") => StoreErrorKind::Unreachable,
+        Some(CONNECTION_EXCEPTION | INSUFFICIENT_RESOURCES) => StoreErrorKind::Unreachable,
         _ if relayed::is_relayed(error) => StoreErrorKind::Unreachable,
-        Some("57") if *error.code() != SqlState::QUERY_CANCELED => StoreErrorKind::Unreachable,
+        Some(OPERATOR_INTERVENTION) if *error.code() != SqlState::QUERY_CANCELED => {
+            StoreErrorKind::Unreachable
+        }
         _ => StoreErrorKind::Other,
     }
 }
@@ -247,6 +255,8 @@ pub(crate) const NOT_LAID_OUT: &str = "the store's schema does not exist in this
                                        --migrate --store URL`, add `migrate=true` to the address, or let an administrator \
                                        run the SQL that `leasehold doctor --print-sql` prints";
 
+/// Classifies an error without an SQLSTATE. `tokio_postgres` keeps its error kinds private, so this has to
+/// match on the message.
 fn classify_client_error(error: &tokio_postgres::Error) -> StoreErrorKind {
     let message = describe_client_error(error);
     let is_io = error.is_closed() || error.source().is_some_and(|cause| cause.is::<std::io::Error>());
@@ -254,8 +264,8 @@ fn classify_client_error(error: &tokio_postgres::Error) -> StoreErrorKind {
     if message.contains("does not allow writes") {
         return StoreErrorKind::ReadOnly;
     }
-    if let Some(untrusted) = untrusted(&message) {
-        return untrusted;
+    if let Some(kind) = untrusted(&message) {
+        return kind;
     }
     if is_io
         || message.starts_with("error connecting")

@@ -19,12 +19,17 @@ use tokio_postgres::{
 };
 
 /// One connection. It is opened when it is needed, and again after it has ended.
-pub struct Session(Pool);
+pub struct Session {
+    /// Only the pool's first connection, its renewal slot, is used.
+    pool: Pool,
+}
 
 /// A statement that is its own transaction.
-pub struct Query(Statement);
+pub struct Query {
+    statement: Statement,
+}
 
-/// Why a statement returned no rows.
+/// Why a statement failed.
 #[derive(Debug)]
 pub struct Failure {
     pub error: StoreError,
@@ -39,37 +44,41 @@ impl Query {
     /// session. With `None`, the query is not prepared.
     #[must_use]
     pub fn new(sql: String, types: &[Type], place: Option<usize>) -> Self {
-        Self(Statement { sql, types: types.to_vec(), prepared_index: place, effect: Effect::Once })
+        Self {
+            statement: Statement { sql, types: types.to_vec(), prepared_index: place, effect: Effect::Once },
+        }
     }
 }
 
 impl Session {
+    /// Creates a session on the current tokio runtime, without connecting. Fails if a certificate or key
+    /// cannot be used.
     pub fn new(config: &Config) -> Result<Self, StoreError> {
         let server =
             Server::new(config).map_err(|kind| StoreError::new(kind, Verb::Connect, config.address()))?;
-        Ok(Self(Pool::new(Arc::new(server))))
+        Ok(Self { pool: Pool::new(Arc::new(server)) })
     }
 
     /// Returns the address without user and password.
     #[must_use]
     pub fn address(&self) -> Arc<str> {
-        self.0.server.config.address()
+        self.pool.server.config.address()
     }
 
     /// Whether the address has `migrate=true`.
     #[must_use]
     pub fn migrates(&self) -> bool {
-        self.0.server.config.migrates
+        self.pool.server.config.migrates
     }
 
     /// Makes the next query open a new connection.
     pub fn reconnect(&self) {
-        if let Some(connection) = self.0.renewal_slot().current() {
+        if let Some(connection) = self.pool.renewal_slot().current() {
             connection.retire();
         }
     }
 
-    /// Sends a query once.
+    /// Sends a query, and never retries it. If the connection fails, the next query opens a new one.
     pub async fn query(&self, query: &Query, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Failure> {
         let failure = |error: DriverError, refusal| Failure {
             is_unknown: error.is_unknown(),
@@ -77,10 +86,11 @@ impl Session {
             refusal,
         };
 
-        let result = self.0.renewal_slot().connection(&self.0.server).await;
+        let result = self.pool.renewal_slot().connection(&self.pool.server).await;
+        // If the login fails, the query was not sent, so its outcome is certain.
         let connection = result.map_err(|error| failure(error.with_unknown(false), None))?;
 
-        connection.query(&query.0, values).await.map_err(|fault| {
+        connection.query(&query.statement, values).await.map_err(|fault| {
             if fault.ends_connection() {
                 connection.retire();
             }
@@ -101,6 +111,6 @@ impl fmt::Debug for Session {
 
 impl fmt::Debug for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Query({})", self.0.sql)
+        write!(f, "Query({})", self.statement.sql)
     }
 }

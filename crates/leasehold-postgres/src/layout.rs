@@ -1,4 +1,7 @@
 //! The schema of a store, and how it is created or updated.
+//!
+//! The *layout* is the versioned set of tables in the schema. The schema may also hold *marks*, such as the
+//! highest fencing token that each resource has accepted. Their tables are defined by `leasehold-fence`.
 
 mod migrate;
 
@@ -109,38 +112,40 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
         return Ok(connection.execute(&advance_sql).await?);
     }
 
-    // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one
-    // migration at a time.
-    let lock_sql = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SET LOCAL synchronous_commit = on; \
-                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0)); \
-                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
-    let migration = async {
-        connection.execute(lock_sql).await?;
-        let schema = server.config.schema();
-        let marks = marks_sql(&identifier(schema)?);
-        match inspect_schema(&connection, schema).await? {
-            SchemaContent::Nothing => {
-                let sql = format!("CREATE SCHEMA {};\n{}{marks}", schema.quoted(), tables_sql(schema));
-                connection.execute(&sql).await?;
-            }
-            SchemaContent::Empty => connection.execute(&(tables_sql(schema) + &marks)).await?,
-            SchemaContent::Marks => connection.execute(&tables_sql(schema)).await?,
-            SchemaContent::Earlier => migrate::convert(connection.client(), schema).await?,
-            other => other.check(schema)?,
-        }
-        Ok::<_, DriverError>(connection.execute("COMMIT").await?)
-    };
-
-    let result = migration.await;
+    let result = migrate_in_transaction(&connection, server.config.schema()).await;
     if result.is_err() {
         connection.execute("ROLLBACK").await.ok();
     }
     result
 }
 
-/// Returns the end of a query that has a row if the sequence `ids` is behind the `highest` of the numbers
-/// that order candidates and messages. Logical replication leaves it so. Only a role that may set the
-/// sequence gets an answer.
+/// Creates or converts the tables in one transaction, which the caller must roll back on failure.
+async fn migrate_in_transaction(connection: &Arc<Connection>, schema: &Schema) -> Result<(), DriverError> {
+    // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one
+    // migration at a time.
+    let lock_sql = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SET LOCAL synchronous_commit = on; \
+                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0)); \
+                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
+    connection.execute(lock_sql).await?;
+    let marks = marks_sql(&identifier(schema)?);
+    match inspect_schema(connection, schema).await? {
+        SchemaContent::Missing => {
+            let sql = format!("CREATE SCHEMA {};\n{}{marks}", schema.quoted(), tables_sql(schema));
+            connection.execute(&sql).await?;
+        }
+        SchemaContent::Empty => connection.execute(&(tables_sql(schema) + &marks)).await?,
+        SchemaContent::OnlyMarks => connection.execute(&tables_sql(schema)).await?,
+        SchemaContent::Legacy => migrate::convert(connection.client(), schema).await?,
+        other => other.check(schema)?,
+    }
+    Ok(connection.execute("COMMIT").await?)
+}
+
+/// Returns the `FROM` and `WHERE` clauses of a query that detects a lagging sequence. Logical replication
+/// copies rows but not sequences, so new candidates and messages would sort before old ones.
+///
+/// The query has a row only if the sequence lags and the role may set it. `ids` is then the name of the
+/// sequence, and `highest` the largest number in use.
 pub(crate) fn lagging_sequence(schema: &Schema) -> String {
     let schema = schema.quoted();
     format!(
@@ -155,7 +160,10 @@ pub(crate) fn lagging_sequence(schema: &Schema) -> String {
 pub(crate) async fn check_tables(pool: &Pool) -> Result<(), DriverError> {
     let connection = pool.renewal_slot().connection(&pool.server).await?;
     let schema = pool.server.config.schema();
-    Ok(read_catalog(&connection, schema).await?.map_or(Ok(()), |content| content.check(schema))?)
+    if let Some(content) = read_catalog(&connection, schema).await? {
+        content.check(schema)?;
+    }
+    Ok(())
 }
 
 /// Checks that the tables have the layout of this program.
@@ -167,17 +175,22 @@ pub(crate) async fn check_version(pool: &Pool) -> Result<(), DriverError> {
 
 /// What the database contains under the name of the schema.
 enum SchemaContent {
-    Nothing,
+    /// The schema does not exist.
+    Missing,
+    /// The schema exists, and has no tables.
     Empty,
     /// Only the tables of fence marks and slot marks, which another role may own.
-    Marks,
+    OnlyMarks,
     /// A layout from before version 2, whose leases this program cannot read.
-    Earlier,
+    Legacy,
+    /// The tables of a store, with the version that its `layout` table records, or 0 if that table is empty.
     Version(i32),
+    /// The tables of another program.
     Foreign,
 }
 
 impl SchemaContent {
+    /// Fails, with advice for the user, unless this is the current layout.
     fn check(self, schema: &Schema) -> Result<(), StoreErrorKind> {
         match self {
             Self::Empty if schema.as_str() == "public" => {
@@ -187,8 +200,10 @@ impl SchemaContent {
                 );
                 Err(StoreErrorKind::NotLaidOut(why.into()))
             }
-            Self::Nothing | Self::Empty | Self::Marks => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
-            Self::Earlier => Err(not_migrated(format_args!("schema {schema}"))),
+            Self::Missing | Self::Empty | Self::OnlyMarks => {
+                Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into()))
+            }
+            Self::Legacy => Err(not_migrated(format_args!("schema {schema}"))),
             Self::Version(found) => match found.cmp(&LAYOUT_VERSION) {
                 Ordering::Equal => Ok(()),
                 Ordering::Less => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
@@ -227,7 +242,7 @@ async fn read_catalog(connection: &Arc<Connection>, schema: &Schema) -> Result<O
     };
     let rows = connection.query(&tables, &[&schema.as_str()]).await?;
     if rows.is_empty() {
-        return Ok(Some(SchemaContent::Nothing));
+        return Ok(Some(SchemaContent::Missing));
     }
 
     let mut names = Vec::new();
@@ -236,12 +251,14 @@ async fn read_catalog(connection: &Arc<Connection>, schema: &Schema) -> Result<O
     }
     let has = |name: &str| names.contains(&name);
     if names.iter().all(|name| ["mark", "slot_mark"].contains(name)) {
-        return Ok(Some(if names.is_empty() { SchemaContent::Empty } else { SchemaContent::Marks }));
+        return Ok(Some(if names.is_empty() { SchemaContent::Empty } else { SchemaContent::OnlyMarks }));
     }
-    match (has("layout"), has("entry"), has("lease")) {
-        (true, true, _) => Ok(None),
-        (true, false, true) => Ok(Some(SchemaContent::Earlier)),
-        _ => Ok(Some(SchemaContent::Foreign)),
+    if has("layout") && has("entry") {
+        Ok(None)
+    } else if has("layout") && has("lease") {
+        Ok(Some(SchemaContent::Legacy))
+    } else {
+        Ok(Some(SchemaContent::Foreign))
     }
 }
 

@@ -3,7 +3,7 @@
 //! A host name often has two addresses, and one of them may never answer. So the next address is tried when
 //! the one before has failed, or has been silent for a while. The first login that succeeds is used.
 
-use crate::error::Fault;
+use crate::{config::port_of_host, error::Fault};
 use leasehold_core::{
     AttemptId, StoreErrorKind,
     driver::{
@@ -51,27 +51,31 @@ pub(crate) async fn log_in(
             let cause = unreachable(error.to_string());
             return Err(DriverError::refused(StoreErrorKind::Unreachable).because(cause).into());
         }
-        Err(_) => return Err(Fault::Silence(connect_timeout)),
+        Err(_) => return Err(Fault::Timeout(connect_timeout)),
     };
 
-    let log_in = async |config: Config| match timeout(connect_timeout, config.connect(tls.clone())).await {
+    let connect = async |config: Config| match timeout(connect_timeout, config.connect(tls.clone())).await {
         Ok(result) => result.map_err(Fault::from),
-        Err(_) => Err(Fault::Silence(connect_timeout)),
+        Err(_) => Err(Fault::Timeout(connect_timeout)),
     };
-    let is_refusal = |fault: &Fault| fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW);
     let head_start = HEAD_START.min(connect_timeout / 4);
 
     let was_read_only = AtomicBool::new(false);
     let log_in_writable = async |config| {
-        log_in(config).await.inspect_err(|fault| _ = was_read_only.fetch_or(fault.is_read_only(), Relaxed))
+        let result = connect(config).await;
+        if result.as_ref().is_err_and(Fault::is_read_only) {
+            was_read_only.store(true, Relaxed);
+        }
+        result
     };
     let login = first_ok(head_start, configs.clone().map(log_in_writable).collect(), is_refusal).await;
 
     if allows_read_only && was_read_only.load(Relaxed) && !matches!(login, Some(Ok(_))) {
-        // A standby may be behind, and does not see the locks by which holders show that they live.
+        // A standby is rejected even for reading: it may lag, and it does not see the advisory locks that
+        // show which lease holders are alive.
         let log_in_read_only = async |mut config: Config| {
             config.target_session_attrs(TargetSessionAttrs::Any);
-            match log_in(config).await? {
+            match connect(config).await? {
                 (_, connection) if connection.parameter("in_hot_standby") == Some("on") => {
                     Err(StoreErrorKind::ReadOnly.into())
                 }
@@ -85,18 +89,27 @@ pub(crate) async fn log_in(
         }
     }
 
-    let has_several_hosts = client.get_hosts().len().max(client.get_hostaddrs().len()) > 1;
-    match login.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into())) {
-        // In a switchover there is no primary for a moment, and that needs no repair.
-        Err(fault) if has_several_hosts && fault.is_read_only() => Err(DriverError::refused(
-            StoreErrorKind::Unreachable,
-        )
-        .because(
-            "none of the hosts accepts writes; unless a standby is being promoted, check the list of hosts",
-        )
-        .into()),
-        login => login,
+    match login {
+        Some(result) => result.map_err(|fault| classify_failure(client, fault)),
+        None => Err(StoreErrorKind::Unreachable.into()),
     }
+}
+
+/// Whether a server rejected the login, as opposed to being unreachable or still starting.
+fn is_refusal(fault: &Fault) -> bool {
+    fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW)
+}
+
+/// Reports a list of hosts without a primary as unreachable instead of read-only, because that is a normal,
+/// transient state during a switchover. Other faults are returned unchanged.
+fn classify_failure(client: &Config, fault: Fault) -> Fault {
+    let has_several_hosts = client.get_hosts().len().max(client.get_hostaddrs().len()) > 1;
+    if has_several_hosts && fault.is_read_only() {
+        let cause =
+            "none of the hosts accepts writes; unless a standby is being promoted, check the list of hosts";
+        return DriverError::refused(StoreErrorKind::Unreachable).because(cause).into();
+    }
+    fault
 }
 
 /// Returns one configuration for each address of each host, in the order in which they are tried. A name that
@@ -105,11 +118,10 @@ async fn resolve_configs(client: &Config) -> io::Result<Vec<Config>> {
     let mut failure = None;
     let hosts = client.get_hosts();
     let addresses = client.get_hostaddrs();
-    let ports = client.get_ports();
     let mut configs = Vec::new();
     for index in 0..hosts.len().max(addresses.len()) {
         let host = hosts.get(index);
-        let port = ports.get(index).or_else(|| ports.first()).copied().unwrap_or(5432);
+        let port = port_of_host(client, index);
         match (host, addresses.get(index)) {
             (host, Some(address)) => configs.push(config_for_address(client, host, Some(*address), port)),
             (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
@@ -127,6 +139,7 @@ async fn resolve_configs(client: &Config) -> io::Result<Vec<Config>> {
     }
 
     if client.get_load_balance_hosts() == LoadBalanceHosts::Random {
+        // Sorting by random keys shuffles the addresses.
         configs.sort_by_cached_key(|_| *AttemptId::random().as_bytes());
     }
     match failure {

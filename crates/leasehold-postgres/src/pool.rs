@@ -1,14 +1,30 @@
 //! The connection pool, which chooses a connection for each statement, and retries when that is safe.
 //!
-//! A connection answers in order, so a request that waits for a locked row delays those behind it. Renewals
-//! and reads never wait, and share the first connection, the *renewal connection*. Changes may wait for up to
-//! a second, and use the other connections once there are leases to renew. One of those is kept free for
-//! changes that skip locked rows. Each connection is opened when it is first needed.
+//! # Choosing a connection
+//! A connection answers in order, so a statement that waits for a row lock delays all those behind it, and a
+//! delayed renewal can lose a lease. The pool therefore has two kinds of [`Slot`], each of which opens its
+//! connection on first use:
+//!
+//! - The *renewal slot* runs lease renewals and reads, which never wait for a row lock.
+//! - The *write slots* run writes, which may wait for up to [`LOCK_TIMEOUT`]. If there are several, the pool
+//!   tries to keep one unblocked for batches, which skip locked rows.
+//!
+//! Writes also use the renewal slot if there is no write slot, while there are no leases to renew, or, one at
+//! a time, while a write slot is slow to log in.
+//!
+//! # Late answers
+//! A connection whose answer is late is marked as *doubted*: it may be dead, or the server may only be slow.
+//! The next request opens a replacement. A renewal cannot wait for that login, so it is hedged: it is sent on
+//! both connections, and the first success counts.
+//!
+//! # Unknown outcomes
+//! A write whose answer is lost may have been committed. Its error is then
+//! [unknown](DriverError::is_unknown), and it is retried only if its [`Effect`] allows that.
 
 mod slot;
 
 use crate::{
-    batch::{Delete, Get, List, Notify, Part, Put},
+    batch::{BatchRequest, Delete, Get, List, Notify, Put},
     connection::Values,
     entry::request_index,
     error::{Fault, LOCK_TIMEOUT},
@@ -23,7 +39,7 @@ use leasehold_core::{
     },
     sync::lock,
 };
-use slot::Slot;
+use slot::{BlockingGuard, Slot};
 use std::{
     sync::{
         Arc, Mutex,
@@ -34,7 +50,7 @@ use std::{
 use tokio::time::sleep;
 use tokio_postgres::{Row, types::ToSql};
 
-/// A further connection is opened only when this many requests wait for one another.
+/// The most requests that may queue on the renewal connection before writes open a connection of their own.
 const MAX_QUEUED_REQUESTS: usize = 8;
 /// How often a request is repeated after the server rolled it back because of a conflict.
 const MAX_CONFLICT_RETRIES: u32 = 5;
@@ -43,63 +59,74 @@ const MAX_CONFLICT_RETRIES: u32 = 5;
 pub(crate) struct Pool {
     pub(crate) server: Arc<Server>,
     pub(crate) batchers: Batchers,
-    slots: Box<[Slot]>,
-    /// Whether there are leases to renew.
+    renewal_slot: Slot,
+    /// Empty if the store is limited to one connection.
+    write_slots: Box<[Slot]>,
+    /// Set by the first renewal, and never cleared.
     has_renewals: AtomicBool,
-    /// Held by the one statement that borrows the renewal connection, and may wait for a lock there.
+    /// Held by a write that borrows the renewal connection, so that a renewal queues behind at most one
+    /// borrower.
     borrow_lock: tokio::sync::Mutex<()>,
-    /// Held while a connection is chosen and reserved, so that two callers do not take the last two.
-    choosing: Mutex<()>,
+    /// Held while a slot is chosen and reserved. Otherwise two callers could each see two unblocked slots,
+    /// and block both.
+    reservation_lock: Mutex<()>,
 }
 
 /// The right to send a statement on a connection.
 struct ConnectionPermit<'a> {
     slot: &'a Slot,
+    /// The guard of `Pool::borrow_lock`, if `slot` is the renewal slot standing in for a write slot.
     _borrow_guard: Option<tokio::sync::MutexGuard<'a, ()>>,
 }
 
-/// A connection that was chosen for a statement that may wait for a lock. Other changes avoid it from then
-/// on.
+/// A slot chosen for a statement that may wait for a lock. Other writes avoid the slot until this is dropped.
 pub(crate) struct Reservation<'a> {
     slot: &'a Slot,
-    _blocking: Arc<()>,
+    _blocking: BlockingGuard,
 }
 
 impl<'a> Reservation<'a> {
     fn new(slot: &'a Slot) -> Self {
-        Self { slot, _blocking: slot.blocking.clone() }
+        Self { slot, _blocking: slot.mark_blocking() }
     }
 }
 
 /// What the server answered.
 pub(crate) struct Answer {
     pub(crate) rows: Vec<Row>,
-    /// The error of an earlier attempt of the same request, which may have been carried out.
-    pub(crate) earlier: Option<DriverError>,
+    /// The error of an earlier attempt that may have been committed. If it is set, a missing row does not
+    /// prove that the request changed nothing.
+    pub(crate) earlier_error: Option<DriverError>,
 }
 
-/// The rows of one request; `None` if it was not carried out, and is to be sent alone.
-pub(crate) type Outcome = Option<Result<Answer, DriverError>>;
+/// The result of one request that was offered to a batch.
+pub(crate) enum BatchOutcome {
+    /// The batch succeeded. The answer has only the rows of this request.
+    Answered(Answer),
+    /// The batch failed, and resending the request would be unsafe or futile.
+    Failed(DriverError),
+    /// No batch was formed, or the server rolled it back. The caller may send the request alone.
+    NotExecuted,
+}
 
-/// The open batches of a store.
+/// Collects concurrent requests into batches, separately for each kind of request.
 pub(crate) struct Batchers {
-    pub(crate) gets: Batcher<Get, Outcome>,
-    pub(crate) lists: Batcher<List, Outcome>,
-    pub(crate) puts: Batcher<Put, Outcome>,
-    pub(crate) deletes: Batcher<Delete, Outcome>,
-    pub(crate) notifications: Batcher<Notify, Outcome>,
+    pub(crate) gets: Batcher<Get, BatchOutcome>,
+    pub(crate) lists: Batcher<List, BatchOutcome>,
+    pub(crate) puts: Batcher<Put, BatchOutcome>,
+    pub(crate) deletes: Batcher<Delete, BatchOutcome>,
+    pub(crate) notifications: Batcher<Notify, BatchOutcome>,
 }
 
 impl Batchers {
-    fn new(connections: usize) -> Self {
-        // A connection commits one statement at a time, and the first connection is kept for renewals and
-        // reads.
-        let commits = connections.saturating_sub(1).max(1);
+    fn new(write_slots: usize) -> Self {
+        // A connection commits one statement at a time, so more batches than connections would only queue.
+        let concurrent_commits = write_slots.max(1);
         Self {
             gets: Batcher::default(),
             lists: Batcher::default(),
-            puts: Batcher::busy_with(commits),
-            deletes: Batcher::busy_with(commits),
+            puts: Batcher::busy_with(concurrent_commits),
+            deletes: Batcher::busy_with(concurrent_commits),
             notifications: Batcher::busy_with(1),
         }
     }
@@ -107,111 +134,126 @@ impl Batchers {
 
 impl Pool {
     pub(crate) fn new(server: Arc<Server>) -> Self {
-        let slots = (0..server.config.connections).map(|_| Slot::new()).collect();
-        let batchers = Batchers::new(server.config.connections);
+        let renewal_slot = Slot::new();
+        let write_slots: Box<[Slot]> = (1..server.config.connections).map(|_| Slot::new()).collect();
+        let batchers = Batchers::new(write_slots.len());
         Self {
-            slots,
+            renewal_slot,
+            write_slots,
             server,
             batchers,
             has_renewals: AtomicBool::new(false),
             borrow_lock: tokio::sync::Mutex::default(),
-            choosing: Mutex::default(),
+            reservation_lock: Mutex::default(),
         }
     }
 
     /// Returns the slot of the renewal connection, for requests that wait for no lock.
-    pub(crate) fn renewal_slot(&self) -> &Slot {
-        &self.slots[0]
+    pub(crate) const fn renewal_slot(&self) -> &Slot {
+        &self.renewal_slot
     }
 
-    /// Makes later requests use new connections, unless the old ones answer first. Those in progress go on.
+    /// Marks all connections as doubted. Requests in progress are not cancelled.
     pub(crate) fn doubt_all(&self) {
-        self.slots.iter().for_each(Slot::doubt);
-    }
-
-    /// Whether this number of changes may use the renewal connection.
-    ///
-    /// A process that only campaigns has no renewals to delay and needs no second connection, which matters
-    /// when hundreds of hosts campaign at once. Once a second connection is open, sharing saves nothing, and
-    /// a locked row would delay reads.
-    fn may_share(&self, changes: usize) -> bool {
-        !self.has_renewals.load(Ordering::Relaxed)
-            && self.renewal_slot().pending_requests() + changes <= MAX_QUEUED_REQUESTS
-            && !self.slots.get(1).is_some_and(Slot::is_open)
-    }
-
-    /// Chooses the connection for a request that may wait for a lock.
-    fn choose_blocking_slot(&self) -> &Slot {
-        if self.may_share(1) {
-            self.renewal_slot()
-        } else {
-            self.least_busy(1).unwrap_or_else(|| self.renewal_slot())
+        self.renewal_slot.doubt();
+        for slot in &self.write_slots {
+            slot.doubt();
         }
     }
 
-    /// Returns the least busy slot from index `first` on, preferring those on which nothing may be waiting
-    /// for a lock.
-    fn least_busy(&self, first: usize) -> Option<&Slot> {
-        self.slots.iter().skip(first).min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
+    /// Whether `write_count` more writes may use the renewal connection.
+    ///
+    /// A process that holds no lease has no renewals to delay and needs no second connection, which matters
+    /// when hundreds of hosts compete for one lease. Once a second connection is open, sharing saves nothing,
+    /// and a locked row would delay reads.
+    fn may_share_renewal_slot(&self, write_count: usize) -> bool {
+        !self.has_renewals.load(Ordering::Relaxed)
+            && self.renewal_slot.pending_requests() + write_count <= MAX_QUEUED_REQUESTS
+            && !self.write_slots.first().is_some_and(Slot::is_open)
     }
 
-    /// Whether there are several connections for changes, and all but one may be waiting for locks.
-    fn is_last_free_slot(&self) -> bool {
-        self.slots.len() > 2 && self.slots[1..].iter().filter(|slot| !slot.may_be_blocked()).count() <= 1
+    /// Chooses the slot for a request that may wait for a lock.
+    fn choose_blocking_slot(&self) -> &Slot {
+        if self.may_share_renewal_slot(1) { &self.renewal_slot } else { self.choose_write_slot() }
     }
 
-    /// Reserves a connection for a change whose row may be locked, unless that could block the last free one.
+    /// Returns the least busy write slot, or the renewal slot if there are no write slots.
+    fn choose_write_slot(&self) -> &Slot {
+        least_busy(&self.write_slots).unwrap_or(&self.renewal_slot)
+    }
+
+    /// Whether there are several write slots, and at most one of them is unblocked.
+    fn is_short_of_unblocked_slots(&self) -> bool {
+        self.write_slots.len() > 1
+            && self.write_slots.iter().filter(|slot| !slot.may_be_blocked()).count() <= 1
+    }
+
+    /// Reserves a slot for a write whose row may be locked. Returns `None` if that could leave no slot
+    /// unblocked.
     pub(crate) fn try_reserve(&self) -> Option<Reservation<'_>> {
-        let _choosing = lock(&self.choosing);
-        (self.may_share(1) || !self.is_last_free_slot())
-            .then(|| Reservation::new(self.choose_blocking_slot()))
+        let _guard = lock(&self.reservation_lock);
+        if !self.may_share_renewal_slot(1) && self.is_short_of_unblocked_slots() {
+            return None;
+        }
+        Some(Reservation::new(self.choose_blocking_slot()))
     }
 
-    /// Reserves a connection for a change whose row was just found locked. It queues behind other such
-    /// changes rather than take the last free one.
+    /// Reserves a slot for a write whose row was just found locked. The write queues behind other blocked
+    /// writes rather than take the last unblocked slot.
     pub(crate) fn reserve_for_locked(&self) -> Reservation<'_> {
-        let _choosing = lock(&self.choosing);
-        let blocked_slots = self.slots.iter().skip(1).filter(|slot| slot.may_be_blocked());
-        let least_blocked = blocked_slots.min_by_key(|slot| slot.pending_requests());
-        let shared_slot = if self.is_last_free_slot() { least_blocked } else { None };
-        let slot = shared_slot.or_else(|| self.least_busy(2)).or_else(|| self.least_busy(1));
-        Reservation::new(slot.unwrap_or_else(|| self.renewal_slot()))
+        let _guard = lock(&self.reservation_lock);
+        let blocked_slots = self.write_slots.iter().filter(|slot| slot.may_be_blocked());
+        let least_busy_blocked = blocked_slots.min_by_key(|slot| slot.pending_requests());
+        if self.is_short_of_unblocked_slots()
+            && let Some(slot) = least_busy_blocked
+        {
+            return Reservation::new(slot);
+        }
+
+        // Other writes prefer the first write slot, so it is blocked only if there is no other.
+        if let Some((_first, others)) = self.write_slots.split_first()
+            && let Some(slot) = least_busy(others)
+        {
+            return Reservation::new(slot);
+        }
+        Reservation::new(self.choose_write_slot())
     }
 
     /// Runs a statement that may wait for a lock.
-    pub(crate) async fn ask_blocking(
+    pub(crate) async fn query_blocking(
         &self,
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        self.ask_reserved(Reservation::new(self.choose_blocking_slot()), statement, values).await
+        self.query_reserved(Reservation::new(self.choose_blocking_slot()), statement, values).await
     }
 
     /// Runs a statement that may wait for a lock, on a reserved connection.
-    pub(crate) async fn ask_reserved(
+    pub(crate) async fn query_reserved(
         &self,
         reservation: Reservation<'_>,
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
         let permit = self.permit(reservation.slot, LOCK_TIMEOUT).await?;
-        let _blocking = permit.slot.blocking.clone();
-        self.ask(permit.slot, statement, values).await
+        // The permit may be for the renewal slot, which the reservation has not marked.
+        let _blocking = permit.slot.mark_blocking();
+        self.query(permit.slot, statement, values).await
     }
 
     /// Chooses and opens the connection for a batch of `size` requests.
-    async fn permit_for_batch<P: Part>(&self, size: usize) -> Result<ConnectionPermit<'_>, DriverError> {
+    async fn permit_for_batch<P: BatchRequest>(
+        &self,
+        size: usize,
+    ) -> Result<ConnectionPermit<'_>, DriverError> {
         let statement = P::statement(&self.server.statements);
-        let renewal_slot = self.renewal_slot();
-        // The renewal of a shared lease has no time to wait for another connection's login.
+        // A lease with several holders is renewed by a batched write, which has no time to wait for a write
+        // slot's login.
         let uses_renewal_slot = statement.effect == Effect::None
             || is_renewal()
-            || self.may_share(size) && !renewal_slot.may_be_blocked();
-        self.permit(
-            if uses_renewal_slot { renewal_slot } else { self.least_busy(1).unwrap_or(renewal_slot) },
-            P::LOGIN_WAIT,
-        )
-        .await
+            || (self.may_share_renewal_slot(size) && !self.renewal_slot.may_be_blocked());
+        let slot = if uses_renewal_slot { &self.renewal_slot } else { self.choose_write_slot() };
+        self.permit(slot, P::LOGIN_WAIT).await
     }
 
     /// Opens the connection of `slot`, or borrows the renewal connection if the login takes longer than
@@ -221,11 +263,12 @@ impl Pool {
         slot: &'a Slot,
         login_wait: Duration,
     ) -> Result<ConnectionPermit<'a>, DriverError> {
+        // A renewal does not wait here for a replacement connection, because `query_or_doubt` hedges it.
         if slot.doubted_for_renewal().is_some() {
             return Ok(ConnectionPermit { slot, _borrow_guard: None });
         }
-        // A login to a slow server takes many round trips: longer than one such statement could delay a
-        // renewal.
+        // A login to a slow server takes many round trips, whereas one borrowing statement delays renewals
+        // only briefly. So after `login_wait`, borrowing is the smaller cost.
         let borrow = async {
             if !login_wait.is_zero() {
                 sleep(login_wait).await;
@@ -235,74 +278,83 @@ impl Pool {
         tokio::select! {
             biased;
             result = slot.connection(&self.server) => {
+                // The statement has not been sent, so it has certainly changed nothing.
                 result.map_err(|error| error.with_unknown(false))?;
                 Ok(ConnectionPermit { slot, _borrow_guard: None })
             }
-            guard = borrow, if !std::ptr::eq(slot, self.renewal_slot()) => {
-                Ok(ConnectionPermit { slot: self.renewal_slot(), _borrow_guard: Some(guard) })
+            guard = borrow, if !std::ptr::eq(slot, &self.renewal_slot) => {
+                Ok(ConnectionPermit { slot: &self.renewal_slot, _borrow_guard: Some(guard) })
             }
         }
     }
 
     /// Runs one statement. If the connection ends, the statement is sent once more, unless that could carry
     /// it out twice.
-    pub(crate) async fn ask(
+    pub(crate) async fn query(
         &self,
         slot: &Slot,
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        self.ask_or_doubt(slot, statement, values, None).await
+        self.query_or_doubt(slot, statement, values, None).await
     }
 
-    /// Runs one statement as [`Self::ask`] does, and doubts the connection if no answer comes within
-    /// `doubt_after`.
-    pub(crate) async fn ask_or_doubt(
+    /// Runs one statement as [`Self::query`] does. Renewals pass `doubt_after`, the time after which the
+    /// connection is doubted if it has not answered.
+    pub(crate) async fn query_or_doubt(
         &self,
         slot: &Slot,
         statement: &Statement,
         values: Values<'_>,
         doubt_after: Option<Duration>,
     ) -> Result<Answer, DriverError> {
-        // The renewal of a shared lease may begin with a read, which has no `doubt_after` of its own.
-        let doubt_after = doubt_after.or_else(|| is_renewal().then(|| self.server.limits.renewal_patience()));
+        let doubt_after = match doubt_after {
+            // A renewal may also consist of ordinary reads and writes, which pass no limit. They get the
+            // default one.
+            None if is_renewal() => Some(self.server.limits.renewal_patience()),
+            limit => limit,
+        };
         if doubt_after.is_some() {
             self.has_renewals.store(true, Ordering::Relaxed);
         }
 
         let Some(doubted_connection) = slot.doubted_for_renewal() else {
-            return self.ask_with_retries(slot, statement, values, doubt_after).await;
+            return self.query_with_retries(slot, statement, values, doubt_after).await;
         };
-        // A slow server answers on the old connection long before a new one has logged in.
-        let on_new = async { Ok(self.ask_with_retries(slot, statement, values, doubt_after).await?.rows) };
+        // Hedge the renewal: a server that is only slow answers on the old connection long before a new one
+        // has logged in.
+        let on_new = async { Ok(self.query_with_retries(slot, statement, values, doubt_after).await?.rows) };
         let rows = Box::pin(either_ok(on_new, doubted_connection.query(statement, values))).await;
         let may_write = statement.effect != Effect::None;
-        Ok(Answer {
-            rows: rows.map_err(|error: DriverError| error.with_unknown(may_write))?,
-            earlier: may_write.then(|| Fault::Silence(self.server.limits.renewal_patience()).into()),
-        })
+        let rows = rows.map_err(|error: DriverError| error.with_unknown(may_write))?;
+        // The copy that lost the race may have been committed too, so it is reported as an attempt that timed
+        // out.
+        let earlier_error =
+            if may_write { Some(Fault::Timeout(self.server.limits.renewal_patience()).into()) } else { None };
+        Ok(Answer { rows, earlier_error })
     }
 
-    async fn ask_with_retries(
+    /// Runs a statement, and repeats it after transaction conflicts, and at most once after a lost
+    /// connection.
+    async fn query_with_retries(
         &self,
         slot: &Slot,
         statement: &Statement,
         values: Values<'_>,
         doubt_after: Option<Duration>,
     ) -> Result<Answer, DriverError> {
-        let mut earlier = None;
+        let mut earlier_error: Option<DriverError> = None;
         let mut is_retry = false;
         let mut conflicts = 0;
+        let may_write = statement.effect != Effect::None;
         loop {
-            let connection = slot.connection(&self.server).await;
-            // A later failure does not undo what an earlier attempt did.
-            let with_outcome = |error: DriverError, earlier: &Option<DriverError>| {
-                let is_unknown = error.is_unknown() || earlier.is_some();
-                error.with_unknown(is_unknown && statement.effect != Effect::None)
+            let connection = match slot.connection(&self.server).await {
+                Ok(connection) => connection,
+                // This attempt was not sent, so only an earlier one can have written anything.
+                Err(error) => return Err(error.with_unknown(may_write && earlier_error.is_some())),
             };
-            let connection = connection.map_err(|error| with_outcome(error.with_unknown(false), &earlier))?;
             let fault = match connection.query_or_doubt(statement, values, doubt_after).await {
-                Ok(rows) => return Ok(Answer { rows, earlier }),
+                Ok(rows) => return Ok(Answer { rows, earlier_error }),
                 Err(fault) => fault,
             };
 
@@ -311,89 +363,129 @@ impl Pool {
                 continue;
             }
 
-            // Servers close idle connections, which shows only at the next request. But after a timeout, the
-            // caller has no time for a second one.
-            let may_retry = fault.ends_connection() && !matches!(fault, Fault::Silence(_)) && !is_retry;
-            if matches!(fault, Fault::Silence(_)) {
-                // A firewall that has forgotten one idle connection has forgotten the others too. Renewals
-                // test their own, which must not be given up while the server may refuse a new one.
-                let skipped_slots = usize::from(self.has_renewals.load(Ordering::Relaxed));
-                self.slots.iter().skip(skipped_slots).for_each(Slot::doubt);
-                slot.doubt();
+            // A connection that the server closed while it was idle fails only at the next request, so one
+            // retry is worthwhile. A timeout is not retried, because it has used up the caller's time.
+            let is_timeout = matches!(fault, Fault::Timeout(_));
+            let may_retry = fault.ends_connection() && !is_timeout && !is_retry;
+            if is_timeout {
+                self.on_timeout(slot);
             } else if fault.ends_connection() {
                 // Only this connection is retired. The slot may already have a new one, which must stay.
                 connection.retire();
             }
 
-            let error = with_outcome(fault.into(), &earlier);
-            if !may_retry || (statement.effect == Effect::Once && error.is_unknown()) {
+            let error = DriverError::from(fault);
+            // A later failure does not undo what an earlier attempt may have committed.
+            let may_have_written = may_write && (error.is_unknown() || earlier_error.is_some());
+            let error = error.with_unknown(may_have_written);
+            if !may_retry || (statement.effect == Effect::Once && may_have_written) {
                 return Err(error);
             }
             is_retry = true;
-            earlier = Some(error).filter(DriverError::is_unknown);
+            if may_have_written {
+                earlier_error = Some(error);
+            }
         }
     }
 
-    /// Sends a request in a batch, if there are other callers.
-    pub(crate) async fn ask_in_batch<P: Part>(
+    /// Doubts the connection that timed out, and the others too: a firewall that has dropped one idle
+    /// connection has probably dropped them all.
+    fn on_timeout(&self, timed_out_slot: &Slot) {
+        // Renewals detect a dead connection by themselves. Theirs is not doubted without evidence, because
+        // the server may refuse a replacement.
+        if !self.has_renewals.load(Ordering::Relaxed) {
+            self.renewal_slot.doubt();
+        }
+        for slot in &self.write_slots {
+            slot.doubt();
+        }
+        timed_out_slot.doubt();
+    }
+
+    /// Sends a request in a batch. Returns [`BatchOutcome::NotExecuted`] at once if there are too few
+    /// concurrent callers for one.
+    pub(crate) async fn query_in_batch<P: BatchRequest>(
         self: &Arc<Self>,
-        caller: &Caller<'_, P, Outcome>,
-        part: impl FnOnce() -> P,
-    ) -> Outcome {
+        caller: &Caller<'_, P, BatchOutcome>,
+        request: impl FnOnce() -> P,
+    ) -> BatchOutcome {
         if !caller.has_company() {
-            return None;
+            return BatchOutcome::NotExecuted;
         }
         let spawn = |batch| drop(self.server.runtime.spawn(inherit_renewal(self.clone().send_batch(batch))));
-        caller.join(part(), spawn).await.unwrap_or_else(|error| Some(Err(error)))
+        caller.join(request(), spawn).await.unwrap_or_else(BatchOutcome::Failed)
     }
 
     /// Sends a request as a batch of its own.
-    pub(crate) async fn ask_as_own_batch<P: Part>(&self, part: P) -> Outcome {
+    pub(crate) async fn query_as_own_batch<P: BatchRequest>(&self, request: P) -> BatchOutcome {
         let permit = self.permit_for_batch::<P>(1).await;
-        self.ask_parts(permit.as_ref().map(|permit| permit.slot), &[part]).await.pop().flatten()
+        self.query_batch(permit.as_ref().map(|permit| permit.slot), &[request])
+            .await
+            .pop()
+            .unwrap_or(BatchOutcome::NotExecuted)
     }
 
     /// Sends a request as a batch of its own on the renewal connection. The statement must wait only briefly.
-    pub(crate) async fn ask_on_renewal_slot<P: Part>(&self, part: P) -> Outcome {
+    pub(crate) async fn query_on_renewal_slot<P: BatchRequest>(&self, request: P) -> BatchOutcome {
         let _borrow_guard = self.borrow_lock.lock().await;
-        self.ask_parts(Ok(self.renewal_slot()), &[part]).await.pop().flatten()
+        self.query_batch(Ok(&self.renewal_slot), &[request]).await.pop().unwrap_or(BatchOutcome::NotExecuted)
     }
 
-    async fn send_batch<P: Part>(self: Arc<Self>, mut batch: Batch<P, Outcome>) {
+    /// Waits for callers to join `batch`, sends it, and delivers the outcomes.
+    async fn send_batch<P: BatchRequest>(self: Arc<Self>, mut batch: Batch<P, BatchOutcome>) {
         let size = batch.gather().await;
         let permit = self.permit_for_batch::<P>(size).await;
         let slot = permit.as_ref().map(|permit| permit.slot);
-        batch.send(async |parts: Vec<P>| self.ask_parts(slot, &parts).await).await;
+        batch.send(async |requests: Vec<P>| self.query_batch(slot, &requests).await).await;
     }
 
-    async fn ask_parts<P: Part>(&self, slot: Result<&Slot, &DriverError>, parts: &[P]) -> Vec<Outcome> {
+    /// Runs `requests` as one statement, and returns their outcomes in order. If `slot` is the error of a
+    /// failed login, all requests fail with it.
+    async fn query_batch<P: BatchRequest>(
+        &self,
+        slot: Result<&Slot, &DriverError>,
+        requests: &[P],
+    ) -> Vec<BatchOutcome> {
         let slot = match slot {
             Ok(slot) => slot,
-            Err(error) => return parts.iter().map(|_| Some(Err(error.clone()))).collect(),
+            Err(error) => return requests.iter().map(|_| BatchOutcome::Failed(error.clone())).collect(),
         };
         let statement = P::statement(&self.server.statements);
-        let arrays = P::arrays(parts);
+        let arrays = P::arrays(requests);
         let values: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|array| &**array as _).collect();
-        let Answer { rows, earlier } = match self.ask(slot, statement, &values).await {
+        let Answer { rows, earlier_error } = match self.query(slot, statement, &values).await {
             Ok(answer) => answer,
-            Err(error) => return parts.iter().map(|_| outcome_of_error(&error, statement)).collect(),
+            Err(error) => return requests.iter().map(|_| outcome_of_error(&error, statement)).collect(),
         };
 
-        let mut answers: Vec<_> =
-            parts.iter().map(|_| Answer { rows: Vec::new(), earlier: earlier.clone() }).collect();
+        let mut answers: Vec<_> = requests
+            .iter()
+            .map(|_| Answer { rows: Vec::new(), earlier_error: earlier_error.clone() })
+            .collect();
         for row in rows {
-            if let Some(answer) = request_index(&row).ok().and_then(|index| answers.get_mut(index)) {
+            if let Ok(index) = request_index(&row)
+                && let Some(answer) = answers.get_mut(index)
+            {
                 answer.rows.push(row);
             }
         }
-        answers.into_iter().map(|answer| Some(Ok(answer))).collect()
+        answers.into_iter().map(BatchOutcome::Answered).collect()
     }
+}
+
+/// Returns the slot with the fewest pending requests, preferring unblocked slots.
+fn least_busy(slots: &[Slot]) -> Option<&Slot> {
+    slots.iter().min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
 }
 
 /// Returns what the failure of a batch means for each request. After a refusal they are sent again one by
 /// one, because a single row can roll back the whole statement, for example through a trigger.
-fn outcome_of_error(error: &DriverError, statement: &Statement) -> Outcome {
+fn outcome_of_error(error: &DriverError, statement: &Statement) -> BatchOutcome {
     let may_have_written = error.is_unknown() && statement.effect != Effect::None;
     let is_server_failure = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
-    (may_have_written || is_server_failure).then(|| Err(error.clone()))
+    if may_have_written || is_server_failure {
+        BatchOutcome::Failed(error.clone())
+    } else {
+        BatchOutcome::NotExecuted
+    }
 }

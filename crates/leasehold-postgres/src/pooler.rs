@@ -4,16 +4,18 @@ use leasehold_postgres_locks::pooler;
 use std::time::Duration;
 use tokio_postgres::{Client, Error};
 
-/// Why there is no crash witness behind a pooler in transaction mode.
+/// Tells the user what does not work behind a pooler in transaction mode. The *crash witness* is the session
+/// lock by which other processes notice at once that this one has ended.
 pub(crate) const POOLER_NOTICE: &str = "the connection to PostgreSQL goes through a pooler in transaction mode, where \
                                  notifications and session locks do not work: changes of leases are found by polling \
                                  once a second, and there is no crash witness; use the address of the server itself, \
                                  or a pool in session mode";
 
-/// Whether every statement of `ours` reaches the session that answered its first one, as session locks need
-/// it.
+/// Returns whether all statements of the connection `ours` reach the same server session, as session locks
+/// require.
 ///
-/// `first` is the process that answered its first statement: see [`backend`]. `within` limits each wait for a
+/// `first` is the pid that [`backend`] returned for the first statement of `ours`. `other` is a second
+/// connection to the same address, which competes for the pooler's sessions. `within` limits each wait for a
 /// session.
 ///
 /// # Errors

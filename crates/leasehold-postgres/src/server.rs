@@ -26,9 +26,9 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// Settings for sessions that belong to leasehold alone. They are sent with the login, so a session has
 /// either all of them or none.
 ///
-/// A plan is kept after the table has changed. The planner settings prevent a plan that reads the whole
-/// table, which was cheap while it was empty. The TCP settings let the server drop a vanished host after 11
-/// seconds, instead of two hours on most systems. Until then, the host's crash witness holds.
+/// Cached plans outlive the growth of the table, so the planner settings forbid the full scans that look
+/// cheap while it is empty. The TCP settings let the server drop a vanished host after 11 seconds, instead of
+/// two hours on most systems. Until then, the host keeps the advisory lock that shows it to be alive.
 const SETTINGS: &str = "-c search_path=pg_catalog,pg_temp -c default_transaction_isolation=read\\ committed -c jit=off \
     -c plan_cache_mode=force_generic_plan -c enable_seqscan=off -c enable_hashjoin=off -c enable_mergejoin=off \
     -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=2 -c tcp_keepalives_count=3";
@@ -39,6 +39,14 @@ const MAX_UNREAD_NOTIFICATIONS: usize = 4_096;
 /// The longest wait for a session during the check for a pooler. The pooler may have few sessions, and other
 /// clients wait for them too.
 const POOLER_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+/// The limit for the whole check for a pooler, as a multiple of the response timeout.
+const POOLER_CHECK_RESPONSES: u32 = 4;
+/// Scales the connect timeout for the login at one host. With TLS, SCRAM and the check for a primary, a login
+/// takes eight round trips, each of which may take a tenth of the ttl.
+const HOST_LOGIN_FACTOR: u32 = 6;
+/// Scales the connect timeout for the login at all hosts. It exceeds [`HOST_LOGIN_FACTOR`], so that a silent
+/// host does not hide the refusal of another.
+const OVERALL_LOGIN_FACTOR: u32 = HOST_LOGIN_FACTOR + 1;
 
 /// The server of a store.
 pub(crate) struct Server {
@@ -105,18 +113,21 @@ impl Server {
 
     /// Terminates the server process of a connection that did not answer, so that such backends do not pile
     /// up.
-    pub(crate) async fn end_backend(&self, connection: &Arc<Connection>, backend: Backend) {
-        let Backend { pid, since, server_since } = backend;
-        // The role may lack the permission. The new connection works all the same.
+    pub(crate) async fn terminate_backend(&self, connection: &Arc<Connection>, backend: Backend) {
+        let Backend { pid, seen_at, server_started_at } = backend;
+        // A failure is only logged: the role may lack the permission, and the new connection works
+        // regardless.
         if connection.is_direct()
-            && let Err(fault) =
-                connection.query(&self.statements.end_backend, &[&pid, &since, &server_since]).await
+            && let Err(fault) = connection
+                .query(&self.statements.terminate_backend, &[&pid, &seen_at, &server_started_at])
+                .await
         {
             let code = fault.code().map(SqlState::code);
             tracing::warn!(store = %self.config.address(), pid, code, "could not end a session that does not answer");
         }
     }
 
+    /// Logs in, and identifies the server process behind the new connection.
     async fn open(
         self: &Arc<Self>,
         notifications: Option<mpsc::Sender<Notification>>,
@@ -124,11 +135,28 @@ impl Server {
         // The marker is sent with the settings and read back afterwards. If it is there, the settings have
         // reached the session, and the connection counts as direct.
         let session_marker = AttemptId::random().to_hex();
-        let mut login = None;
+        let login = self.log_in_with_settings(&session_marker).await?;
+
+        let mut connection = Connection::new(login, notifications, self.limits.clone(), self.runtime.clone());
+        let sent_at = BootClock.now();
+        let rows = connection.query_first(&self.statements.greeting).await?;
+        let Some(row) = rows.first() else { return Err(StoreErrorKind::Other.into()) };
+        let pid: i32 = row.try_get(0)?;
+        let seen_at: SystemTime = row.try_get(1)?;
+        let reported_marker: Option<String> = row.try_get(2)?;
+        self.record_time(seen_at, sent_at);
+        let server_started_at: SystemTime = row.try_get(3)?;
+        let is_direct = reported_marker == Some(session_marker);
+        connection.set_backend(Backend { pid, seen_at, server_started_at }, is_direct);
+        Ok(Arc::new(connection))
+    }
+
+    /// Logs in with [`SETTINGS`]. If a pooler refuses them, this and all later logins go without.
+    async fn log_in_with_settings(&self, session_marker: &str) -> Result<Login, Fault> {
         if !self.refuses_settings.load(Ordering::Relaxed) {
             let user_options = self.client.get_options().unwrap_or_default();
-            // This limit covers the login and table locks. The server gives up first, so that the outcome is
-            // certain.
+            // This limit covers the login and table locks. It is below the response timeout, so that the
+            // server gives up first and the outcome is certain.
             let lock_timeout = (self.limits.response() * 3 / 4).max(LOCK_TIMEOUT).as_millis();
             let mut client = self.client.clone();
             client.options(format!(
@@ -138,44 +166,28 @@ impl Server {
                 Err(fault) if fault.may_refuse_settings() => {
                     self.refuses_settings.store(true, Ordering::Relaxed);
                 }
-                result => login = Some(result?),
+                result => return result,
             }
         }
-        let login = match login {
-            Some(login) => login,
-            None => self.log_in(&self.client).await?,
-        };
-
-        let mut connection = Connection::new(login, notifications, self.limits.clone(), self.runtime.clone());
-        let sent_at = BootClock.now();
-        let rows = connection.query_new(&self.statements.greeting).await?;
-        let Some(row) = rows.first() else { return Err(StoreErrorKind::Other.into()) };
-        let pid: i32 = row.try_get(0)?;
-        let since: SystemTime = row.try_get(1)?;
-        let reported_marker: Option<String> = row.try_get(2)?;
-        self.learn_time(since, sent_at);
-        connection.set_backend(
-            Backend { pid, since, server_since: row.try_get(3)? },
-            reported_marker == Some(session_marker),
-        );
-        Ok(Arc::new(connection))
+        self.log_in(&self.client).await
     }
 
     async fn log_in(&self, client: &tokio_postgres::Config) -> Result<Login, Fault> {
         let mut client = client.clone();
-        // The files may have changed since the store was opened.
+        // Passwords and certificates are read again, because their files may have been rotated since the
+        // store was opened.
         if let Some(password) = &self.config.password {
             client.password(&*password.reveal());
         }
         let tls = if self.config.tls.files.is_in_files() { &self.config.tls.connector()? } else { &self.tls };
 
-        // With TLS, SCRAM and the check for a primary, a login takes eight round trips. Each may take a tenth
-        // of the ttl.
-        let limit = self.limits.connect(6);
-        // The overall limit is longer than each host's, so that a silent host does not hide the refusal of
-        // another.
-        match self.limits.open(7, || log_in(&client, tls, limit, self.config.allows_read_only)).await {
-            None | Some(Err(Fault::Silence(_))) => Err(DriverError::refused(StoreErrorKind::TimedOut(limit))
+        let limit = self.limits.connect(HOST_LOGIN_FACTOR);
+        match self
+            .limits
+            .open(OVERALL_LOGIN_FACTOR, || log_in(&client, tls, limit, self.config.allows_read_only))
+            .await
+        {
+            None | Some(Err(Fault::Timeout(_))) => Err(DriverError::refused(StoreErrorKind::TimedOut(limit))
                 .because("the login took too long; for a slow server, raise connect_timeout in the address")
                 .into()),
             Some(login) => login,
@@ -194,7 +206,7 @@ impl Server {
         let connection = self.connect(Some(notifications_tx)).await?;
         let is_session = connection.is_direct() || self.is_one_session(&connection).await?;
         if !is_session {
-            // This is no warning, because the store's findings already include one.
+            // The diagnosis at startup has already warned about this.
             tracing::debug!(store = %self.config.address(), "{POOLER_NOTICE}");
         }
         Ok(Listening { connection, notifications, is_session, _idle_sender: None })
@@ -210,18 +222,18 @@ impl Server {
         let wait_limit = self.limits.response().min(POOLER_CHECK_TIMEOUT);
         let check = is_one_session(connection.client(), connection.backend().pid, other.client(), wait_limit);
         // Each wait for a session has its own limit. This one is for a server that does not answer at all.
-        match timeout(self.limits.response().saturating_mul(4), check).await {
+        match timeout(self.limits.response().saturating_mul(POOLER_CHECK_RESPONSES), check).await {
             Ok(answer) => {
                 let is_one = answer?;
                 self.is_transaction_pooler.store(!is_one, Ordering::Relaxed);
                 Ok(is_one)
             }
-            Err(_) => Err(Fault::Silence(self.limits.response())),
+            Err(_) => Err(Fault::Timeout(self.limits.response())),
         }
     }
 
     /// Records the server's clock, from the answer to a request that was sent at `sent_at`.
-    pub(crate) fn learn_time(&self, time: SystemTime, sent_at: Moment) {
+    pub(crate) fn record_time(&self, time: SystemTime, sent_at: Moment) {
         self.clock.learn(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(), sent_at);
     }
 }

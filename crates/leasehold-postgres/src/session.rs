@@ -9,7 +9,7 @@
 use crate::{entry::random, pool::Pool, pooler::POOLER_NOTICE, server::Listening};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, link::backoff},
+    driver::{DriverError, link},
     sync::{AbortOnDrop, lock},
 };
 use std::{
@@ -24,13 +24,13 @@ use tokio::{
 
 /// How often the connection is checked, because a cut cable causes no event.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The first and the longest pause between attempts to reconnect.
-const RECONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(20);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// How long to wait for the lock before looking for another holder.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The result of the last attempt to connect.
+/// The result of the last attempt to connect, or `None` while the first one is in progress.
 type ConnectResult = Option<Result<(), DriverError>>;
 
 /// The session, which is opened when the first entry needs it.
@@ -39,29 +39,30 @@ pub(crate) struct Session {
     key: i64,
     pool: Arc<Pool>,
     // A std mutex, because it is never held across an await.
-    running: Mutex<Option<Running>>,
-    check: Arc<Notify>,
+    running: Mutex<Option<ConnectionTask>>,
+    /// Wakes the task to check its connection before [`CHECK_INTERVAL`] has passed.
+    check_requested: Arc<Notify>,
 }
 
 /// The task that keeps the session connected.
-struct Running {
+struct ConnectionTask {
     status_rx: watch::Receiver<ConnectResult>,
     _task: AbortOnDrop,
 }
 
 impl Session {
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        Self { key: random(), pool, running: Mutex::new(None), check: Arc::default() }
+        Self { key: random(), pool, running: Mutex::new(None), check_requested: Arc::default() }
     }
 
     /// Whether `session` is the id of this session.
-    pub(crate) fn is(&self, session: &str) -> bool {
+    pub(crate) fn has_id(&self, session: &str) -> bool {
         session.parse() == Ok(self.key)
     }
 
     /// Waits until the server has granted the session's lock, and returns its key.
     pub(crate) async fn wait_for_key(&self) -> Result<i64, DriverError> {
-        let mut status_rx = self.state();
+        let mut status_rx = self.watch_status();
         let result = match status_rx.wait_for(Option::is_some).await {
             Ok(result) => result.clone(),
             Err(_) => None,
@@ -70,12 +71,12 @@ impl Session {
     }
 
     /// Triggers an immediate check of the connection, because the server may have lost the session.
-    pub(crate) fn check(&self) {
-        self.check.notify_one();
+    pub(crate) fn request_check(&self) {
+        self.check_requested.notify_one();
     }
 
     /// Returns the state of the connection. Starts the task if there is none, or if it has given up.
-    fn state(&self) -> watch::Receiver<ConnectResult> {
+    fn watch_status(&self) -> watch::Receiver<ConnectResult> {
         let mut running = lock(&self.running);
         if let Some(running) = &*running
             && running.status_rx.has_changed().is_ok()
@@ -87,10 +88,10 @@ impl Session {
         let task = self.pool.server.runtime.spawn(keep_connected(
             self.pool.clone(),
             self.key,
-            self.check.clone(),
+            self.check_requested.clone(),
             status_tx,
         ));
-        *running = Some(Running { status_rx: status_rx.clone(), _task: task.into() });
+        *running = Some(ConnectionTask { status_rx: status_rx.clone(), _task: task.into() });
         status_rx
     }
 }
@@ -99,10 +100,10 @@ impl Session {
 async fn keep_connected(
     pool: Arc<Pool>,
     key: i64,
-    check: Arc<Notify>,
+    check_requested: Arc<Notify>,
     status_tx: watch::Sender<ConnectResult>,
 ) {
-    let mut backoff = backoff(RECONNECT_BACKOFF.0, RECONNECT_BACKOFF.1);
+    let mut backoff = link::backoff(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
     // The failed connection. It is closed after the next one has the lock, because the server may still
     // consider it open.
     let mut previous = None;
@@ -112,11 +113,11 @@ async fn keep_connected(
                 drop(previous.take());
                 backoff.reset();
                 status_tx.send_replace(Some(Ok(())));
-                wait_for_end(&pool, &mut listening, &check).await;
+                wait_for_end(&pool, &mut listening, &check_requested).await;
                 previous = Some(listening);
             }
             Err(error) => {
-                // No entry is written without the session.
+                // Writes that wait for the session have not been sent yet, so their outcome is certain.
                 status_tx.send_replace(Some(Err(error.with_unknown(false))));
                 if previous.is_none() {
                     return;
@@ -141,17 +142,18 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
     let low = u32::from_be_bytes([e, f, g, h]);
     let pid = listening.connection.backend().pid;
 
-    let lock = format!("SELECT pg_catalog.pg_advisory_lock({key})");
+    let lock_sql = format!("SELECT pg_catalog.pg_advisory_lock({key})");
     let connection = listening.connection.clone();
-    let mut lock_request = pin!(connection.execute(&lock));
+    let mut lock_request = pin!(connection.execute(&lock_sql));
     loop {
         tokio::select! {
             biased;
             result = &mut lock_request => break result?,
             () = sleep(LOCK_POLL_INTERVAL) => {}
         }
+        // The lock was not granted at once, so an earlier connection of this process may still hold it.
         let statement = &pool.server.statements.end_other_holders;
-        if let Err(error) = pool.ask(pool.renewal_slot(), statement, &[&high, &low, &pid]).await {
+        if let Err(error) = pool.query(pool.renewal_slot(), statement, &[&high, &low, &pid]).await {
             tracing::debug!(error = %error.kind(), "could not look for an earlier session of this process");
         }
     }
@@ -162,13 +164,13 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
 async fn wait_for_end(
     pool: &Pool,
     Listening { connection, notifications, .. }: &mut Listening,
-    check: &Notify,
+    check_requested: &Notify,
 ) {
     loop {
         tokio::select! {
             // This connection listens to no channel, so `recv` returns only when it has ended.
             _ = notifications.recv() => return,
-            () = check.notified() => {}
+            () = check_requested.notified() => {}
             () = sleep(CHECK_INTERVAL) => {}
         }
         if connection.query(&pool.server.statements.check, &[]).await.is_err() {

@@ -1,5 +1,8 @@
 //! All statements of the store. Each is its own transaction, and has the same meaning under every
 //! `search_path`, because functions, operators and tables are written with their schema.
+//!
+//! An entry is *live* if it has not expired and its session, if it has one, has not ended. A *session* is an
+//! advisory lock that the writing process holds for as long as it runs.
 
 use crate::{channel, config::Schema, error::LOCK_TIMEOUT};
 use leasehold_core::driver::PAGE;
@@ -75,21 +78,59 @@ pub(crate) fn unless_hidden(access: Access, table: &str) -> String {
     format!("OFFSET CASE WHEN {is_hidden} THEN '-1' ELSE 0 END")
 }
 
+/// Returns an always-true condition that changes a setting for the transaction. It is evaluated before any
+/// row is read, and also works behind a pooler.
+fn set_local(name: &str, value: &str) -> String {
+    format!("(SELECT pg_catalog.set_config('{name}', '{value}', true)) IS NOT NULL")
+}
+
+/// Returns a condition that makes a read fail on a demoted primary, with SQLSTATE 25001. Such a server keeps
+/// its sessions, and would otherwise answer with stale entries forever.
+fn primary_condition(needs_primary: bool, allows_read_only: bool) -> String {
+    if !needs_primary {
+        return "true".to_owned();
+    }
+    let require_writable = set_local("transaction_read_only", "off");
+    if !allows_read_only {
+        return require_writable;
+    }
+
+    // A read-only role is accepted. Only recovery or the configuration file shows that the server itself is
+    // read-only.
+    let eq = "OPERATOR(pg_catalog.=)";
+    format!(
+        "(SELECT CASE WHEN pg_catalog.current_setting('transaction_read_only') {eq} 'off' THEN true \
+           WHEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_settings \
+             WHERE name {eq} 'default_transaction_read_only' AND source {eq} 'configuration file') \
+           THEN {require_writable} ELSE true END)"
+    )
+}
+
 /// The statements for one schema.
 pub(crate) struct Statements {
     /// Reads entries. `$1`, `$2` and `$3` are arrays of collections, names and items.
     pub(crate) get: Statement,
+    /// Reads the blob that is stored beside the value of one entry.
     pub(crate) attachment: Statement,
+    /// Lists the entries of collection `$1` with the name `$2`, oldest first.
     pub(crate) list_group: Statement,
     /// Lists several groups. `$1` and `$2` are arrays of collections and names.
     pub(crate) list_groups: Statement,
+    /// Lists the entries of collection `$1` whose name starts with `$2`, oldest first.
     pub(crate) list_prefix: Statement,
     /// Reads a page of the entries after the name `$2` and the item `$3`, or from that name on if `$3` is
     /// null.
     pub(crate) page: Statement,
-    /// Overwrites an entry that has not changed since it was read. See [`crate::swap`] for the parameters.
+    /// Overwrites an entry that has not changed since it was read. Returns the new version, and whether there
+    /// are listeners.
+    ///
+    /// `$1` to `$10` are the collection, name, item, value, stamp (a random id of the write), ttl, session,
+    /// whether to keep the attachment, the new attachment, and the channel. `$11` and `$12` are the expected
+    /// version and liveness.
     pub(crate) replace: Statement,
-    /// Writes an entry that does not exist, or overwrites any.
+    /// Writes an entry that does not exist, or any entry if `$11` is true. `$12` says whether the collection
+    /// is permanent, so that an expired entry still exists. The other parameters and the result are those of
+    /// `replace`.
     pub(crate) create: Statement,
     /// Writes a message, as `create` does. It is never repeated, because the message may have been read and
     /// removed already.
@@ -121,7 +162,7 @@ pub(crate) struct Statements {
     /// Reads the server process, its clock, and the settings of the session.
     pub(crate) greeting: Statement,
     /// Terminates a server process, unless its pid now belongs to another one.
-    pub(crate) end_backend: Statement,
+    pub(crate) terminate_backend: Statement,
     /// Terminates every other process that holds the advisory lock of our session, or waits for it, while we
     /// wait for it. So the lock is never free.
     pub(crate) end_other_holders: Statement,
@@ -149,11 +190,6 @@ impl Statements {
             |session: &str| format!("pg_catalog.pg_try_advisory_xact_lock_shared({session}) IS NOT TRUE");
         let live = format!("((e.expires_at {gt} {now}) IS TRUE AND {})", session_is_alive("e.session"));
 
-        // A setting for one transaction, which also reaches a session behind a pooler. As a condition, it is
-        // evaluated before any row is read.
-        let set_local = |name: &str, value: &str| {
-            format!("(SELECT pg_catalog.set_config('{name}', '{value}', true)) IS NOT NULL")
-        };
         // Only a warning shows that a commit has stopped waiting for a standby.
         let enable_warnings = set_local("client_min_messages", "warning");
         let limit_wait = format!(
@@ -161,20 +197,7 @@ impl Statements {
             set_local("lock_timeout", &LOCK_TIMEOUT.as_millis().to_string())
         );
 
-        // A primary that was made read-only keeps its sessions, and would answer with old entries for ever.
-        // There, this fails with 25001.
-        let require_writable = set_local("transaction_read_only", "off");
-        let require_primary = match (needs_primary, allows_read_only) {
-            (false, _) => "true".to_owned(),
-            (true, false) => require_writable,
-            // The setting of a role says nothing about the server, but that of its configuration file does.
-            (true, true) => format!(
-                "(SELECT CASE WHEN pg_catalog.current_setting('transaction_read_only') {eq} 'off' THEN true \
-                   WHEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_settings \
-                     WHERE name {eq} 'default_transaction_read_only' AND source {eq} 'configuration file') \
-                   THEN {require_writable} ELSE true END)"
-            ),
-        };
+        let require_primary = primary_condition(needs_primary, allows_read_only);
 
         // Listeners hold the channel's lock in shared mode. If it can be taken exclusively, there is no
         // listener, and it is kept until the change is committed. So a listener that starts later reads the
@@ -207,25 +230,22 @@ impl Statements {
             effect,
         };
 
-        let text = Type::TEXT;
-        let texts = Type::TEXT_ARRAY;
-        let keys = [text.clone(), text.clone(), text];
-        let array_types = [
-            texts.clone(),
-            texts.clone(),
-            texts.clone(),
-            Type::INT8_ARRAY,
-            Type::BOOL_ARRAY,
-            Type::FLOAT8_ARRAY,
-        ];
-        let write_types = |last: [Type; 2]| {
+        // A group is identified by its collection and name, and an entry also by its item.
+        let group_types = [Type::TEXT, Type::TEXT];
+        let key_types = [Type::TEXT, Type::TEXT, Type::TEXT];
+        let group_array_types = [Type::TEXT_ARRAY, Type::TEXT_ARRAY];
+        let key_array_types = [Type::TEXT_ARRAY, Type::TEXT_ARRAY, Type::TEXT_ARRAY];
+        // The parameters of `unlocked_rows`: keys, expected versions, expected liveness, and ttls.
+        let change_types =
+            [&key_array_types[..], &[Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::FLOAT8_ARRAY]].concat();
+        let write_types = |condition: [Type; 2]| {
             let values =
                 [Type::TEXT, Type::INT8, Type::FLOAT8, Type::INT8, Type::BOOL, Type::BYTEA, Type::INT4];
-            [&keys[..], &values, &last].concat()
+            [&key_types[..], &values, &condition].concat()
         };
 
-        // The first condition checks without a lock, which an insert that is refused would take. Renewals
-        // skip locked rows.
+        // `NOT EXISTS` checks for the entry without locking it. `ON CONFLICT` alone would lock the row even
+        // if it changes nothing, and the holder's renewal would then skip that row.
         let create = prepared(
             Effect::Idempotent,
             format!(
@@ -252,12 +272,12 @@ impl Statements {
                      JOIN {table} e ON {} WHERE {require_primary} {fail_if_hidden}",
                     same_key("a")
                 ),
-                &array_types[..3],
+                &key_array_types,
             ),
             attachment: prepared(
                 Effect::None,
                 format!("SELECT e.attachment FROM {table} e WHERE {key} AND {require_primary} {fail_if_hidden}"),
-                &keys,
+                &key_types,
             ),
             list_group: prepared(
                 Effect::None,
@@ -265,7 +285,7 @@ impl Statements {
                     "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
                      WHERE e.collection {eq} $1 AND e.name {eq} $2 AND {require_primary} ORDER BY e.created {fail_if_hidden}"
                 ),
-                &keys[..2],
+                &group_types,
             ),
             list_groups: prepared(
                 Effect::None,
@@ -274,7 +294,7 @@ impl Statements {
                        LATERAL (SELECT * FROM {table} e WHERE e.collection {eq} a.collection AND e.name {eq} a.name OFFSET 0) e \
                      WHERE {require_primary} ORDER BY e.created {fail_if_hidden}"
                 ),
-                &array_types[..2],
+                &group_array_types,
             ),
             list_prefix: prepared(
                 Effect::None,
@@ -283,7 +303,7 @@ impl Statements {
                      WHERE e.collection {eq} $1 AND e.name {ge} $2 AND pg_catalog.starts_with(e.name, $2) AND {require_primary} \
                      ORDER BY e.created {fail_if_hidden}"
                 ),
-                &keys[..2],
+                &group_types,
             ),
             // The subquery hides the limit from the planner. With outdated statistics, it would sort all rows
             // for each page.
@@ -294,7 +314,7 @@ impl Statements {
                      WHERE e.collection {eq} $1 AND e.name {ge} $2 AND ($3 IS NULL OR e.name {gt} $2 OR e.item {gt} $3) \
                      AND {require_primary} ORDER BY e.name, e.item LIMIT (SELECT {PAGE}) {fail_if_hidden}"
                 ),
-                &keys,
+                &key_types,
             ),
             replace: prepared(
                 Effect::Idempotent,
@@ -347,7 +367,7 @@ impl Statements {
                     )),
                 ),
                 &[
-                    &array_types[..3],
+                    &key_array_types[..],
                     &[Type::TEXT_ARRAY, Type::INT8_ARRAY, Type::FLOAT8_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY],
                     &[Type::INT4_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY],
                 ]
@@ -360,7 +380,7 @@ impl Statements {
                     now_plus("f.ttl"),
                     same_key("f")
                 ),
-                &array_types,
+                &change_types,
             ),
             delete: prepared(
                 Effect::Once,
@@ -368,14 +388,14 @@ impl Statements {
                     "{unlocked_rows} DELETE FROM {table} e USING free f WHERE {} RETURNING f.place, e.version",
                     same_key("f")
                 ),
-                &array_types,
+                &change_types,
             ),
             confirm: unprepared(
                 Effect::Idempotent,
                 format!(
                     "UPDATE {table} e SET stamp = $4 WHERE {key} AND e.stamp {eq} $4 AND {limit_wait} RETURNING e.version"
                 ),
-                &[&keys[..], &[Type::INT8]].concat(),
+                &[&key_types[..], &[Type::INT8]].concat(),
             ),
             check: Self::read(format!("SELECT pg_catalog.pg_notification_queue_usage() WHERE {require_primary}")),
             // The announced change is already on disk. Transactions that notify commit one after another, so
@@ -386,7 +406,7 @@ impl Statements {
                    pg_catalog.set_config('lock_timeout', '100', true), pg_catalog.pg_notify(a.channel, a.payload) \
                  FROM unnest($1, $2) AS a (channel, payload)"
                     .to_owned(),
-                &array_types[..2],
+                &[Type::TEXT_ARRAY, Type::TEXT_ARRAY],
             ),
             ended_sessions: prepared(
                 Effect::None,
@@ -403,7 +423,7 @@ impl Statements {
                      DELETE FROM {table} e USING gone g WHERE {}",
                     same_key("g")
                 ),
-                &[texts],
+                &[Type::TEXT_ARRAY],
             ),
             greeting: unprepared(
                 Effect::None,
@@ -413,7 +433,7 @@ impl Statements {
                 ),
                 &[],
             ),
-            end_backend: unprepared(
+            terminate_backend: unprepared(
                 Effect::Idempotent,
                 format!(
                     "SELECT pg_catalog.pg_terminate_backend(a.pid) FROM pg_catalog.pg_stat_activity a \

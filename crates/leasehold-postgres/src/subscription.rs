@@ -5,6 +5,9 @@
 //! earlier is not committed yet, there is a pooler, the store may open only one connection, or the server's
 //! notification queue is full. In all these cases, the subscription does not wait, but reads everything once
 //! a second.
+//!
+//! A *session* is an advisory lock that a process holds for as long as it runs. PostgreSQL sends no
+//! notification when such a lock is released, which is why sessions are polled.
 
 use crate::{
     channel,
@@ -42,14 +45,14 @@ pub struct PostgresSubscription {
     channels: BTreeSet<i32>,
     /// The channels whose lock is held.
     locked_channels: BTreeSet<i32>,
-    /// The sessions whose end must be reported, and when to check them.
+    /// The lock keys of the sessions whose end must be reported.
     sessions: Vec<i64>,
-    polls: Interval,
+    poll_interval: Interval,
     /// The poll in progress. It is a task, because `next` may be dropped before a slow server answers.
-    poll: JoinSet<Result<Option<SessionId>, Fault>>,
-    checks: u32,
+    poll_task: JoinSet<Result<Option<SessionId>, Fault>>,
+    check_count: u32,
     /// Whether a change may have been missed and not reported yet.
-    is_missed: bool,
+    must_report_missed: bool,
 }
 
 impl PostgresSubscription {
@@ -60,8 +63,8 @@ impl PostgresSubscription {
             1 => Listening::without_notifications(pool.renewal_slot().connection(server).await?),
             _ => server.listen().await?,
         };
-        let mut polls = interval(server.config.session_poll);
-        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut poll_interval = interval(server.config.session_poll);
+        poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Self {
             server: server.clone(),
             listening,
@@ -69,10 +72,10 @@ impl PostgresSubscription {
             channels: BTreeSet::new(),
             locked_channels: BTreeSet::new(),
             sessions: Vec::new(),
-            polls,
-            poll: JoinSet::new(),
-            checks: 0,
-            is_missed: false,
+            poll_interval,
+            poll_task: JoinSet::new(),
+            check_count: 0,
+            must_report_missed: false,
         })
     }
 
@@ -99,7 +102,8 @@ impl PostgresSubscription {
         Ok(indexes.into_iter().filter_map(|index| channels.get(index).copied()).collect())
     }
 
-    /// Takes the missing locks, without waiting.
+    /// Tries a few times to take the missing channel locks. Those that stay unavailable are tried again at
+    /// the next check.
     async fn lock_missing(&mut self) -> Result<(), Fault> {
         for pause in LOCK_RETRY_PAUSES_MS {
             let unlocked_channels: Vec<i32> =
@@ -119,7 +123,7 @@ impl PostgresSubscription {
 
     /// Listens to and locks the channels that the topics need, and releases all others.
     async fn sync_channels(&mut self) -> Result<(), Fault> {
-        let needed_channels: BTreeSet<i32> = self.topics.iter().flat_map(channel::of_topic).collect();
+        let needed_channels: BTreeSet<i32> = self.topics.iter().flat_map(channel::for_topic).collect();
         let schema = self.server.config.schema().clone();
         let commands = |verb: &str, channels: &[i32]| {
             channels
@@ -130,8 +134,8 @@ impl PostgresSubscription {
 
         let new_channels: Vec<i32> = needed_channels.difference(&self.channels).copied().collect();
         if !new_channels.is_empty() {
-            // The locks come first: a change without a notification is committed before the lock is granted,
-            // and is read afterwards.
+            // A writer that has found no listener holds the channel's lock until it commits, and sends no
+            // notification. Taking the lock first ensures that the subscriber's next read sees that change.
             self.channels.extend(&new_channels);
             self.lock_missing().await?;
             self.listening.connection.execute(&commands("LISTEN", &new_channels)).await?;
@@ -162,7 +166,7 @@ impl PostgresSubscription {
             Collection::Lease => Topic::Lease(LeaseName::from_stored(key.group.clone()).ok()?),
             _ => Topic::Messages(ReplicaId::from_stored(key.group.clone()).ok()?),
         };
-        self.topics.contains(&topic).then_some(event)
+        if self.topics.contains(&topic) { Some(event) } else { None }
     }
 
     /// Looks for a session that has ended.
@@ -170,7 +174,7 @@ impl PostgresSubscription {
         let server = self.server.clone();
         let connection = self.listening.connection.clone();
         let sessions = self.sessions.clone();
-        self.poll.spawn(async move {
+        self.poll_task.spawn(async move {
             let rows = connection.query(&server.statements.ended_sessions, &[&sessions]).await?;
             let ended_session: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
             Ok(ended_session.map(|session| session.to_string().into()))
@@ -182,11 +186,11 @@ impl Subscription for PostgresSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
         self.topics.extend(add.iter().cloned());
         self.topics.retain(|topic| !remove.contains(topic));
-        let session = |topic: &Topic| match topic {
+        let session_key = |topic: &Topic| match topic {
             Topic::Session(session) => session.parse().ok(),
             _ => None,
         };
-        self.sessions = self.topics.iter().filter_map(session).collect();
+        self.sessions = self.topics.iter().filter_map(session_key).collect();
         if self.listening.is_session {
             self.sync_channels().await?;
         }
@@ -195,19 +199,21 @@ impl Subscription for PostgresSubscription {
 
     async fn next(&mut self) -> Result<Event, DriverError> {
         loop {
-            if std::mem::take(&mut self.is_missed) {
+            if std::mem::take(&mut self.must_report_missed) {
                 return Ok(Event::Missed);
             }
             tokio::select! {
                 notification = self.listening.notifications.recv() => {
                     let Some(notification) = notification else { return Err(StoreErrorKind::Unreachable.into()) };
-                    let event = channel::read(notification.payload());
+                    let event = channel::decode(notification.payload());
                     if let Some(event) = event.and_then(|event| self.filter_event(event)) {
                         return Ok(event);
                     }
                 }
-                _ = self.polls.tick(), if !self.sessions.is_empty() && self.poll.is_empty() => self.start_poll(),
-                Some(Ok(ended_session)) = self.poll.join_next() => {
+                _ = self.poll_interval.tick(), if !self.sessions.is_empty() && self.poll_task.is_empty() => {
+                    self.start_poll();
+                }
+                Some(Ok(ended_session)) = self.poll_task.join_next() => {
                     if let Some(session) = ended_session? {
                         return Ok(Event::SessionEnded(session));
                     }
@@ -224,9 +230,10 @@ impl Subscription for PostgresSubscription {
             self.lock_missing().await?;
         }
 
-        self.checks += 1;
-        self.is_missed |=
-            may_have_missed || usage > QUEUE_USAGE_LIMIT || self.checks.is_multiple_of(CHECKS_PER_FULL_READ);
+        self.check_count += 1;
+        let is_queue_filling_up = usage > QUEUE_USAGE_LIMIT;
+        let is_full_read_due = self.check_count.is_multiple_of(CHECKS_PER_FULL_READ);
+        self.must_report_missed |= may_have_missed || is_queue_filling_up || is_full_read_due;
         Ok(())
     }
 }

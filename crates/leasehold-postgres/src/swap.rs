@@ -7,12 +7,12 @@
 //! way; see [`batch`](crate::batch).
 
 use crate::{
-    batch::{Delete, Notify, Put},
+    batch::{Delete, ExpectedState, Notify, Put},
     channel,
     driver::PostgresDriver,
-    entry::{Keys, StoredEntry, random, request_index},
+    entry::{Keys, StoredEntry, VALUE_COLUMN, VERSION_COLUMN, random, request_index},
     error::Fault,
-    pool::{Answer, Reservation},
+    pool::{Answer, BatchOutcome, Reservation},
     statements::Statement,
 };
 use leasehold_core::{
@@ -37,13 +37,21 @@ const LOCK_RETRY_PAUSES_MS: [u64; 6] = [0, 1, 2, 5, 10, 30];
 /// How long a change other than a grant waits for its notification to be sent. It is sent in any case.
 const NOTIFY_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// The new version, in the row that a single write returns.
+const SINGLE_VERSION_COLUMN: usize = 0;
+/// Whether the entry's channel has listeners, in the row that a single write returns.
+const SINGLE_LISTENERS_COLUMN: usize = 1;
+/// Whether the entry's channel has listeners, in the row of a batched write. Null if that is unknown.
+const BATCH_LISTENERS_COLUMN: usize = 7;
+
 type Answers = Vec<Result<Swapped, DriverError>>;
 
 impl PostgresDriver {
     /// Writes one value.
     pub(crate) async fn put(&self, swap: &Swap, value: &Arc<str>) -> Result<Swapped, DriverError> {
-        // A shared lease is renewed by such a write. It may use any connection, and another one to read a
-        // conflict, so a late answer doubts them all.
+        // A lease with several holders is renewed by a put. The put may use any connection, and another one
+        // to read a conflict. So if its answer is late, all connections are marked as possibly dead
+        // ("doubted").
         let may_renew = swap.key.collection == Collection::Lease && !swap.confirmed && swap.ttl.is_some();
         let doubt_after = may_renew.then(|| self.pool.server.limits.renewal_patience());
         or_doubt(doubt_after, pin!(self.send_put(swap, value)), || self.pool.doubt_all()).await
@@ -58,12 +66,9 @@ impl PostgresDriver {
             ttl: swap.ttl.map(|ttl| ttl.as_secs_f64()),
             session: if swap.ephemeral { Some(self.session.wait_for_key().await?) } else { None },
             keeps_attachment: swap.attachment == Attachment::Keep,
-            channel: channel::of(swap.key.collection, &swap.key.group),
-            expected: match &swap.condition {
-                Condition::Unchanged { version, live } => Some((parse_version(version)?, *live)),
-                Condition::Absent | Condition::Always => None,
-            },
-            always: swap.condition == Condition::Always,
+            channel: channel::for_group(swap.key.collection, &swap.key.group),
+            expected: expected_state(&swap.condition)?,
+            is_unconditional: swap.condition == Condition::Always,
         };
 
         // A batch may be sent twice, which a message must not be. A large attachment would delay the others.
@@ -71,7 +76,8 @@ impl PostgresDriver {
             swap.key.collection != Collection::Message && !matches!(swap.attachment, Attachment::Put(_));
         let caller = fits_batch.then(|| self.pool.batchers.puts.enter());
         let Some(caller) = &caller else { return self.put_alone(swap, &put, None).await };
-        // The statement of a batch waits for no lock, and shows a conflict in the same round trip.
+        // A lone write skips batching. A renewal never does, because the batch statement waits for no lock,
+        // and reports a conflict in the same round trip.
         if !caller.has_company()
             && !is_renewal()
             && let Some(reservation) = self.pool.try_reserve()
@@ -80,15 +86,19 @@ impl PostgresDriver {
         }
 
         let sent_at = BootClock.now();
-        let mut outcome = self.pool.ask_in_batch(caller, || put.clone()).await;
-        if outcome.is_none() {
+        let mut outcome = self.pool.query_in_batch(caller, || put.clone()).await;
+        if matches!(outcome, BatchOutcome::NotExecuted) {
             // There was no batch, or it failed for another entry. This one must not wait behind a locked row.
-            outcome = self.pool.ask_as_own_batch(put.clone()).await;
+            outcome = self.pool.query_as_own_batch(put.clone()).await;
         }
-        if let Some(answer) = outcome
-            && let Some(swapped) = self.result_of_batched_put(swap, &put, answer?, sent_at).await?
-        {
-            return Ok(swapped);
+        match outcome {
+            BatchOutcome::Answered(answer) => {
+                if let Some(swapped) = self.result_of_batched_put(swap, &put, answer, sent_at).await? {
+                    return Ok(swapped);
+                }
+            }
+            BatchOutcome::Failed(error) => return Err(error),
+            BatchOutcome::NotExecuted => {}
         }
         self.put_alone(swap, &put, Some(self.pool.reserve_for_locked())).await
     }
@@ -105,20 +115,22 @@ impl PostgresDriver {
 
         // A row without a value means that the entry was written. Its last column tells whether there are
         // listeners.
-        if let Some(row) = row.filter(|row| matches!(row.try_get::<_, Option<&str>>(2), Ok(None))) {
-            let version = read_version(row, 1)?;
-            match row.try_get(7).map_err(Fault::from)? {
+        if let Some(row) = row
+            && matches!(row.try_get::<_, Option<&str>>(VALUE_COLUMN), Ok(None))
+        {
+            let version = read_version(row, VERSION_COLUMN)?;
+            match row.try_get(BATCH_LISTENERS_COLUMN).map_err(Fault::from)? {
                 Some(false) => {}
                 Some(true) => self.notify(swap, put, &version).await,
-                // Another writer had the channel's lock, so nobody listened. But somebody may have begun
-                // before our commit.
+                // Another writer held the channel's lock, so there was no listener then. One may have
+                // subscribed before our commit, so the notification is sent, but not awaited.
                 None => drop(self.start_notifying(swap, put, &version)),
             }
             return Ok(Some(Swapped::Done(version)));
         }
 
-        if answer.earlier.is_some() {
-            let swapped = self.result_of_unapplied_put(swap, put.stamp, answer.earlier).await?;
+        if answer.earlier_error.is_some() {
+            let swapped = self.result_of_unapplied_put(swap, put.stamp, answer.earlier_error).await?;
             if let Some(Swapped::Done(version)) = &swapped {
                 self.notify(swap, put, version).await;
             }
@@ -127,7 +139,7 @@ impl PostgresDriver {
 
         let stored_entry = row.map_or(Ok(None), |row| self.read_row(swap.key.collection, row, sent_at))?;
         let entry = stored_entry.map(|stored_entry| stored_entry.entry);
-        Ok((!swap.condition.holds(entry.as_ref())).then_some(Swapped::Conflict(entry)))
+        Ok(find_conflict(swap, entry))
     }
 
     /// Writes one value with a statement of its own, which waits for a locked row.
@@ -137,20 +149,19 @@ impl PostgresDriver {
         put: &Put,
         mut reservation: Option<Reservation<'_>>,
     ) -> Result<Swapped, DriverError> {
-        let Put { ref value, stamp, ttl, session, keeps_attachment, channel, always, .. } = *put;
+        let Put { ref value, stamp, ttl, session, keeps_attachment, channel, is_unconditional, .. } = *put;
         let attachment_bytes = match &swap.attachment {
             Attachment::Put(bytes) => Some(&**bytes),
             Attachment::Keep | Attachment::Delete => None,
         };
-        let (expected, live) = put.expected.unzip();
         let permanent = swap.key.collection.is_permanent();
 
         let statements = &self.pool.server.statements;
         let is_message = swap.key.collection == Collection::Message;
-        let (statement, condition_values): (&Statement, [&(dyn ToSql + Sync); 2]) = match &expected {
-            Some(expected) => (&statements.replace, [expected, &live]),
-            None if is_message => (&statements.send, [&always, &permanent]),
-            None => (&statements.create, [&always, &permanent]),
+        let (statement, condition_values): (&Statement, [&(dyn ToSql + Sync); 2]) = match &put.expected {
+            Some(ExpectedState { version, is_live }) => (&statements.replace, [version, is_live]),
+            None if is_message => (&statements.send, [&is_unconditional, &permanent]),
+            None => (&statements.create, [&is_unconditional, &permanent]),
         };
 
         let collection = swap.key.collection.as_str();
@@ -173,74 +184,90 @@ impl PostgresDriver {
 
         for _ in 0..MAX_PUT_ATTEMPTS {
             let answer = match reservation.take() {
-                Some(reservation) => self.pool.ask_reserved(reservation, statement, &values).await,
-                None => self.pool.ask_blocking(statement, &values).await,
+                Some(reservation) => self.pool.query_reserved(reservation, statement, &values).await,
+                None => self.pool.query_blocking(statement, &values).await,
             };
             let answer = match answer {
                 // The message may have been stored, and its receiver must then still be notified.
                 Err(error)
                     if is_message && error.is_unknown() && *error.kind() == StoreErrorKind::Unreachable =>
                 {
-                    Answer { rows: Vec::new(), earlier: Some(error) }
+                    Answer { rows: Vec::new(), earlier_error: Some(error) }
                 }
                 answer => answer?,
             };
 
-            let (outcome, has_listeners) = match answer.rows.first() {
-                Some(row) => {
-                    (Some(Swapped::Done(read_version(row, 0)?)), row.try_get(1).map_err(Fault::from)?)
-                }
-                None => (self.result_of_unapplied_put(swap, stamp, answer.earlier).await?, true),
-            };
-            match outcome {
-                Some(Swapped::Done(version)) => {
-                    if has_listeners {
-                        self.notify(swap, put, &version).await;
-                    }
-                    return Ok(Swapped::Done(version));
-                }
-                Some(conflict) => return Ok(conflict),
-                None => {}
+            if let Some(swapped) = self.result_of_single_put(swap, put, answer).await? {
+                return Ok(swapped);
             }
         }
 
+        // The condition holds, yet nothing was written. The statement also requires the entry's session to be
+        // alive, so that is the likely cause.
         if swap.ephemeral {
-            self.session.check();
+            self.session.request_check();
             return Err(StoreErrorKind::SessionMissing.into());
         }
         Err(StoreErrorKind::Locked(Duration::ZERO).into())
     }
 
+    /// Returns the result of a write that was sent alone, and notifies listeners if it succeeded. Returns
+    /// `None` if the write must be repeated.
+    async fn result_of_single_put(
+        &self,
+        swap: &Swap,
+        put: &Put,
+        answer: Answer,
+    ) -> Result<Option<Swapped>, DriverError> {
+        if let Some(row) = answer.rows.first() {
+            let version = read_version(row, SINGLE_VERSION_COLUMN)?;
+            let has_listeners: bool = row.try_get(SINGLE_LISTENERS_COLUMN).map_err(Fault::from)?;
+            if has_listeners {
+                self.notify(swap, put, &version).await;
+            }
+            return Ok(Some(Swapped::Done(version)));
+        }
+
+        let swapped = self.result_of_unapplied_put(swap, put.stamp, answer.earlier_error).await?;
+        // The lost answer would have said whether there are listeners, so assume that there are.
+        if let Some(Swapped::Done(version)) = &swapped {
+            self.notify(swap, put, version).await;
+        }
+        Ok(swapped)
+    }
+
     /// Returns the result of a write that changed nothing at its last attempt; `None` if it must be repeated.
-    /// `earlier` is the error of an earlier attempt, which may have been carried out.
+    /// `earlier_error` is the error of an earlier attempt, which may have been carried out.
     async fn result_of_unapplied_put(
         &self,
         swap: &Swap,
         stamp: i64,
-        earlier: Option<DriverError>,
+        earlier_error: Option<DriverError>,
     ) -> Result<Option<Swapped>, DriverError> {
-        let Some(earlier) = earlier else {
+        let Some(earlier_error) = earlier_error else {
             let stored_entry = self.read(std::slice::from_ref(&swap.key)).await.pop().transpose()?;
             let entry = stored_entry.flatten().map(|stored_entry| stored_entry.entry);
-            return Ok((!swap.condition.holds(entry.as_ref())).then_some(Swapped::Conflict(entry)));
+            return Ok(find_conflict(swap, entry));
         };
-        // To read the earlier write would prove too little: a session that is ended while it waits for a
-        // synchronous standby leaves its commit on the primary alone.
+        // The earlier write is confirmed by rewriting its row, which waits for the standbys. A read would not
+        // be enough: a session that is terminated while it waits for a synchronous standby leaves its commit
+        // only on the primary.
         let collection = swap.key.collection.as_str();
         let name = &*swap.key.group;
         let item = &*swap.key.item;
         let confirm = &self.pool.server.statements.confirm;
-        let answer = self.pool.ask_blocking(confirm, &[&collection, &name, &item, &stamp]).await;
+        let answer = self.pool.query_blocking(confirm, &[&collection, &name, &item, &stamp]).await;
         match answer.map_err(|error| error.with_unknown(true))?.rows.first() {
-            Some(row) => Ok(Some(Swapped::Done(read_version(row, 0)?))),
-            None => Err(earlier),
+            Some(row) => Ok(Some(Swapped::Done(read_version(row, SINGLE_VERSION_COLUMN)?))),
+            None => Err(earlier_error),
         }
     }
 
     /// Notifies listeners. If that fails, they find the change later by themselves.
     async fn notify(&self, swap: &Swap, put: &Put, version: &Version) {
         let Some(task) = self.start_notifying(swap, put, version) else { return };
-        // A process may end right after its last release or message. After a grant, it has its work to do.
+        // A process may exit right after a release or a message, so those wait for the notification. A
+        // process that has just acquired a lease keeps running, and is not delayed.
         if !is_grant(swap) {
             timeout(NOTIFY_TIMEOUT, task).await.ok();
         }
@@ -257,33 +284,35 @@ impl PostgresDriver {
             session: put.session.map(|session| session.to_string().into()),
         };
         let pool = self.pool.clone();
-        let notify = Notify { channel, text: channel::write(&swap.key, &entry) };
-        let is_grant = is_grant(swap);
+        let notify = Notify { channel, text: channel::encode(&swap.key, &entry) };
+        let uses_renewal_slot = is_grant(swap);
         Some(self.pool.server.runtime.spawn(async move {
             let caller = pool.batchers.notifications.enter();
-            let mut outcome = pool.ask_in_batch(&caller, || notify.clone()).await;
+            let mut outcome = pool.query_in_batch(&caller, || notify.clone()).await;
             if !caller.has_company() {
                 // The holder's next change must find its connection idle, or it would open another.
-                outcome = if is_grant {
-                    pool.ask_on_renewal_slot(notify).await
+                outcome = if uses_renewal_slot {
+                    pool.query_on_renewal_slot(notify).await
                 } else {
-                    pool.ask_as_own_batch(notify).await
+                    pool.query_as_own_batch(notify).await
                 };
             }
-            if !matches!(outcome, Some(Ok(_))) {
-                let error = outcome.and_then(Result::err).map(|error| error.kind().to_string());
-                tracing::debug!(error, "could not notify other replicas of a change");
-            }
+            let error = match outcome {
+                BatchOutcome::Answered(_) => return,
+                BatchOutcome::Failed(error) => Some(error.kind().to_string()),
+                BatchOutcome::NotExecuted => None,
+            };
+            tracing::debug!(error, "could not notify other replicas of a change");
         }))
     }
 
     /// Removes one entry whatever its version, in a batch if there are other callers.
     pub(crate) async fn delete(&self, swap: &Swap) -> Answers {
         let caller = self.pool.batchers.deletes.enter();
-        match self.pool.ask_in_batch(&caller, || Delete(swap.key.clone())).await {
-            Some(Err(error)) => vec![Err(error)],
-            Some(Ok(Answer { rows, .. })) if !rows.is_empty() => {
-                vec![read_version(&rows[0], 1).map(Swapped::Done)]
+        match self.pool.query_in_batch(&caller, || Delete(swap.key.clone())).await {
+            BatchOutcome::Failed(error) => vec![Err(error)],
+            BatchOutcome::Answered(Answer { rows, .. }) if !rows.is_empty() => {
+                vec![read_version(&rows[0], VERSION_COLUMN).map(Swapped::Done)]
             }
             _ => self.change_all(&self.pool.server.statements.delete, &[swap]).await,
         }
@@ -293,19 +322,25 @@ impl PostgresDriver {
     pub(crate) async fn change_all(&self, statement: &Statement, swaps: &[&Swap]) -> Answers {
         let mut answers: Vec<Option<Result<Swapped, DriverError>>> = vec![None; swaps.len()];
         let mut pending: Vec<usize> = (0..swaps.len()).collect();
-        // Whether an attempt may have been carried out unseen. Its own session may still have the rows
-        // locked.
-        let mut is_lost = false;
+        // Whether an attempt lost its answer. If so, all errors get an unknown outcome, even `Locked`: the
+        // session of that attempt may be the one that holds the locks.
+        let mut may_have_written = false;
         for pause in LOCK_RETRY_PAUSES_MS {
             if pause > 0 {
                 sleep(Duration::from_millis(pause)).await;
             }
             let part: Vec<&Swap> = pending.iter().map(|index| swaps[*index]).collect();
-            match self.try_all(statement, &part, &mut is_lost).await {
+            match self.try_all(statement, &part, &mut may_have_written).await {
                 Ok(results) => {
-                    pending.iter().zip(results).for_each(|(index, answer)| answers[*index] = answer);
+                    for (index, answer) in pending.iter().zip(results) {
+                        answers[*index] = answer;
+                    }
                 }
-                Err(error) => pending.iter().for_each(|index| answers[*index] = Some(Err(error.clone()))),
+                Err(error) => {
+                    for index in &pending {
+                        answers[*index] = Some(Err(error.clone()));
+                    }
+                }
             }
             pending.retain(|index| answers[*index].is_none());
             if pending.is_empty() {
@@ -315,42 +350,40 @@ impl PostgresDriver {
 
         let waited = Duration::from_millis(LOCK_RETRY_PAUSES_MS.iter().sum());
         let locked_error = || Err(StoreErrorKind::Locked(waited).into());
-        let with_outcome = |error: DriverError| if is_lost { error.with_unknown(true) } else { error };
+        let with_outcome =
+            |error: DriverError| if may_have_written { error.with_unknown(true) } else { error };
         answers.into_iter().map(|answer| answer.unwrap_or_else(locked_error).map_err(with_outcome)).collect()
     }
 
     /// Runs the statement once. Returns an answer for each entry, or `None` for one that was skipped because
-    /// of a lock.
+    /// of a lock. Sets `may_have_written` if the pool had to resend the statement after losing an answer.
     async fn try_all(
         &self,
         statement: &Statement,
         swaps: &[&Swap],
-        is_lost: &mut bool,
+        may_have_written: &mut bool,
     ) -> Result<Vec<Option<Result<Swapped, DriverError>>>, DriverError> {
         let Keys { collections, names, items } = swaps.iter().map(|swap| &swap.key).collect();
         let mut versions = Vec::new();
         let mut live_flags = Vec::new();
         let mut ttls = Vec::new();
         for swap in swaps {
-            let expected = match &swap.condition {
-                Condition::Unchanged { version, live } => Some((parse_version(version)?, *live)),
-                Condition::Absent | Condition::Always => None,
-            };
-            versions.push(expected.map(|(version, _)| version));
-            live_flags.push(expected.map(|(_, live)| live));
+            let expected = expected_state(&swap.condition)?;
+            versions.push(expected.map(|state| state.version));
+            live_flags.push(expected.map(|state| state.is_live));
             ttls.push(swap.ttl.map(|ttl| ttl.as_secs_f64()));
         }
         let values: [&(dyn ToSql + Sync); 6] = [&collections, &names, &items, &versions, &live_flags, &ttls];
 
         let doubt_after = swaps.iter().filter_map(|swap| swap.ttl).min().map(renewal_patience);
         let answer =
-            self.pool.ask_or_doubt(self.pool.renewal_slot(), statement, &values, doubt_after).await?;
-        *is_lost |= answer.earlier.is_some();
+            self.pool.query_or_doubt(self.pool.renewal_slot(), statement, &values, doubt_after).await?;
+        *may_have_written |= answer.earlier_error.is_some();
 
         let mut answers = vec![None; swaps.len()];
         for row in &answer.rows {
             if let Some(answer) = answers.get_mut(request_index(row)?) {
-                *answer = Some(Ok(Swapped::Done(read_version(row, 1)?)));
+                *answer = Some(Ok(Swapped::Done(read_version(row, VERSION_COLUMN)?)));
             }
         }
 
@@ -361,37 +394,52 @@ impl PostgresDriver {
         }
         let keys: Vec<_> = pending.iter().map(|index| swaps[*index].key.clone()).collect();
         for (index, stored_entry) in pending.into_iter().zip(self.read(&keys).await) {
-            let stored_entry = match stored_entry {
-                Ok(stored_entry) => stored_entry.map(|StoredEntry { entry, .. }| entry),
-                // Only this entry failed. The others have their answers.
-                Err(error) => {
-                    answers[index] = Some(Err(error));
-                    continue;
-                }
-            };
-            self.check_session(stored_entry.as_ref());
-            answers[index] = match (&swaps[index].write, stored_entry) {
-                // The entry is gone, as requested.
-                (Write::Delete, None) if swaps[index].condition == Condition::Always => {
-                    Some(Ok(Swapped::Done("".into())))
-                }
-                (_, stored_entry) if swaps[index].condition.holds(stored_entry.as_ref()) => None,
-                (_, stored_entry) => Some(Ok(Swapped::Conflict(stored_entry))),
+            answers[index] = match stored_entry {
+                Ok(stored_entry) => self.result_of_unapplied_change(swaps[index], stored_entry).map(Ok),
+                Err(error) => Some(Err(error)),
             };
         }
         Ok(answers)
     }
 
+    /// Returns the result of an extension or removal that changed no row; `None` if the row must have been
+    /// locked.
+    fn result_of_unapplied_change(&self, swap: &Swap, stored_entry: Option<StoredEntry>) -> Option<Swapped> {
+        let entry = stored_entry.map(|stored_entry| stored_entry.entry);
+        self.check_session(entry.as_ref());
+        match (&swap.write, entry) {
+            // The entry is gone, as requested, so there is no version to report.
+            (Write::Delete, None) if swap.condition == Condition::Always => Some(Swapped::Done("".into())),
+            (_, entry) => find_conflict(swap, entry),
+        }
+    }
+
     /// Triggers a check of this process's session, if the entry shows that the server does not see it.
     fn check_session(&self, entry: Option<&Entry>) {
         if let Some(Entry { liveness: Liveness::Orphaned, session: Some(session), .. }) = entry
-            && self.session.is(session)
+            && self.session.has_id(session)
         {
-            self.session.check();
+            self.session.request_check();
         }
     }
 }
 
+/// Returns a conflict if `entry` fails the condition of `swap`.
+fn find_conflict(swap: &Swap, entry: Option<Entry>) -> Option<Swapped> {
+    if swap.condition.holds(entry.as_ref()) { None } else { Some(Swapped::Conflict(entry)) }
+}
+
+/// Returns the state that `condition` compares an existing entry with, if any.
+fn expected_state(condition: &Condition) -> Result<Option<ExpectedState>, DriverError> {
+    match condition {
+        Condition::Unchanged { version, live } => {
+            Ok(Some(ExpectedState { version: parse_version(version)?, is_live: *live }))
+        }
+        Condition::Absent | Condition::Always => Ok(None),
+    }
+}
+
+/// Whether `swap` grants a lease to a holder.
 fn is_grant(swap: &Swap) -> bool {
     swap.key.collection == Collection::Lease && swap.confirmed
 }

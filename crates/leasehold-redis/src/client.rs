@@ -32,7 +32,7 @@ pub(crate) use connection::Connection;
 
 use crate::{
     config::{Config, Target},
-    error::{failure, failure_at, is_lost, may_have_written, not_connected},
+    error::{connect_error, failure, failure_at, is_connection_lost, may_have_written},
     names::Names,
     script::Request,
 };
@@ -68,13 +68,15 @@ use tokio::{
 /// The connections to the servers of one store. Clones share them; [`close`](Self::close) ends the background
 /// tasks.
 #[derive(Clone)]
-pub(crate) struct Client(Arc<Inner>);
+pub(crate) struct Client {
+    inner: Arc<Inner>,
+}
 
 struct Inner {
     names: Names,
     servers: Servers,
     clock: ServerClock,
-    batcher: Batcher<Arc<Request>, batch::Outcome>,
+    batcher: Batcher<Arc<Request>, batch::BatchOutcome>,
     replicas: WaitPool,
     sentinels: watch::Sender<Sentinels>,
     shards: Shards,
@@ -92,8 +94,8 @@ struct State {
     /// Counts the connections, so that the failure of an old one does not close a new one.
     generation: u64,
     attempt: Option<Attempt>,
-    /// The latest probe for shards, and the generation of its connection.
-    probe: Option<(u64, Probe)>,
+    /// The latest check of whether the address leads to several servers.
+    probe: Option<Probe>,
     retry: Retry,
     /// The tokio runtime for the connections: the one on which the store was opened.
     runtime: Handle,
@@ -116,9 +118,19 @@ pub(crate) struct Answer {
     pub(crate) is_repeated: bool,
 }
 
+/// Why a connection is abandoned.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ConnectionFailure {
+    /// The server has closed the connection or refuses to serve it. A Cluster connection recovers from this
+    /// by itself.
+    Lost,
+    /// The server sends no usable answers. Even a Cluster connection must be replaced.
+    Unresponsive,
+}
+
 /// What became of the earlier tries of a request.
 #[derive(Default)]
-struct Tries {
+struct RetryHistory {
     /// Whether an earlier try may have been carried out.
     is_repeated: bool,
     /// Whether an earlier try went to a primary that has been replaced.
@@ -144,7 +156,31 @@ impl State {
         }
     }
 
+    /// Installs a new connection that was opened with `secrets`, or backs off if the attempt has failed.
+    fn finish_attempt(
+        &mut self,
+        result: Result<Connection, DriverError>,
+        secrets: Vec<Arc<str>>,
+    ) -> ConnectResult {
+        self.attempt = None;
+        match result {
+            Ok(connection) => {
+                self.retry = Retry::new();
+                self.generation += 1;
+                self.connection = Some(connection.clone());
+                self.secrets = secrets;
+                self.is_doubted = false;
+                Ok((connection, self.generation))
+            }
+            Err(error) => {
+                self.retry.failed();
+                Err(error)
+            }
+        }
+    }
+
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        // Reap finished tasks, which the set would otherwise keep forever.
         while self.tasks.try_join_next().is_some() {}
         self.tasks.spawn_on(task, &self.runtime)
     }
@@ -153,16 +189,17 @@ impl State {
 impl Client {
     /// Creates the client, and opens its first connection.
     pub(crate) async fn open(config: &Config) -> Result<Self, DriverError> {
-        let client = Self(Arc::new(Inner {
+        let inner = Arc::new(Inner {
             names: Names::new(config.prefix.clone(), config.database),
             servers: Servers::new(config)?,
             clock: ServerClock::default(),
             batcher: Batcher::default(),
             replicas: WaitPool::default(),
-            sentinels: Sentinels::of(&config.target),
+            sentinels: Sentinels::channel(&config.target),
             shards: Shards::default(),
             state: Mutex::new(State::on_current_runtime()),
-        }));
+        });
+        let client = Self { inner };
         match client.connection().await {
             Ok(_) => Ok(client),
             Err(error) => {
@@ -183,11 +220,11 @@ impl Client {
     }
 
     pub(crate) fn config(&self) -> &Config {
-        &self.0.servers.config
+        &self.inner.servers.config
     }
 
     pub(crate) fn names(&self) -> &Names {
-        &self.0.names
+        &self.inner.names
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -201,21 +238,21 @@ impl Client {
     /// Converts the error of a request. The outcome of a repeated request is always unknown, because a
     /// refusal of the repetition says nothing about the first try.
     fn to_driver_error(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
-        self.note_slots(error);
-        let failure = failure_at(error, &String::from_utf8_lossy(request.first_key()));
+        self.record_cross_slot_error(error);
+        let driver_error = failure_at(error, &String::from_utf8_lossy(request.first_key()));
         let is_unknown =
-            failure.is_unknown() || is_repeated || request.is_script() && may_have_written(error);
-        failure.with_unknown(is_unknown)
+            driver_error.is_unknown() || is_repeated || (request.is_script() && may_have_written(error));
+        driver_error.with_unknown(is_unknown)
     }
 
     /// Returns the estimate of the server's clock.
     pub(crate) fn clock(&self) -> &ServerClock {
-        &self.0.clock
+        &self.inner.clock
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         // Each change is one assignment, so the value is consistent after a panic.
-        lock(&self.0.state)
+        lock(&self.inner.state)
     }
 
     /// Locks the state. If its runtime has shut down, first resets it on the current runtime.
@@ -231,14 +268,15 @@ impl Client {
     ///
     /// The request is repeated once if the connection had ended, because a closed idle connection shows only
     /// at the next request. It is also repeated once if the sentinels have replaced the server that answered.
-    async fn ask_alone(&self, request: Arc<Request>) -> Result<Answer, DriverError> {
+    async fn execute_alone(&self, request: Arc<Request>) -> Result<Answer, DriverError> {
         let Some(doubted_connection) = self.doubted_for_renewal() else {
-            return self.ask_over(None, &request).await;
+            return self.execute_with_retries(None, &request).await;
         };
-        // A slow server answers on the old connection long before a new one is open.
+        // A renewal is sent on both connections, because a server that is only slow answers on the old one
+        // long before a new one is open. Either copy may have run, so the request counts as repeated.
         let answer = Box::pin(either_ok(
-            self.ask_over(None, &request),
-            self.ask_over(Some(doubted_connection), &request),
+            self.execute_with_retries(None, &request),
+            self.execute_with_retries(Some(doubted_connection), &request),
         ))
         .await;
         answer.map(|answer| Answer { is_repeated: true, ..answer }).map_err(|error| error.with_unknown(true))
@@ -254,32 +292,40 @@ impl Client {
     }
 
     /// Sends a request until its answer is final. The first try uses the connection `first`, if given.
-    async fn ask_over(
+    async fn execute_with_retries(
         &self,
         mut first: Option<(Connection, u64)>,
         request: &Arc<Request>,
     ) -> Result<Answer, DriverError> {
-        // The renewal of a shared lease may begin with a read, which has no `doubt_after` of its own.
-        let doubt_after =
-            request.doubt_after.or_else(|| is_renewal().then(|| self.config().limits.renewal_patience()));
-        // The connection of a Cluster leads to all its nodes. One silent node must not affect the leases on
-        // the others.
-        let doubt_after = if self.is_cluster() { None } else { doubt_after };
-
-        let mut tries = Tries::default();
+        let doubt_after = self.doubt_after(request);
+        let mut history = RetryHistory::default();
         loop {
             let result = match first.take() {
                 Some(connection) => Ok(connection),
                 None => self.connection().await,
             };
-            let (connection, generation) = result.map_err(|error| error.with_unknown(tries.is_repeated))?;
+            let (connection, generation) = result.map_err(|error| error.with_unknown(history.is_repeated))?;
             let server = if request.is_script() { connection.sentinel_host() } else { None };
-            let answer = self.send(connection, generation, request.clone());
-            let answer = or_doubt(doubt_after, answer, || self.doubt_connection(generation)).await;
-            if let Some(value) = self.resolve_answer(request, server, answer, &mut tries).await? {
-                return Ok(Answer { value, is_repeated: tries.is_repeated });
+            let pending = self.send(connection, generation, request.clone());
+            let answer = or_doubt(doubt_after, pending, || self.doubt_connection(generation)).await;
+            if let Some(value) = self.resolve_answer(request, server, answer, &mut history).await? {
+                return Ok(Answer { value, is_repeated: history.is_repeated });
             }
         }
+    }
+
+    /// Returns how long `request` may go unanswered before its connection is doubted, if there is such a
+    /// limit.
+    fn doubt_after(&self, request: &Request) -> Option<Duration> {
+        let limit = match request.doubt_after {
+            // The renewal of a lease with several holders may begin with an ordinary read, which gets the
+            // default limit.
+            None if is_renewal() => Some(self.config().limits.renewal_patience()),
+            limit => limit,
+        };
+        // The connection of a Cluster leads to all its nodes. One silent node must not affect the leases on
+        // the others.
+        if self.is_cluster() { None } else { limit }
     }
 
     /// Returns the answer if it is final, or `None` if the request must be sent again.
@@ -288,40 +334,45 @@ impl Client {
         request: &Request,
         server: Option<Arc<Host>>,
         answer: Result<T, RedisError>,
-        tries: &mut Tries,
+        history: &mut RetryHistory,
     ) -> Result<Option<T>, DriverError> {
         let is_outdated = self.is_outdated(server, answer.as_ref().err()).await?;
         let may_have_run = match answer {
             Ok(answer) if !is_outdated => return Ok(Some(answer)),
-            Ok(_) if tries.was_outdated => return Err(failover_error()),
+            Ok(_) if history.was_outdated => return Err(failover_error()),
             Ok(_) => true,
-            Err(error) if is_dropped(&error) && !tries.is_repeated => true,
-            Err(error) => match self.to_driver_error(&error, request, tries.is_repeated) {
-                error if is_outdated && !tries.was_outdated => error.is_unknown(),
+            Err(error) if is_dropped(&error) && !history.is_repeated => true,
+            Err(error) => match self.to_driver_error(&error, request, history.is_repeated) {
+                error if is_outdated && !history.was_outdated => error.is_unknown(),
                 error => return Err(error),
             },
         };
-        tries.is_repeated |= may_have_run;
-        tries.was_outdated |= is_outdated;
+        history.is_repeated |= may_have_run;
+        history.was_outdated |= is_outdated;
         Ok(None)
     }
 
+    /// Sends a request once, and updates the state of the shared connection from the result.
     fn send(&self, mut connection: Connection, generation: u64, request: Arc<Request>) -> PendingRequest {
         let client = self.clone();
         connection.apply_limits(&self.config().limits);
-        // Renewals are answered together, so with their longer limit one silent shard would delay those on
-        // all others.
+        // Renewals get a longer timeout, except with shards: their results are returned together, so one
+        // silent shard would delay the renewals on all others.
         if !self.is_sharded() {
             connection.apply_caller_limit(&self.config().limits);
         }
 
         let answer = async move {
-            let answer = connection.ask(&request).await;
+            let answer = connection.execute(&request).await;
             match &answer {
                 Ok(_) => client.on_answer(generation),
                 Err(error) if error.is_timeout() => client.doubt_connection(generation),
-                Err(error) if is_lost(error) => {
-                    client.abandon_connection(generation, error.kind() == ErrorKind::Parse);
+                Err(error) if is_connection_lost(error) => {
+                    let cause = match error.kind() {
+                        ErrorKind::Parse => ConnectionFailure::Unresponsive,
+                        _ => ConnectionFailure::Lost,
+                    };
+                    client.abandon_connection(generation, cause);
                 }
                 Err(_) => {}
             }
@@ -344,6 +395,7 @@ impl Client {
             attempt.unwrap_or_else(|| self.connect(&mut state))
         };
         attempt.await.unwrap_or_else(|_| {
+            // The task was aborted before it could clear its attempt.
             self.lock().attempt = None;
             Err(StoreErrorKind::Unreachable.into())
         })
@@ -361,38 +413,23 @@ impl Client {
             }
 
             let secrets = client.config().secrets();
-            let result = match client.has_sentinels() {
-                true => client.connect_via_sentinels(client.config().limits.response()).await,
-                false => client.0.servers.connect_shared(is_first).await,
-            };
-            let result = match result {
-                Ok(connection) => client.verify_connection(connection).await,
-                error_result => error_result,
-            };
-
-            let mut state = client.lock();
-            state.attempt = None;
-            let outcome = match result {
-                Ok(connection) => {
-                    state.retry = Retry::new();
-                    state.generation += 1;
-                    state.connection = Some(connection.clone());
-                    state.secrets = secrets;
-                    state.is_doubted = false;
-                    Ok((connection, state.generation))
-                }
-                Err(error) => {
-                    state.retry.failed();
-                    Err(error)
-                }
-            };
-            drop(state);
+            let result = client.open_shared_connection(is_first).await;
+            let outcome = client.lock().finish_attempt(result, secrets);
             result_tx.send(outcome).ok();
         });
 
         let attempt = result_rx.boxed().shared();
         state.attempt = Some(attempt.clone());
         attempt
+    }
+
+    async fn open_shared_connection(&self, is_first: bool) -> Result<Connection, DriverError> {
+        let connection = if self.has_sentinels() {
+            self.connect_via_sentinels(self.config().limits.response()).await?
+        } else {
+            self.inner.servers.connect_shared(is_first).await?
+        };
+        self.verify_connection(connection).await
     }
 
     /// Reads the time, which fencing tokens need, and checks the login, because a connection alone does not
@@ -404,13 +441,13 @@ impl Client {
         let set_name = async {
             if !self.is_cluster() {
                 naming_connection
-                    .ask(&redis::cmd("CLIENT").arg("SETNAME").arg("leasehold").into())
+                    .execute(&redis::cmd("CLIENT").arg("SETNAME").arg("leasehold").into())
                     .await
                     .ok();
             }
         };
-        let time = (&mut redis::cmd("TIME")).into();
-        let (answer, ()) = join(connection.ask(&time), set_name).await;
+        let time_request = (&mut redis::cmd("TIME")).into();
+        let (answer, ()) = join(connection.execute(&time_request), set_name).await;
 
         match answer.and_then(|time| Ok(<(u64, u64)>::from_redis_value(time)?)) {
             Ok((seconds, micros)) => self
@@ -419,7 +456,7 @@ impl Client {
             // Without permission to read the time, the server still answered. In a Cluster, one server's
             // answer says nothing about the others.
             Err(error) if error.code() == Some("NOPERM") || self.is_cluster() => {}
-            Err(error) => return Err(not_connected(&error, self.config().tls.is_some())),
+            Err(error) => return Err(connect_error(&error, self.config().tls.is_some())),
         }
         Ok(connection)
     }
@@ -427,37 +464,43 @@ impl Client {
     /// Marks the connection as doubted, so that the next request opens another one.
     fn doubt_connection(&self, generation: u64) {
         if self.is_cluster() {
-            return self.abandon_connection(generation, true);
+            return self.abandon_connection(generation, ConnectionFailure::Unresponsive);
         }
         let mut state = self.lock();
-        state.is_doubted |= state.generation == generation;
+        if state.generation == generation {
+            state.is_doubted = true;
+        }
     }
 
     /// Clears the doubt about a connection that has answered. It was only slow, and stays in use.
     fn on_answer(&self, generation: u64) {
         let mut state = self.lock();
-        state.is_doubted &= state.generation != generation;
+        if state.generation == generation {
+            state.is_doubted = false;
+        }
     }
 
     /// Gives up a connection that has failed, so that later requests use another one.
-    fn abandon_connection(&self, generation: u64, is_silent: bool) {
+    fn abandon_connection(&self, generation: u64, cause: ConnectionFailure) {
         let mut state = self.lock();
         if state.generation != generation {
             return;
         }
         if !self.is_cluster() {
             state.connection = None;
-        } else if state.attempt.is_none() && (is_silent || state.secrets != self.config().secrets()) {
-            // The connection still works for the other servers, and reconnects to lost ones, but not to
-            // silent ones, nor with changed secrets.
+        } else if state.attempt.is_none()
+            && (cause == ConnectionFailure::Unresponsive || state.secrets != self.config().secrets())
+        {
+            // A Cluster connection reconnects to lost nodes by itself, but not to unresponsive ones, nor with
+            // changed secrets. So a replacement is opened, while the old one keeps serving the other nodes.
             drop(self.connect(&mut state));
         }
     }
 
     /// Returns the primaries of a Cluster.
     pub(crate) async fn primaries(&self) -> Result<Primaries, DriverError> {
-        let slots = self.ask(redis::cmd("CLUSTER").arg("SLOTS")).await?.value;
-        self.0.servers.primaries(slots).map_err(|error| failure(&error))
+        let slots = self.execute(redis::cmd("CLUSTER").arg("SLOTS")).await?.value;
+        self.inner.servers.primaries(slots).map_err(|error| failure(&error))
     }
 
     /// Returns a connection to each primary. In a Cluster, each comes with its address.
@@ -467,7 +510,7 @@ impl Client {
         if !self.is_cluster() {
             return Ok(vec![(None, self.connection().await.map(|(connection, _)| connection))]);
         }
-        let servers = &self.0.servers;
+        let servers = &self.inner.servers;
         let response_timeout = self.config().limits.response();
         let connecting = self.primaries().await?.nodes.into_iter().map(async |node| {
             let result = match servers.client_for(&node) {
@@ -492,7 +535,7 @@ impl Client {
             return Ok((self.listen_at(&server).await?, Some(server)));
         }
         if !self.is_cluster() {
-            return Ok((self.0.servers.listen(&self.0.servers.single_client()?).await?, None));
+            return Ok((self.inner.servers.listen(&self.inner.servers.single_client()?).await?, None));
         }
 
         let mut nodes = self.primaries().await?.nodes;
@@ -510,7 +553,7 @@ impl Client {
 
     /// Opens a pub/sub connection to `node`.
     pub(crate) async fn listen_at(&self, node: &Host) -> Result<PubSub, DriverError> {
-        self.0.servers.listen(&self.0.servers.client_for(node)?).await
+        self.inner.servers.listen(&self.inner.servers.client_for(node)?).await
     }
 }
 

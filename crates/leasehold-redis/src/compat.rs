@@ -12,6 +12,8 @@ use leasehold_fence::redis as fence;
 use redis::aio::ConnectionLike;
 use std::{ops::Deref, time::Duration};
 
+const PLACEHOLDER: &str = "unnamed";
+
 #[deprecated = "`Config::parse` checks the prefix"]
 pub const MAX_PREFIX_BYTES: usize = address::MAX_PREFIX;
 
@@ -23,11 +25,13 @@ pub type FencedScript = fence::FencedScript;
 pub struct Fenced<C>(fence::Fenced<C>);
 
 impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
+    /// Wraps a connection. `mark` is the key that stores the highest accepted fencing token.
     pub fn new(connection: C, mark: impl Into<String>) -> Self {
         let key = mark.into();
-        // The names appear only in messages, and not every key is a valid name.
-        let mark = Mark::new(&key, "unnamed").or_else(|_| Mark::new("unnamed", "unnamed"));
-        Self(fence::Fenced::new(connection, mark.expect("a valid name")).with_key(key))
+        // The old API takes only a key. The names of the resource and the lease appear only in error
+        // messages, so a placeholder stands in for the lease, and for a key that is not a valid name.
+        let names = Mark::new(&key, PLACEHOLDER).or_else(|_| Mark::new(PLACEHOLDER, PLACEHOLDER));
+        Self(fence::Fenced::new(connection, names.expect("a valid name")).with_key(key))
     }
 }
 
@@ -43,7 +47,7 @@ impl<C> Deref for Fenced<C> {
 impl Config {
     #[deprecated = "use `prefix=` in the address"]
     pub fn with_prefix(self, prefix: &str) -> Result<Self, StoreErrorKind> {
-        Ok(Self { prefix: address::prefix(prefix)?, ..self })
+        Ok(Self { prefix: address::parse_prefix(prefix)?, ..self })
     }
 
     #[deprecated = "use `wait=` and `wait_timeout=` in the address"]

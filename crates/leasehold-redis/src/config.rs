@@ -19,9 +19,11 @@ pub struct Config {
     /// Whether the server's certificate is not checked.
     pub(crate) skips_verify: bool,
     pub(crate) database: i64,
+    /// The prefix of all keys and channels.
     pub(crate) prefix: Arc<str>,
     pub(crate) limits: Limits,
     pub(crate) wait: Option<Wait>,
+    /// How often a subscription checks whether the process of a lease holder has ended.
     pub(crate) session_poll: Duration,
 }
 
@@ -38,7 +40,7 @@ pub(crate) enum Target {
     Cluster(Vec<Host>),
 }
 
-/// The arguments of `WAIT`: a grant counts only if `replicas` replicas have it within `timeout`.
+/// The arguments of `WAIT`: a lease is acquired only if `replicas` replicas have it within `timeout`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wait {
     pub(crate) replicas: u32,
@@ -87,11 +89,12 @@ impl Config {
             Target::Sentinel { login, .. } => login.password.as_ref(),
             _ => None,
         };
-        let tls = self.tls.iter().flat_map(|tls| {
-            let client = tls.client.iter().flat_map(|(certificate, key)| [certificate, key]);
-            tls.ca.iter().chain(client)
+        let tls_secrets = self.tls.iter().flat_map(|tls| {
+            let client_identity = tls.client.iter().flat_map(|(certificate, key)| [certificate, key]);
+            tls.ca.iter().chain(client_identity)
         });
-        self.login.password.iter().chain(sentinel_password).chain(tls).map(Secret::reveal).collect()
+        let passwords = self.login.password.iter().chain(sentinel_password);
+        passwords.chain(tls_secrets).map(Secret::reveal).collect()
     }
 
     /// Returns the address as errors and spans show it: without user, password and parameters.

@@ -8,6 +8,8 @@ use std::{collections::HashMap, time::Duration};
 
 /// How long after the answer to `PUBLISH` its message may arrive.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(3);
+/// An idle timeout below this is reported, because connections may be closed between two renewals.
+const MIN_IDLE_TIMEOUT_SECS: f64 = 60.0;
 
 type Settings = HashMap<String, String>;
 
@@ -22,7 +24,8 @@ struct Server {
 /// Returns the settings and conditions of all primaries that endanger leases, the worst first.
 pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding>, DriverError> {
     let servers = inspect_servers(client).await?;
-    // One silent server does not hide the findings of the others. If none answers, return the error.
+    // If the only server does not answer, the diagnosis fails. In a Cluster, such a server becomes a finding
+    // instead, so that it does not hide the others.
     if let [Server { info: Err(error), address: None, .. }] = &servers[..]
         && !is_denied(error)
     {
@@ -32,25 +35,25 @@ pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding
     let mut findings = collect_findings(&servers, store);
     findings.extend(check_pubsub(client).await);
     findings.extend(client.diagnose_sentinels().await);
-    findings.extend(
-        client.config().skips_verify.then(|| Finding::unverified_server("ssl_cert_reqs or skip_verify")),
-    );
+    if client.config().skips_verify {
+        findings.push(Finding::unverified_server("ssl_cert_reqs or skip_verify"));
+    }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
 }
 
-/// Tests the pub/sub commands that waiters and the crash witness need. The `redis` crate does not report a
-/// refused subscription, so a message must arrive.
+/// Tests the pub/sub commands by which processes learn of releases and crashes. The `redis` crate does not
+/// report a refused subscription, so the test publishes a message and waits for it.
 async fn check_pubsub(client: &Client) -> Option<Finding> {
-    let channel = client.names().echo(&AttemptId::random().to_hex());
+    let channel = client.names().echo_channel(&AttemptId::random().to_hex());
     let echo_test = async {
         let (mut listener, _) = client.listen().await?;
         listener.subscribe(&channel).await.map_err(|error| failure(&error))?;
-        client.ask(redis::cmd("PUBLISH").arg(&channel).arg("")).await?;
+        client.execute(redis::cmd("PUBLISH").arg(&channel).arg("")).await?;
         let message = tokio::time::timeout(ECHO_TIMEOUT, listener.on_message().next()).await;
         message.ok().flatten().ok_or(DriverError::refused(StoreErrorKind::Denied))
     };
-    let numsub_test = async { client.ask(redis::cmd("PUBSUB").arg("NUMSUB").arg(&channel)).await };
+    let numsub_test = async { client.execute(redis::cmd("PUBSUB").arg("NUMSUB").arg(&channel)).await };
 
     let (severity, code, text) = match echo_test.await {
         Err(error) if is_denied(&error) => (
@@ -59,7 +62,7 @@ async fn check_pubsub(client: &Client) -> Option<Finding> {
             format!(
                 "This user cannot use the store's channels, so waiting replicas notice a release late, and the crash witness \
                  does not work. Give it +publish, +subscribe and &{}.",
-                client.names().every_channel()
+                client.names().channel_pattern()
             ),
         ),
         Err(error) => (Severity::Info, "blind", format!("Subscriptions were not checked: {}.", error.kind())),
@@ -76,7 +79,8 @@ async fn check_pubsub(client: &Client) -> Option<Finding> {
 /// Returns the durability of the weakest server, and logs the findings above `Info`. Called once, when a
 /// store is opened.
 pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
-    // If one server of a Cluster is down, the leases of the others must still be usable.
+    // A failure yields the weakest durability rather than an error, because a Cluster with one server down
+    // must still be usable.
     let result = tokio::time::timeout(client.config().limits.connect(1), inspect_servers(client)).await;
     let Ok(Ok(servers)) = result else { return Durability::Server };
     for finding in collect_findings(&servers, store) {
@@ -104,11 +108,11 @@ async fn inspect_servers(client: &Client) -> Result<Vec<Server>, DriverError> {
             }
         };
 
-        let ask = async |mut cmd: redis::Cmd| {
-            connection.clone().ask(&(&mut cmd).into()).await.map_err(|error| failure(&error))
+        let execute = async |mut cmd: redis::Cmd| {
+            connection.clone().execute(&(&mut cmd).into()).await.map_err(|error| failure(&error))
         };
         let config = std::mem::take(redis::cmd("CONFIG").arg("GET").arg("*"));
-        let (info, settings) = join(ask(redis::cmd("INFO")), ask(config)).await;
+        let (info, settings) = join(execute(redis::cmd("INFO")), execute(config)).await;
         let info = info.map(|info| parse_info(&String::from_redis_value(info).unwrap_or_default()));
         let settings = settings.map(|all: Value| Settings::from_redis_value(all).unwrap_or_default());
         servers.push(Server { address, info, settings });
@@ -166,15 +170,21 @@ impl Server {
 fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
     let setting = |name: &str| settings.get(name).or_else(|| info.get(name)).map(String::as_str);
     let mut findings = Vec::new();
-    let mut add = |severity, code, text: String| findings.push(Finding { severity, code, text });
+    check_eviction(setting, &mut findings);
+    check_persistence(setting, &mut findings);
+    check_idle_timeout(setting, &mut findings);
+    check_replication(setting, &mut findings);
+    findings
+}
 
+fn check_eviction<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
     let policy = setting("maxmemory_policy").or_else(|| setting("maxmemory-policy")).unwrap_or("noeviction");
     if policy.starts_with("volatile-") {
         let text = format!(
             "maxmemory-policy is {policy}. Leases, marks and gates have no expiry in Redis, and are not evicted. At its memory \
              limit, the server may evict candidates and messages, which delays handoffs."
         );
-        add(Severity::Info, "eviction", text);
+        findings.push(Finding { severity: Severity::Info, code: "eviction", text });
     } else if policy != "noeviction" {
         let has_memory_limit = setting("maxmemory").is_some_and(|limit| limit != "0");
         let severity = if has_memory_limit { Severity::Danger } else { Severity::Warning };
@@ -182,14 +192,15 @@ fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
             "maxmemory-policy is {policy}. At its memory limit, the server may evict leases and fence counters, and \
              two replicas may then hold one lease. "
         );
-        text += if has_memory_limit { "" } else { "No limit is set now. " };
-        add(
-            severity,
-            "eviction",
-            text + "Set maxmemory-policy to noeviction, or use a separate server for leases.",
-        );
+        if !has_memory_limit {
+            text += "No limit is set now. ";
+        }
+        text += "Set maxmemory-policy to noeviction, or use a separate server for leases.";
+        findings.push(Finding { severity, code: "eviction", text });
     }
+}
 
+fn check_persistence<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
     // This is `None` if the user may not read the setting, which is reported separately.
     let is_append_only =
         setting("appendonly").map(|on| on == "yes").or_else(|| setting("aof_enabled").map(|on| on == "1"));
@@ -201,25 +212,29 @@ fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
             "The server saves nothing to disk. A restart loses all leases, and other replicas can then acquire them \
              while they are still held. Set appendonly to yes."
         };
-        add(Severity::Warning, "no-persistence", text.to_owned());
+        findings.push(Finding { severity: Severity::Warning, code: "no-persistence", text: text.to_owned() });
     } else if let Some(text) = unsynced_writes(setting("appendfsync"), setting("no-appendfsync-on-rewrite")) {
-        add(Severity::Info, "last-second", text.to_owned());
+        findings.push(Finding { severity: Severity::Info, code: "last-second", text: text.to_owned() });
     }
+}
 
+fn check_idle_timeout<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
     if let Some(timeout) = setting("timeout").and_then(|timeout| timeout.parse::<f64>().ok())
         && timeout > 0.0
-        && timeout < 60.0
+        && timeout < MIN_IDLE_TIMEOUT_SECS
     {
         let text = format!(
             "The server closes connections that are idle for {timeout} s, so each renewal may have to reconnect first. \
              Subscriptions are not affected. Set timeout to 0, or to more than your ttl."
         );
-        add(Severity::Warning, "idle-timeout", text);
+        findings.push(Finding { severity: Severity::Warning, code: "idle-timeout", text });
     }
+}
 
+fn check_replication<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
     if setting("role") == Some("slave") {
         let text = "This server is a replica, which accepts no writes. Use the address of the primary, or of its sentinels.";
-        add(Severity::Danger, "replica", text.to_owned());
+        findings.push(Finding { severity: Severity::Danger, code: "replica", text: text.to_owned() });
     }
 
     let replicas = setting("connected_slaves").and_then(|count| count.parse::<u32>().ok()).unwrap_or(0);
@@ -228,9 +243,8 @@ fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
                     tokens, and a primary that is cut off from its sentinels goes on renewing leases. Fenced resources stay \
                     safe. To lose fewer, set min-replicas-to-write on the server and \
                     wait= in the address.";
-        add(Severity::Info, "failover-may-lose", text.to_owned());
+        findings.push(Finding { severity: Severity::Info, code: "failover-may-lose", text: text.to_owned() });
     }
-    findings
 }
 
 /// Describes what a power loss may undo. Without a sync, Linux writes data out after 30 s by default.

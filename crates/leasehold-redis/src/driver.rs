@@ -16,7 +16,8 @@ use crate::{
     diagnose,
     entry::StoredEntry,
     error::{failure, failure_at},
-    script::{GET, LIST, READ_SECOND, Request},
+    names::IndexKeys,
+    script::{GET, LIST, READ_SECOND_KEY, Request},
     session::Session,
     subscription::RedisSubscription,
 };
@@ -38,6 +39,11 @@ const MAX_ENTRIES_PER_SCRIPT: usize = 250;
 const SCAN_COUNT: usize = 1_000;
 /// How many keys are read to check that an address serves all hash slots.
 const SLOT_PROBES: usize = 16;
+/// The expected time until a subscriber learns of a change: under a millisecond on one host, plus an
+/// allowance for the network.
+const NOTIFICATION_LATENCY: Duration = Duration::from_millis(5);
+/// What a script returns in place of an entry that exists in layout 1, the key format of earlier versions.
+const NOT_MIGRATED: i64 = 0;
 
 /// Entries on a Redis or Valkey server, behind Sentinels, or in a Cluster.
 ///
@@ -95,9 +101,7 @@ impl RedisDriver {
         capabilities.crash_witness = true;
         // Replication is asynchronous: a replica that takes over may lack the latest changes.
         capabilities.failover_may_lose = true;
-        // Measured on one host: a message and a poll take less than a millisecond. This value leaves room for
-        // a network.
-        capabilities.wake_up = Duration::from_millis(5);
+        capabilities.wake_up = NOTIFICATION_LATENCY;
         Ok(Self { session: Session::new(client.clone()), client, address, capabilities, is_migrated: false })
     }
 
@@ -125,7 +129,9 @@ impl RedisDriver {
         let name = || self.client.names().key(key);
         let (text, is_orphaned) = match value {
             Value::Nil => return Ok(None),
-            Value::Int(0) => return Err(format::not_migrated(format_args!("lease {}", key.group)).into()),
+            Value::Int(NOT_MIGRATED) => {
+                return Err(format::not_migrated(format_args!("lease {}", key.group)).into());
+            }
             Value::BulkString(text) => (text, false),
             Value::Array(mut list) => match list.pop() {
                 Some(Value::BulkString(text)) => (text, true),
@@ -140,10 +146,14 @@ impl RedisDriver {
         if is_orphaned {
             stored.entry.liveness = Liveness::Orphaned;
             if stored.entry.session.as_ref() == Some(self.session.id()) {
-                self.session.on_missed(server_time.sent_at);
+                self.session.on_reported_missing(server_time.sent_at);
             }
         }
-        Ok(Some(stored).filter(|stored| key.collection.is_permanent() || stored.entry.liveness.is_live()))
+        if key.collection.is_permanent() || stored.entry.liveness.is_live() {
+            Ok(Some(stored))
+        } else {
+            Ok(None)
+        }
     }
 
     /// Returns how many entries may share a request. With shards, they are usually on different servers.
@@ -176,12 +186,12 @@ impl RedisDriver {
 
     /// Reads entries of any kind, and returns the results in the order of `keys`.
     async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
-        let (strings, fields): (Vec<_>, Vec<_>) =
+        let (string_keys, field_keys): (Vec<_>, Vec<_>) =
             keys.iter().cloned().partition(|key| key.collection.is_permanent());
         let results =
-            join_all(strings.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
+            join_all(string_keys.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
         let mut strings = results.into_iter().flatten().map(|result| Ok(result?.map(|stored| stored.entry)));
-        let mut fields = join_all(fields.iter().map(|key| self.get_field(key))).await.into_iter();
+        let mut fields = join_all(field_keys.iter().map(|key| self.get_field(key))).await.into_iter();
 
         let next = |key: &Key| if key.collection.is_permanent() { strings.next() } else { fields.next() };
         keys.iter()
@@ -198,11 +208,10 @@ impl RedisDriver {
             return vec![self.swap(swap).await];
         }
 
-        let _batch_guard = swaps
-            .iter()
-            .skip(1)
-            .any(|swap| ChangeKind::of(swap) != ChangeKind::Extension)
-            .then(|| self.client.expect_many());
+        // Changes other than extensions may each need a script call, so the client is told to batch them.
+        let expects_many_calls =
+            swaps.iter().skip(1).any(|swap| ChangeKind::of(swap) != ChangeKind::Extension);
+        let _batch_guard = if expects_many_calls { Some(self.client.expect_many()) } else { None };
 
         // Splits changes into runs that one script can carry out: renewals of leases with the same ttl, and
         // expiring entries of one group.
@@ -214,13 +223,13 @@ impl RedisDriver {
             _ => false,
         });
 
-        let changes = runs.flat_map(|run| {
+        let chunks = runs.flat_map(|run| {
             let kind = ChangeKind::of(&run[0]);
             let chunk_size =
                 if kind == ChangeKind::Field { MAX_ENTRIES_PER_SCRIPT } else { self.entries_per_request() };
             run.chunks(chunk_size).map(move |swaps| (kind, swaps))
         });
-        let changes = changes.map(async |(kind, swaps)| match kind {
+        let changes = chunks.map(async |(kind, swaps)| match kind {
             ChangeKind::Extension => self.extend(swaps).await,
             ChangeKind::Field => self.swap_fields(swaps).await,
             ChangeKind::Other => join_all(swaps.iter().map(|swap| self.swap(swap))).await,
@@ -236,7 +245,7 @@ impl RedisDriver {
 
         // The script also checks each entry's key of layout 1. Those keys are passed as `KEYS` alone if every
         // entry has one and this is no Cluster, and otherwise as arguments.
-        let old: Vec<_> = keys.iter().map(|key| self.client.names().in_layout_1(key)).collect();
+        let old: Vec<_> = keys.iter().map(|key| self.client.names().layout_1_key(key)).collect();
         let is_declared = !self.client.is_cluster() && old.iter().all(Option::is_some);
         let arguments = if is_declared {
             names.extend(old.into_iter().flatten());
@@ -250,7 +259,7 @@ impl RedisDriver {
         for old in arguments {
             request.arg(old.unwrap_or_default());
         }
-        let answer = self.client.ask(request).await;
+        let answer = self.client.execute(request).await;
         match answer.and_then(|Answer { value, .. }| self.split_time(value, sent_at)) {
             Ok((server_time, values)) => {
                 let results = keys.iter().zip(values).map(|(key, value)| {
@@ -303,12 +312,8 @@ impl RedisDriver {
             // If the chunk size has changed, the server has just turned out to have hash slots, and the read
             // is repeated.
             if chunk_size == self.entries_per_request() {
-                return Ok(chunks
-                    .into_iter()
-                    .collect::<Result<Vec<_>, _>>()?
-                    .into_iter()
-                    .flatten()
-                    .collect());
+                let listings = chunks.into_iter().collect::<Result<Vec<_>, _>>()?;
+                return Ok(listings.into_iter().flatten().collect());
             }
         }
     }
@@ -317,7 +322,7 @@ impl RedisDriver {
     async fn read_fields(&self, groups: &[Key]) -> Result<Listed, DriverError> {
         let sent_at = BootClock.now();
         let names: Vec<_> = groups.iter().map(|group| self.client.names().key(group)).collect();
-        let answer = self.client.ask(LIST.call(&names)).await?;
+        let answer = self.client.execute(LIST.call(&names)).await?;
         let (server_time, hashes) = self.split_time(answer.value, sent_at)?;
 
         let mut entries = Vec::new();
@@ -328,7 +333,7 @@ impl RedisDriver {
                 let key = Key { item: String::from_utf8_lossy(&item).into(), ..group.clone() };
                 match self.parse_entry(&key, value, server_time) {
                     Ok(None) => {}
-                    Ok(Some(stored)) => entries.push((stored.before, key, Ok(stored.entry))),
+                    Ok(Some(stored)) => entries.push((stored.origin, key, Ok(stored.entry))),
                     Err(error) => entries.push((String::new(), key, Err(error))),
                 }
             }
@@ -350,6 +355,8 @@ impl RedisDriver {
         Ok(keys)
     }
 
+    /// Returns all keys of a collection: from its index if that is complete and readable, and otherwise by a
+    /// scan.
     async fn all_keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
         self.client.probe_shards(None).await?;
         let names = self.client.names();
@@ -364,22 +371,18 @@ impl RedisDriver {
         if self.client.is_sharded() {
             self.check_all_slots_served().await?;
         }
-        Ok(self
-            .scan(&names.every_key(collection))
-            .await?
-            .iter()
-            .filter_map(|name| names.entry(name))
-            .collect())
+        let redis_keys = self.scan(&names.key_pattern(collection)).await?;
+        Ok(redis_keys.iter().filter_map(|name| names.parse_key(name)).collect())
     }
 
     /// Returns the keys that an index lists. A scan would take long if the server has millions of other keys.
     async fn keys_from_index(
         &self,
         collection: Collection,
-        [set, hash]: &[String; 2],
+        IndexKeys { set, hash }: &IndexKeys,
     ) -> Result<Vec<Key>, DriverError> {
-        // These keys do not exist, and are in different slots. So a server with shards, which has no index,
-        // refuses this.
+        // A server with hash slots has no index. To detect one, ask for two nonexistent keys in different
+        // slots, which it refuses.
         self.query::<()>(redis::cmd("SUNION").arg([set, ":0"].concat()).arg([set, ":1"].concat())).await?;
         let mut names = match self.scan_each(redis::cmd("SSCAN").arg(set), "*").await {
             // One answer with all names keeps the server busy for longer, but needs no further right.
@@ -399,14 +402,16 @@ impl RedisDriver {
     /// Refuses a single node of a Cluster, whose scan would find only a part. Unlike a proxy, it redirects
     /// some keys.
     async fn check_all_slots_served(&self) -> Result<(), DriverError> {
-        let probes = if self.client.is_cluster() { 0 } else { SLOT_PROBES };
-        let keys = (0..probes).map(|tag| self.client.names().tagged_name(&tag.to_string(), "probe"));
-        let requests = keys.map(|key| self.client.ask(Request::from(redis::cmd("GET").arg(key))));
+        if self.client.is_cluster() {
+            return Ok(());
+        }
+        let keys = (0..SLOT_PROBES).map(|tag| self.client.names().tagged_name(&tag.to_string(), "probe"));
+        let requests = keys.map(|key| self.client.execute(Request::from(redis::cmd("GET").arg(key))));
         join_all(requests).await.into_iter().try_for_each(|answer| answer.map(drop))
     }
 
     async fn query<T: FromRedisValue>(&self, request: impl Into<Request>) -> Result<T, DriverError> {
-        T::from_redis_value(self.client.ask(request).await?.value).map_err(|error| failure(&error.into()))
+        T::from_redis_value(self.client.execute(request).await?.value).map_err(|error| failure(&error.into()))
     }
 
     /// Returns the keys that match a pattern, from all primaries.
@@ -417,7 +422,7 @@ impl RedisDriver {
     /// Runs a cursor command, such as `SCAN` or `SSCAN`, to its end on each primary.
     async fn scan_each(&self, command: &Cmd, pattern: &str) -> Result<Vec<String>, DriverError> {
         let scans = self.client.connect_to_each().await?.into_iter().map(async |(_, connection)| {
-            scan(connection?, command, pattern).await.map_err(|error| failure(&error))
+            scan_server(connection?, command, pattern).await.map_err(|error| failure(&error))
         });
         let mut keys = Vec::new();
         for server_keys in join_all(scans).await {
@@ -514,22 +519,24 @@ impl Driver for RedisDriver {
         self.probe_for(keys).await?;
         let results =
             join_all(keys.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
-        results.into_iter().flatten().map(|result| Ok(result?.map(|stored| stored.until))).collect()
+        results.into_iter().flatten().map(|result| Ok(result?.map(|stored| stored.expires_at_ms))).collect()
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let names = self.client.names();
-        let request: Request = match self.client.is_one_server() || self.client.has_slots() {
-            true => redis::cmd("GET").arg(names.attachment(key)).into(),
-            // The attachment was written on the server of its entry, and a proxy may ignore the hash tag.
-            false => redis::cmd("EVAL")
-                .arg(READ_SECOND)
+        let request: Request = if self.client.is_one_server() || self.client.has_slots() {
+            redis::cmd("GET").arg(names.attachment(key)).into()
+        } else {
+            // The attachment is on the server of its entry. A proxy may ignore hash tags, so the read is
+            // routed by the entry's key.
+            redis::cmd("EVAL")
+                .arg(READ_SECOND_KEY)
                 .arg(2)
                 .arg(names.key(key))
                 .arg(names.attachment(key))
-                .into(),
+                .into()
         };
-        let answer = self.client.ask(request).await;
+        let answer = self.client.execute(request).await;
         let value = answer.map_err(|error| error.with_unknown(false))?.value;
         let bytes = Option::<Vec<u8>>::from_redis_value(value);
         Ok(bytes.map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?.map(Into::into))
@@ -584,7 +591,7 @@ impl Driver for RedisDriver {
     }
 
     async fn subscribe(&self) -> Result<RedisSubscription, DriverError> {
-        RedisSubscription::begin(&self.client, self.session.id()).await
+        RedisSubscription::open(&self.client, self.session.id()).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
@@ -595,13 +602,17 @@ impl Driver for RedisDriver {
     }
 }
 
-async fn scan(mut connection: Connection, command: &Cmd, pattern: &str) -> Result<Vec<String>, RedisError> {
+async fn scan_server(
+    mut connection: Connection,
+    command: &Cmd,
+    pattern: &str,
+) -> Result<Vec<String>, RedisError> {
     let mut keys = Vec::new();
     let mut cursor = 0_u64;
     loop {
         let mut step = command.clone();
         step.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(SCAN_COUNT);
-        let answer = connection.ask(&(&mut step).into()).await?;
+        let answer = connection.execute(&(&mut step).into()).await?;
         let (next, page) = <(u64, Vec<Vec<u8>>)>::from_redis_value(answer)?;
         keys.extend(page.into_iter().filter_map(|key| String::from_utf8(key).ok()));
         if next == 0 {

@@ -1,5 +1,7 @@
-//! The format of an entry in Redis: a line of four words, and then its value. `scripts/entry.lua` describes
-//! them.
+//! The format of an entry in Redis: a fixed-width header line, and then the value.
+//!
+//! The header has four words: the version, the expiry, the [origin](StoredEntry::origin), and the id of the
+//! session (the writing process) with which the entry ends. `scripts/entry.lua` implements the same format.
 
 use leasehold_core::driver::{Entry, Liveness};
 use std::{str::from_utf8, time::Duration};
@@ -7,49 +9,55 @@ use std::{str::from_utf8, time::Duration};
 /// The placeholder for a missing version or session.
 pub(crate) const NONE: &str = "----------------";
 
+/// The length of a version, an origin or a session id, in bytes.
+pub(crate) const ID_LEN: usize = 16;
+const EXPIRY_DIGITS: usize = 13;
+/// Three ids, the expiry, and the three spaces between them.
+const HEADER_LEN: usize = 3 * ID_LEN + EXPIRY_DIGITS + 3;
+
 /// An entry, and the other parts of its first line.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
     /// The entry's previous version. For a field of a hash: when it was created.
-    pub(crate) before: String,
+    pub(crate) origin: String,
     /// The expiry in ms of the server's time; 0 for none.
-    pub(crate) until: u64,
+    pub(crate) expires_at_ms: u64,
 }
 
 impl StoredEntry {
-    /// Parses the text of an entry; `now` is the server's time in ms.
+    /// Parses the text of an entry, or returns `None` if it is malformed. `now` is the server's time in ms.
     pub(crate) fn read(text: &[u8], now: u64) -> Option<Self> {
         let text = from_utf8(text).ok()?;
 
-        // The first line has a fixed width: three words of 16 bytes, 13 digits and three spaces.
-        let line = text.get(..64)?;
-        let value = text.get(64..)?.strip_prefix('\n')?;
+        let line = text.get(..HEADER_LEN)?;
+        let value = text.get(HEADER_LEN..)?.strip_prefix('\n')?;
 
         let mut words = line.split(' ');
         let version = words.next()?;
-        let until = words.next()?;
-        let before = words.next()?;
+        let expiry = words.next()?;
+        let origin = words.next()?;
         let session = words.next()?;
-        if [version, before, session].iter().any(|word| word.len() != 16) || words.next().is_some() {
+        if [version, origin, session].iter().any(|word| word.len() != ID_LEN) || words.next().is_some() {
             return None;
         }
 
-        let until: u64 = until.parse().ok()?;
-        // An entry is still live in its last millisecond, so no ttl is shorter than requested.
-        let liveness = match until.saturating_sub(now) {
+        let expires_at_ms: u64 = expiry.parse().ok()?;
+        // Writers add one millisecond to the expiry, so that no ttl is shorter than requested. It is
+        // subtracted here, but a live entry always reports at least 1 ms.
+        let liveness = match expires_at_ms.saturating_sub(now) {
             0 => Liveness::Expired,
             remaining_ms => Liveness::Live(Duration::from_millis((remaining_ms - 1).max(1))),
         };
-        let session = (session != NONE).then(|| session.into());
+        let session = if session == NONE { None } else { Some(session.into()) };
         let entry = Entry { version: version.into(), value: value.into(), liveness, session };
-        Some(Self { entry, before: before.to_owned(), until })
+        Some(Self { entry, origin: origin.to_owned(), expires_at_ms })
     }
 }
 
 /// Formats an entry, as the scripts do.
-pub(crate) fn encode(version: &str, until: u64, session: &str, value: &str) -> String {
-    format!("{version} {until:013} {NONE} {session}\n{value}")
+pub(crate) fn encode(version: &str, expires_at_ms: u64, session: &str, value: &str) -> String {
+    format!("{version} {expires_at_ms:013} {NONE} {session}\n{value}")
 }
 
 #[cfg(test)]
@@ -59,8 +67,8 @@ mod tests {
     #[test]
     fn an_entry_is_read_as_it_was_written_and_nothing_else_is_one() {
         let text = encode("0123456789abcdef", 1_500, NONE, "{}\n");
-        let StoredEntry { entry, before, .. } = StoredEntry::read(text.as_bytes(), 1_000).unwrap();
-        assert_eq!((&*entry.version, &*entry.value, &*before), ("0123456789abcdef", "{}\n", NONE));
+        let StoredEntry { entry, origin, .. } = StoredEntry::read(text.as_bytes(), 1_000).unwrap();
+        assert_eq!((&*entry.version, &*entry.value, &*origin), ("0123456789abcdef", "{}\n", NONE));
         assert_eq!((entry.liveness, entry.session), (Liveness::Live(Duration::from_millis(499)), None));
         assert_eq!(StoredEntry::read(text.as_bytes(), 1_500).unwrap().entry.liveness, Liveness::Expired);
         for foreign in

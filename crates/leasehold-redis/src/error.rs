@@ -5,12 +5,14 @@ use leasehold_core::{
     driver::{DriverError, unreachable, untrusted},
 };
 use redis::{ErrorKind, RedisError};
+use std::time::Duration;
 
 /// Converts the error of a request that changes nothing, or that is one plain command. If a server reported
 /// it, the request was refused as a whole. For all other errors, it is unknown whether the server carried it
 /// out.
 pub(crate) fn failure(error: &RedisError) -> DriverError {
-    let is_refused = error.code().is_some() && !is_lost_by_proxy(error) || error.is_connection_refusal();
+    let is_refused_by_server = error.code().is_some() && !is_lost_by_proxy(error);
+    let is_refused = is_refused_by_server || error.is_connection_refusal();
     DriverError::refused(classify(error)).with_unknown(!is_refused).because(describe_error(error))
 }
 
@@ -18,13 +20,18 @@ pub(crate) fn failure(error: &RedisError) -> DriverError {
 /// its own trouble like a refusal. So only errors that are known to come before the first write count as
 /// refusals.
 pub(crate) fn may_have_written(error: &RedisError) -> bool {
-    let is_not_run = || {
-        is_cross_slot(error)
-            || code(error) == Some("NOSCRIPT")
-            || error.detail().is_some_and(|message| message.starts_with("unknown command"))
-    };
-    error.code() == Some(PARTIAL)
-        || error.code().is_some() && classify(error) == StoreErrorKind::Other && !is_not_run()
+    match error.code() {
+        Some(PARTIAL) => true,
+        Some(_) => classify(error) == StoreErrorKind::Other && !is_rejected_before_start(error),
+        None => false,
+    }
+}
+
+/// Whether the server rejected a script without running it.
+fn is_rejected_before_start(error: &RedisError) -> bool {
+    is_cross_slot(error)
+        || effective_code(error) == Some("NOSCRIPT")
+        || error.detail().is_some_and(|message| message.starts_with("unknown command"))
 }
 
 /// The code with which a script reports a write that it could not undo.
@@ -55,14 +62,14 @@ fn server_message(error: &RedisError) -> String {
 /// Converts the error of a request for `key`. Unlike [`failure`], it names the key if that has the wrong
 /// type, which the server does not.
 pub(crate) fn failure_at(error: &RedisError, key: &str) -> DriverError {
-    match code(error) {
+    match effective_code(error) {
         Some("WRONGTYPE") => DriverError::corrupt(key, "it has another type of value"),
         _ => failure(error),
     }
 }
 
 /// Converts an error that occurred while connecting.
-pub(crate) fn not_connected(error: &RedisError, uses_tls: bool) -> DriverError {
+pub(crate) fn connect_error(error: &RedisError, uses_tls: bool) -> DriverError {
     let mut description = describe_error(error);
     if uses_tls && (error.is_timeout() || description.ends_with("timed out")) {
         description = format!("{description}; {NO_TLS_ADVICE}");
@@ -70,20 +77,35 @@ pub(crate) fn not_connected(error: &RedisError, uses_tls: bool) -> DriverError {
     DriverError::refused(classify(error)).because(description)
 }
 
-/// Returns the error for an answer that did not come within `waited`.
-pub(crate) fn timeout_error(waited: std::time::Duration, uses_tls: bool) -> DriverError {
-    let error = DriverError::refused(StoreErrorKind::TimedOut(waited));
-    let slow = "for a slow server, raise timeout= in the address";
-    if uses_tls { error.because(format!("{NO_TLS_ADVICE}; {slow}")) } else { error.because(slow) }
+/// Converts an error before or after the handshake of a connection, where advice about TLS would mislead.
+pub(crate) fn setup_error(error: &RedisError) -> DriverError {
+    DriverError::refused(classify(error)).because(describe_error(error))
 }
+
+/// Returns the error for a request on an open connection that got no answer within `waited`.
+pub(crate) fn response_timeout_error(waited: Duration) -> DriverError {
+    DriverError::refused(StoreErrorKind::TimedOut(waited)).because(SLOW_SERVER_ADVICE)
+}
+
+/// Returns the error for a connection that did not open within `waited`.
+pub(crate) fn timeout_error(waited: Duration, uses_tls: bool) -> DriverError {
+    let error = DriverError::refused(StoreErrorKind::TimedOut(waited));
+    if uses_tls {
+        error.because(format!("{NO_TLS_ADVICE}; {SLOW_SERVER_ADVICE}"))
+    } else {
+        error.because(SLOW_SERVER_ADVICE)
+    }
+}
+
+const SLOW_SERVER_ADVICE: &str = "for a slow server, raise timeout= in the address";
 
 /// Advice after a timeout. A server without TLS takes the TLS handshake for an incomplete request, and waits
 /// for the rest.
 const NO_TLS_ADVICE: &str = "if the server does not use TLS there, write redis instead of rediss";
 
 /// Whether the server of a connection is gone, silent, no longer the primary, or wants a new login.
-pub(crate) fn is_lost(error: &RedisError) -> bool {
-    match code(error) {
+pub(crate) fn is_connection_lost(error: &RedisError) -> bool {
+    match effective_code(error) {
         Some(code) => matches!(code, "READONLY" | "MASTERDOWN" | "LOADING" | "NOAUTH" | "WRONGPASS"),
         None => {
             error.is_io_error()
@@ -95,7 +117,8 @@ pub(crate) fn is_lost(error: &RedisError) -> bool {
 /// Whether a request was refused because its keys are in several slots. Some proxies put `ERR` before the
 /// code.
 pub(crate) fn is_cross_slot(error: &RedisError) -> bool {
-    code(error) == Some("CROSSSLOT") || error.detail().is_some_and(|message| message.starts_with("CROSSSLOT"))
+    effective_code(error) == Some("CROSSSLOT")
+        || error.detail().is_some_and(|message| message.starts_with("CROSSSLOT"))
 }
 
 /// Returns the text of an error with its cause. The error chain would repeat it.
@@ -106,7 +129,8 @@ fn describe_error(error: &RedisError) -> String {
     }
 
     let mut message = error.to_string();
-    // For an unknown command, a server quotes its arguments. Those of `AUTH` include the password.
+    // The server quotes the arguments of an unknown command. They are cut off, because those of `AUTH`
+    // include the password.
     if let Some(end) = message.find(", with args beginning with") {
         message.truncate(end);
     }
@@ -120,7 +144,7 @@ fn describe_error(error: &RedisError) -> String {
                 and sentinels get sentinel_password".to_owned();
     }
 
-    match ADVICE.iter().find(|(code, _)| self::code(error) == Some(code) || message.contains(code)) {
+    match ADVICE.iter().find(|(code, _)| effective_code(error) == Some(code) || message.contains(code)) {
         Some((code, advice)) => format!("{code}: {advice}"),
         None if error.code().is_none() => unreachable(message),
         None => message,
@@ -132,7 +156,7 @@ fn describe_error(error: &RedisError) -> String {
 fn is_wrong_login(error: &RedisError) -> bool {
     (error.kind() == ErrorKind::AuthenticationFailed || is_denied_by_cluster(error))
         && classify(error) == StoreErrorKind::Denied
-        && code(error) != Some("DENIED")
+        && effective_code(error) != Some("DENIED")
 }
 
 /// Whether a Cluster refused the login. The `redis` crate reports that as an I/O error, and keeps only its
@@ -181,7 +205,7 @@ fn is_not_redis(error: &RedisError) -> bool {
 /// sentence: `ERR Error running script (call to …): @user_script: 1: -READONLY You can't …`. The dash is
 /// missing if the command itself has failed, as with `WRONGTYPE`. If the script returns the error, the
 /// sentence begins at `@user_script`.
-fn code(error: &RedisError) -> Option<&str> {
+fn effective_code(error: &RedisError) -> Option<&str> {
     let code = error.code()?;
     let after_script = match error.detail() {
         Some(detail) if code == "ERR" => detail.rsplit_once("@user_script:").map(|(_, rest)| rest),
@@ -191,7 +215,10 @@ fn code(error: &RedisError) -> Option<&str> {
 
     let is_position = |c: char| c.is_ascii_digit() || ": -".contains(c);
     let word = after_script.and_then(|rest| rest.trim_start_matches(is_position).split(' ').next());
-    word.filter(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_uppercase())).or(Some(code))
+    match word {
+        Some(word) if !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_uppercase()) => Some(word),
+        _ => Some(code),
+    }
 }
 
 /// A script gets the refusal of a command without a code. These are the texts of Redis up to 7.0, and of
@@ -204,7 +231,7 @@ fn config_error(problem: &str) -> StoreErrorKind {
 
 fn classify(error: &RedisError) -> StoreErrorKind {
     let message = server_message(error);
-    match code(error) {
+    match effective_code(error) {
         Some("OOM") => return StoreErrorKind::Full,
         Some("MISCONF" | "NOREPLICAS" | "NOGOODSLAVE") => return StoreErrorKind::NotWriting(message.into()),
         Some("READONLY") => return StoreErrorKind::ReadOnly,
@@ -212,7 +239,8 @@ fn classify(error: &RedisError) -> StoreErrorKind {
         Some("LOADING" | "MASTERDOWN" | "CLUSTERDOWN" | "TRYAGAIN" | "BUSY" | "UNKILLABLE") => {
             return StoreErrorKind::Unreachable;
         }
-        // All keys of one request to a Cluster have the same hash tag.
+        // The Cluster client follows redirections and never mixes slots, so these errors mean that a Cluster
+        // node was addressed as a single server.
         Some("MOVED" | "ASK" | "CROSSSLOT") => {
             return config_error("this server is part of a Cluster: write redis+cluster:// and its hosts");
         }
@@ -231,6 +259,11 @@ fn classify(error: &RedisError) -> StoreErrorKind {
         _ => {}
     }
 
+    classify_by_text(error)
+}
+
+/// Classifies an error that has no code, or an unspecific one such as `ERR`.
+fn classify_by_text(error: &RedisError) -> StoreErrorKind {
     let text = error.to_string();
     if let Some((_, mistake)) = ADDRESS_MISTAKES.iter().find(|(message, _)| text.contains(message)) {
         return config_error(mistake);
@@ -239,8 +272,8 @@ fn classify(error: &RedisError) -> StoreErrorKind {
     if text.contains("max number of clients") || text.contains("ERR_IAM_EXHAUSTED") {
         return StoreErrorKind::Unreachable;
     }
-    if let Some(untrusted) = untrusted(&text) {
-        return untrusted;
+    if let Some(kind) = untrusted(&text) {
+        return kind;
     }
 
     match error.kind() {

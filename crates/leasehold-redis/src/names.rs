@@ -6,9 +6,9 @@
 //! ```text
 //! leasehold:{LEASE}:lease            string   the lease
 //! leasehold:{LEASE}:note             string   its attachment
-//! leasehold:{LEASE}:fence:RESOURCE   string   a fence mark
-//! leasehold:{LEASE}:gate             hash     who writes to its resources, by resource
-//! leasehold:{LEASE}:candidate        hash     who wants it
+//! leasehold:{LEASE}:fence:RESOURCE   string   a fence mark: the highest token that the resource accepted
+//! leasehold:{LEASE}:gate             hash     the current writer of each resource
+//! leasehold:{LEASE}:candidate        hash     the replicas that wait for the lease
 //! leasehold:{REPLICA}:message        hash     messages
 //! leasehold:leases                   set      the names of all leases, except in a Cluster
 //! leasehold:schedules                set      the names of all schedules, likewise
@@ -16,7 +16,7 @@
 //! leasehold:{RANDOM}:probe           string   exists while a connection is probed for shards
 //! leasehold:layout                   string   the layout version
 //! leasehold:session:ID               channel  subscribed as long as a process lives
-//! leasehold:{ID}:ended               channel  subscribed by those who watch a session, and told its end
+//! leasehold:{ID}:ended               channel  announces that the process with this session has ended
 //! leasehold:{ID}:echo                channel  test messages that a subscription sends to itself
 //! ```
 //!
@@ -29,20 +29,23 @@ use std::sync::Arc;
 /// Characters that would end or begin a hash tag.
 const TAG_ESCAPES: &AsciiSet = &AsciiSet::EMPTY.add(b'%').add(b'{').add(b'}');
 
+/// The number of hash slots in a Cluster.
+const SLOT_COUNT: u16 = 16_384;
+
 /// Builds and parses the names of keys and channels below one prefix.
 #[derive(Debug, Clone)]
 pub(crate) struct Names {
     prefix: Arc<str>,
-    /// The suffix of channel names. Channels belong to no database, so messages reach clients of all
-    /// databases.
-    database: String,
+    /// `:DATABASE`, or empty for database 0. Redis shares its channels among all databases, so the suffix
+    /// keeps their stores apart.
+    channel_suffix: String,
 }
 
 impl Names {
     /// Creates the names. `prefix` must contain no brace, because the first brace of a key begins its hash
     /// tag.
     pub(crate) fn new(prefix: Arc<str>, database: i64) -> Self {
-        Self { prefix, database: if database == 0 { String::new() } else { format!(":{database}") } }
+        Self { prefix, channel_suffix: if database == 0 { String::new() } else { format!(":{database}") } }
     }
 
     /// Returns the key of a permanent entry, or of the hash that contains the entry.
@@ -60,14 +63,14 @@ impl Names {
         self.tagged_name(&key.group, "note")
     }
 
-    /// Returns the keys of the index of a collection, if it has one: the set and the hash.
-    pub(crate) fn index(&self, collection: Collection) -> Option<[String; 2]> {
+    /// Returns the keys of the index of a collection, if it has one.
+    pub(crate) fn index(&self, collection: Collection) -> Option<IndexKeys> {
         let word = match collection {
             Collection::Lease => "leases",
             Collection::Schedule => "schedules",
             _ => return None,
         };
-        Some(["", ":more"].map(|end| [&*self.prefix, word, end].concat()))
+        Some(IndexKeys { set: [&*self.prefix, word].concat(), hash: [&*self.prefix, word, ":more"].concat() })
     }
 
     /// Returns the key of the layout version.
@@ -76,7 +79,7 @@ impl Names {
     }
 
     /// Returns the key that a lease's record or a fence mark had in layout 1.
-    pub(crate) fn in_layout_1(&self, key: &Key) -> Option<String> {
+    pub(crate) fn layout_1_key(&self, key: &Key) -> Option<String> {
         let item = utf8_percent_encode(&key.item, TAG_ESCAPES);
         match key.collection {
             Collection::Lease => Some(self.tagged_name(&key.group, "fence")),
@@ -87,40 +90,40 @@ impl Names {
 
     /// Returns the channel on which an entry is published; `None` if it is the same as its key.
     pub(crate) fn channel(&self, key: &Key) -> Option<String> {
-        (!self.database.is_empty()).then(|| self.key(key) + &self.database)
+        if self.channel_suffix.is_empty() { None } else { Some(self.key(key) + &self.channel_suffix) }
     }
 
     /// Returns the channel that shows whether a process is alive.
-    pub(crate) fn session(&self, id: &str) -> String {
+    pub(crate) fn session_channel(&self, id: &str) -> String {
         format!("{}session:{id}", self.prefix)
     }
 
     /// Returns the channel on which the end of a session is published.
     pub(crate) fn session_end_channel(&self, id: &str) -> String {
-        self.tagged_name(id, "ended") + &self.database
+        self.tagged_name(id, "ended") + &self.channel_suffix
     }
 
     /// Returns the channel on which a subscription sends test messages to itself.
-    pub(crate) fn echo(&self, id: &str) -> String {
+    pub(crate) fn echo_channel(&self, id: &str) -> String {
         self.tagged_name(id, "echo")
     }
 
     /// Returns the pattern of all channels. It covers more than leases, because an ACL allows only the exact
     /// patterns that it lists, and this is the documented one.
-    pub(crate) fn every_channel(&self) -> String {
+    pub(crate) fn channel_pattern(&self) -> String {
         self.escaped_prefix() + "*"
     }
 
     /// Returns the pattern of all keys of a collection.
-    pub(crate) fn every_key(&self, collection: Collection) -> String {
+    pub(crate) fn key_pattern(&self, collection: Collection) -> String {
         let items = if collection == Collection::FenceMark { ":*" } else { "" };
         format!("{}{{*}}:{}{items}", self.escaped_prefix(), collection.as_str())
     }
 
     /// Parses a channel name into the subject of its messages.
     pub(crate) fn parse_channel(&self, channel: &str) -> Option<ChannelSubject> {
-        let (group, kind) = self.parts(channel)?;
-        match kind.strip_suffix(&self.database)? {
+        let (group, kind) = self.split_tag(channel)?;
+        match kind.strip_suffix(&self.channel_suffix)? {
             "ended" => Some(ChannelSubject::SessionEnded(group.into())),
             "lease" => Some(ChannelSubject::Entry(Key::new(Collection::Lease, &group, ""))),
             "message" => Some(ChannelSubject::Entry(Key::new(Collection::Message, &group, ""))),
@@ -129,8 +132,8 @@ impl Names {
     }
 
     /// Parses the Redis key of an entry or a hash. This is the inverse of [`Self::key`].
-    pub(crate) fn entry(&self, key: &str) -> Option<Key> {
-        let (group, kind) = self.parts(key)?;
+    pub(crate) fn parse_key(&self, key: &str) -> Option<Key> {
+        let (group, kind) = self.split_tag(key)?;
         let (kind, item) = kind.split_once(':').unwrap_or((kind, ""));
         let collection = Collection::named(kind)?;
         let entry_key = Key::new(collection, &group, item);
@@ -139,7 +142,7 @@ impl Names {
     }
 
     /// Splits a name into its decoded hash tag and the text after it.
-    pub(crate) fn parts<'a>(&self, name: &'a str) -> Option<(String, &'a str)> {
+    pub(crate) fn split_tag<'a>(&self, name: &'a str) -> Option<(String, &'a str)> {
         let (group, kind) = name.strip_prefix(&*self.prefix)?.strip_prefix('{')?.split_once("}:")?;
         Some((percent_decode_str(group).decode_utf8().ok()?.into_owned(), kind))
     }
@@ -147,7 +150,7 @@ impl Names {
     /// Returns `PREFIX{GROUP}:KIND`, with the group as the hash tag.
     pub(crate) fn tagged_name(&self, group: &str, kind: &str) -> String {
         // This avoids `format!`, because it runs for every request.
-        let mut name = String::with_capacity(self.prefix.len() + group.len() + kind.len() + 3);
+        let mut name = String::with_capacity(self.prefix.len() + group.len() + kind.len() + "{}:".len());
         name.push_str(&self.prefix);
         name.push('{');
         name.extend(utf8_percent_encode(group, TAG_ESCAPES));
@@ -169,6 +172,13 @@ impl Names {
     }
 }
 
+/// The keys that together list the names in a collection.
+pub(crate) struct IndexKeys {
+    pub(crate) set: String,
+    /// The fallback for users whose ACL does not let them write sets.
+    pub(crate) hash: String,
+}
+
 /// The subject of a message on a channel.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ChannelSubject {
@@ -184,7 +194,7 @@ pub(crate) fn slot(key: &[u8]) -> u16 {
         let close = rest.iter().position(|&b| b == b'}').filter(|&close| close > 0)?;
         Some(&rest[..close])
     });
-    crc16::State::<crc16::XMODEM>::calculate(tag.unwrap_or(key)) % 16_384
+    crc16::State::<crc16::XMODEM>::calculate(tag.unwrap_or(key)) % SLOT_COUNT
 }
 
 #[cfg(test)]
@@ -206,7 +216,7 @@ mod tests {
             for key in [Key::new(Collection::Lease, name, ""), Key::new(Collection::FenceMark, "a", name)] {
                 let text = names.key(&key);
                 assert!(seen.insert(text.clone()), "{name}");
-                assert_eq!(names.entry(&text), Some(key));
+                assert_eq!(names.parse_key(&text), Some(key));
             }
             let lease = Key::new(Collection::Lease, name, "");
             let channel = names.channel(&lease).unwrap();
@@ -217,9 +227,9 @@ mod tests {
             let tag = &text[text.find('{').unwrap() + 1..text.find('}').unwrap()];
             assert_eq!(percent_decode_str(tag).decode_utf8().unwrap(), name);
         }
-        assert_eq!(names.every_key(Collection::Lease), "app\\[1\\]:{*}:lease");
+        assert_eq!(names.key_pattern(Collection::Lease), "app\\[1\\]:{*}:lease");
         for strange in ["app[1]:{a}:note", "app[1]:{%61}:lease", "other:{a}:lease", "app[1]:leases"] {
-            assert_eq!(names.entry(strange), None, "{strange}");
+            assert_eq!(names.parse_key(strange), None, "{strange}");
         }
     }
 }

@@ -8,14 +8,15 @@ use std::{sync::LazyLock, time::Duration};
 pub(crate) struct Script {
     text: &'static str,
     hash: String,
-    /// The script's number in [`BATCH`]; `None` if it is never batched.
-    number: Option<u8>,
+    /// The script's position in the Lua table of [`BATCH`], counted from 1; `None` if it is never batched.
+    batch_index: Option<u8>,
 }
 
+/// Defines a script from a file, preceded by the shared helpers in `entry.lua`.
 macro_rules! script {
-    ($name:ident, $file:literal, $number:expr) => {
+    ($name:ident, $file:literal, $batch_index:expr) => {
         pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
-            Script::new(concat!(include_str!("scripts/entry.lua"), include_str!($file)), $number)
+            Script::new(concat!(include_str!("scripts/entry.lua"), include_str!($file)), $batch_index)
         });
     };
 }
@@ -27,8 +28,8 @@ script!(LIST, "scripts/list.lua", Some(4));
 script!(EXTEND, "scripts/extend.lua", None);
 script!(MIGRATE, "scripts/migrate.lua", None);
 
-/// The script that runs a batch. It contains the numbered scripts as functions, in the order of their
-/// numbers.
+/// The script that runs a batch. It contains the other scripts as functions, whose order must match their
+/// `batch_index`. So must the Lua constant `FIELD`.
 static BATCH: LazyLock<Script> = LazyLock::new(|| {
     let text = concat!(
         "local protect, FIELD = pcall, 2\n",
@@ -48,17 +49,19 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
 });
 
 /// A script that reads its second key. The first key only selects the server to which a proxy routes it.
-pub(crate) const READ_SECOND: &str = "return redis.call('GET', KEYS[2])";
+pub(crate) const READ_SECOND_KEY: &str = "return redis.call('GET', KEYS[2])";
 
 /// The most keys and arguments of a call in a batch. A larger call gains little there, and would delay the
 /// others.
 const MAX_BATCHED_WORDS: usize = 16;
 /// The largest total size of those keys and arguments.
 const MAX_BATCHED_BYTES: usize = 4_096;
+/// The words of a script call before its first key: `EVALSHA`, the hash, and the number of keys.
+const SCRIPT_HEADER_WORDS: usize = 3;
 
 impl Script {
-    fn new(text: &'static str, number: Option<u8>) -> Self {
-        Self { text, hash: redis::Script::new(text).get_hash().to_owned(), number }
+    fn new(text: &'static str, batch_index: Option<u8>) -> Self {
+        Self { text, hash: redis::Script::new(text).get_hash().to_owned(), batch_index }
     }
 
     /// Starts a call of the script, to which the caller adds the arguments. All keys have the same hash tag;
@@ -70,7 +73,7 @@ impl Script {
         for key in keys {
             cmd.arg(key);
         }
-        Request { cmd, script: Some(self), keys: keys.len(), deletes: false, doubt_after: None }
+        Request { cmd, script: Some(self), key_count: keys.len(), deletes: false, doubt_after: None }
     }
 }
 
@@ -80,17 +83,18 @@ pub(crate) struct Request {
     pub(crate) cmd: Cmd,
     script: Option<&'static Script>,
     /// The number of the script's keys.
-    keys: usize,
+    key_count: usize,
     /// Whether the request deletes an entry.
     pub(crate) deletes: bool,
-    /// How long to wait for an answer before the connection is considered silent.
+    /// How long to wait for an answer before the client suspects that the connection is dead. Set for lease
+    /// renewals.
     pub(crate) doubt_after: Option<Duration>,
 }
 
 impl From<&mut Cmd> for Request {
     /// Wraps a command that was built with `redis::cmd(…).arg(…)`.
     fn from(cmd: &mut Cmd) -> Self {
-        Self { cmd: std::mem::take(cmd), script: None, keys: 0, deletes: false, doubt_after: None }
+        Self { cmd: std::mem::take(cmd), script: None, key_count: 0, deletes: false, doubt_after: None }
     }
 }
 
@@ -106,7 +110,7 @@ impl Request {
         let Some(script) = self.script else { return self.cmd.clone() };
         let mut cmd = redis::cmd("EVAL");
         cmd.arg(script.text);
-        cmd.arg(self.keys);
+        cmd.arg(self.key_count);
         for word in self.words() {
             cmd.arg(word);
         }
@@ -115,7 +119,7 @@ impl Request {
 
     /// Returns the keys of a script, and then its arguments.
     fn words(&self) -> impl Iterator<Item = &[u8]> {
-        self.cmd.args_iter().skip(3).filter_map(|arg| match arg {
+        self.cmd.args_iter().skip(SCRIPT_HEADER_WORDS).filter_map(|arg| match arg {
             Arg::Simple(bytes) => Some(bytes),
             _ => None,
         })
@@ -123,7 +127,7 @@ impl Request {
 
     /// Whether the request may be part of a [`batch`](Self::batch).
     pub(crate) fn fits_a_batch(&self) -> bool {
-        self.script.is_some_and(|script| script.number.is_some())
+        self.script.is_some_and(|script| script.batch_index.is_some())
             && self.words().count() <= MAX_BATCHED_WORDS
             && self.words().map(<[u8]>::len).sum::<usize>() <= MAX_BATCHED_BYTES
     }
@@ -131,16 +135,16 @@ impl Request {
     /// Combines `calls` into one call, whose answer is the list of their answers.
     #[expect(clippy::cast_possible_truncation, reason = "a call that fits a batch has few words")]
     pub(crate) fn batch<'a>(calls: impl Iterator<Item = &'a Self> + Clone) -> Self {
-        let keys: Vec<_> = calls.clone().flat_map(|call| call.words().take(call.keys)).collect();
+        let keys: Vec<_> = calls.clone().flat_map(|call| call.words().take(call.key_count)).collect();
 
         // Three bytes describe each call: its script's number, its count of keys and its count of arguments.
         let plan = calls.clone().flat_map(|call| {
-            let number = call.script.and_then(|script| script.number).unwrap_or_default();
-            [number, call.keys as u8, (call.words().count() - call.keys) as u8]
+            let batch_index = call.script.and_then(|script| script.batch_index).unwrap_or_default();
+            [batch_index, call.key_count as u8, (call.words().count() - call.key_count) as u8]
         });
         let mut batch = BATCH.call(&keys);
         batch.arg(plan.collect::<Vec<u8>>());
-        for argument in calls.flat_map(|call| call.words().skip(call.keys)) {
+        for argument in calls.flat_map(|call| call.words().skip(call.key_count)) {
             batch.arg(argument);
         }
         batch
@@ -153,7 +157,9 @@ impl Request {
 
     /// Returns the first key, by which a Cluster finds its server.
     pub(crate) fn first_key(&self) -> &[u8] {
-        match self.cmd.args_iter().nth(if self.script.is_some() { 3 } else { 1 }) {
+        // In a plain command, the key follows the command's name.
+        let position = if self.is_script() { SCRIPT_HEADER_WORDS } else { 1 };
+        match self.cmd.args_iter().nth(position) {
             Some(Arg::Simple(key)) => key,
             _ => &[],
         }

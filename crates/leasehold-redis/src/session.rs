@@ -18,7 +18,8 @@
 
 use crate::{
     client::Client,
-    error::{failure, timeout_error},
+    entry::ID_LEN,
+    error::{failure, response_timeout_error},
 };
 use futures_util::{
     StreamExt,
@@ -56,7 +57,7 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(client: Client) -> Self {
-        let id = AttemptId::random().to_hex()[..16].into();
+        let id = AttemptId::random().to_hex()[..ID_LEN].into();
         Self { client, id, connected_at: Arc::default(), task: Mutex::default() }
     }
 
@@ -72,7 +73,7 @@ impl Session {
             let mut task = lock(&self.task);
             if task.as_ref().is_none_or(AbortHandle::is_finished) {
                 self.connected_at.send_replace(None);
-                let channel = self.client.names().session(&self.id);
+                let channel = self.client.names().session_channel(&self.id);
                 *task = Some(self.client.spawn(keep_subscribed(
                     self.client.clone(),
                     channel,
@@ -88,7 +89,7 @@ impl Session {
 
     /// Handles an answer in which a server did not see the session. Reconnects, unless that has happened
     /// since `sent_at`.
-    pub(crate) fn on_missed(&self, sent_at: Moment) {
+    pub(crate) fn on_reported_missing(&self, sent_at: Moment) {
         self.connected_at
             .send_if_modified(|connected_at| connected_at.take_if(|since| *since <= sent_at).is_some());
     }
@@ -99,19 +100,20 @@ async fn keep_subscribed(client: Client, channel: String, connected_at: Arc<watc
     let mut connected_at_rx = connected_at.subscribe();
     let mut connections = Connections::default();
     let mut retry = Retry::new();
-    retry.lost(true);
-    // Whether none of the connections can be trusted any more.
-    let mut is_suspect = false;
+    schedule_reconnect(&mut retry);
+    // Set when a server has reported the session as missing. It is not known which connection is broken, so
+    // all are replaced.
+    let mut must_replace_all = false;
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
     loop {
         tokio::select! {
             () = until(retry.due()) => {
-                match connections.connect(&client, &channel, is_suspect).await {
+                match connections.connect(&client, &channel, must_replace_all).await {
                     Ok(()) => {
                         retry.done();
-                        is_suspect = false;
+                        must_replace_all = false;
                     }
                     Err(error) => {
                         tracing::debug!(error = %error.kind(), "a server has lost the session of this process");
@@ -120,23 +122,51 @@ async fn keep_subscribed(client: Client, channel: String, connected_at: Arc<watc
                 }
                 connected_at.send_replace(Some(BootClock.now()));
             }
-            () = connections.wait_for_loss() => retry.lost(true),
-            () = async { drop(connected_at_rx.wait_for(Option::is_none).await) }, if !is_suspect => {
-                is_suspect = true;
-                retry.lost(true);
+            () = connections.wait_for_loss() => schedule_reconnect(&mut retry),
+            () = async { drop(connected_at_rx.wait_for(Option::is_none).await) }, if !must_replace_all => {
+                must_replace_all = true;
+                schedule_reconnect(&mut retry);
             }
-            _ = checks.tick() => match connections.check(&client).await {
-                true => retry.lasted(),
-                false => retry.lost(true),
+            _ = checks.tick() => {
+                if connections.check(&client).await {
+                    retry.lasted();
+                } else {
+                    schedule_reconnect(&mut retry);
+                }
             }
         }
     }
 }
 
-/// One connection to each primary. The key is the address of a Cluster node, or `None` outside of a Cluster.
-/// The value includes the server's address if that came from the sentinels.
+/// Schedules an attempt to connect. It is urgent, because this process's leases can be taken while it has no
+/// session.
+fn schedule_reconnect(retry: &mut Retry) {
+    let is_urgent = true;
+    retry.lost(is_urgent);
+}
+
+/// The address of a Cluster node, or `None` for the only primary outside of a Cluster.
+type Node = Option<Host>;
+
+/// The primaries at which the session must be subscribed.
+struct PrimaryList {
+    nodes: Vec<Node>,
+    /// Whether `nodes` covers all hash slots.
+    is_complete: bool,
+}
+
+/// A connection that is subscribed to the session's channel.
+struct Subscriber {
+    connection: PubSub,
+    /// The server's address, if it came from the sentinels.
+    sentinel_host: Option<Arc<Host>>,
+}
+
+/// One connection to each primary.
 #[derive(Default)]
-struct Connections(BTreeMap<Option<Host>, (PubSub, Option<Arc<Host>>)>);
+struct Connections {
+    by_node: BTreeMap<Node, Subscriber>,
+}
 
 impl Connections {
     /// Subscribes at each primary that has no connection, or at all of them with `replace_all`. A failure at
@@ -147,8 +177,8 @@ impl Connections {
         channel: &str,
         replace_all: bool,
     ) -> Result<(), DriverError> {
-        let (nodes, is_complete) = list_primaries(client).await?;
-        let targets = nodes.iter().filter(|node| replace_all || !self.0.contains_key(*node));
+        let PrimaryList { nodes, is_complete } = list_primaries(client).await?;
+        let targets = nodes.iter().filter(|node| replace_all || !self.by_node.contains_key(*node));
         let attempts = join_all(targets.map(async |node| {
             let (mut connection, sentinel_host) = match node {
                 Some(node) => (client.listen_at(node).await?, None),
@@ -157,23 +187,23 @@ impl Connections {
             let response_timeout = client.config().limits.response();
             match timeout(response_timeout, connection.subscribe(channel)).await {
                 Ok(result) => result.map_err(|error| failure(&error))?,
-                Err(_) => return Err(timeout_error(response_timeout, false)),
+                Err(_) => return Err(response_timeout_error(response_timeout)),
             }
-            Ok((node.clone(), (connection, sentinel_host)))
+            Ok((node.clone(), Subscriber { connection, sentinel_host }))
         }));
 
         let mut result = Ok(());
         for connect_result in attempts.await {
             match connect_result {
-                // The old connection closes only now. So a channel that was subscribed always had a
-                // subscriber.
-                Ok((node, connection)) => drop(self.0.insert(node, connection)),
+                // The old connection is closed only after the new one has subscribed, so the channel never
+                // lacks a subscriber in between.
+                Ok((node, connection)) => drop(self.by_node.insert(node, connection)),
                 Err(error) => result = Err(error),
             }
         }
 
         if is_complete {
-            self.0.retain(|node, _| nodes.contains(node));
+            self.by_node.retain(|node, _| nodes.contains(node));
         } else if result.is_ok() {
             // The server that answered does not know all others yet, or the Cluster lacks a primary.
             result = Err(StoreErrorKind::Unreachable.into());
@@ -185,28 +215,30 @@ impl Connections {
     /// that do not.
     async fn check(&mut self, client: &Client) -> bool {
         let response_timeout = client.config().limits.response();
-        let pings = self.0.iter_mut().map(async |(node, (connection, sentinel_host))| {
+        let pings = self.by_node.iter_mut().map(async |(node, Subscriber { connection, sentinel_host })| {
             let answer = timeout(response_timeout, connection.ping::<Value>()).await;
             let is_primary =
                 matches!(answer, Ok(Ok(_))) && !client.is_replaced(sentinel_host.as_deref()).await;
-            (!is_primary).then(|| node.clone())
+            if is_primary { None } else { Some(node.clone()) }
         });
         let lost_nodes: Vec<_> = join_all(pings).await.into_iter().flatten().collect();
-        lost_nodes.iter().for_each(|node| drop(self.0.remove(node)));
+        for node in &lost_nodes {
+            self.by_node.remove(node);
+        }
 
         let covers_all_primaries = !client.is_cluster()
             || list_primaries(client)
                 .await
-                .is_ok_and(|(nodes, _)| nodes.iter().all(|node| self.0.contains_key(node)));
+                .is_ok_and(|primaries| primaries.nodes.iter().all(|node| self.by_node.contains_key(node)));
         lost_nodes.is_empty() && covers_all_primaries
     }
 
     /// Waits until one of the connections ends, and removes it. If there is none, waits forever.
     async fn wait_for_loss(&mut self) {
-        if self.0.is_empty() {
+        if self.by_node.is_empty() {
             return std::future::pending().await;
         }
-        let ends = self.0.iter_mut().map(|(node, (connection, _))| {
+        let ends = self.by_node.iter_mut().map(|(node, Subscriber { connection, .. })| {
             Box::pin(async move {
                 // Nothing is published on this channel, so ignore any message.
                 while connection.on_message().next().await.is_some() {}
@@ -214,15 +246,17 @@ impl Connections {
             })
         });
         let (node, ..) = select_all(ends).await;
-        self.0.remove(&node);
+        self.by_node.remove(&node);
     }
 }
 
-/// Returns the primaries, and whether the list is complete.
-async fn list_primaries(client: &Client) -> Result<(Vec<Option<Host>>, bool), DriverError> {
+async fn list_primaries(client: &Client) -> Result<PrimaryList, DriverError> {
     if !client.is_cluster() {
-        return Ok((vec![None], true));
+        return Ok(PrimaryList { nodes: vec![None], is_complete: true });
     }
     let primaries = client.primaries().await?;
-    Ok((primaries.nodes.into_iter().map(Some).collect(), primaries.is_complete))
+    Ok(PrimaryList {
+        nodes: primaries.nodes.into_iter().map(Some).collect(),
+        is_complete: primaries.is_complete,
+    })
 }

@@ -1,14 +1,15 @@
 //! Receives changes of entries over a dedicated pub/sub connection.
 //!
-//! Each entry is published with its content, so listeners do not have to read it. Redis does not announce the
-//! end of a session, so [`polls`] asks for it.
+//! Each entry is published with its content, so listeners do not have to read it. A *session* is a
+//! subscription that a process keeps for as long as it runs. Redis does not announce its end, so [`polls`]
+//! checks for that.
 
 mod polls;
 
 use crate::{
     client::Client,
     entry::StoredEntry,
-    error::{failure, timeout_error},
+    error::{failure, response_timeout_error},
     names::ChannelSubject,
 };
 use futures_util::StreamExt;
@@ -46,7 +47,7 @@ pub struct RedisSubscription {
 
 impl RedisSubscription {
     /// Opens the subscription. `session` is this process's own session, which is never polled.
-    pub(crate) async fn begin(client: &Client, session: &SessionId) -> Result<Self, DriverError> {
+    pub(crate) async fn open(client: &Client, session: &SessionId) -> Result<Self, DriverError> {
         let (connection, server) = client.listen().await?;
         let (sink, stream) = connection.split();
         let polls = Polls::new(client.clone(), session.clone());
@@ -61,7 +62,7 @@ impl RedisSubscription {
             polls_all: false,
         };
 
-        let echo = client.names().echo(session);
+        let echo = client.names().echo_channel(session);
         match subscription.subscribe(std::slice::from_ref(&echo)).await {
             Ok(()) => subscription.echo = Some(echo),
             Err(error) if error.is_unknown() => return Err(error),
@@ -83,8 +84,8 @@ impl RedisSubscription {
         self.client.config().limits.response()
     }
 
-    /// Returns the channels of topics, and whether they include the pattern of all channels.
-    fn channels(&self, topics: &[Topic]) -> (Vec<String>, bool) {
+    /// Returns the channels of topics. [`Topic::Leases`] is left out, because it needs a pattern.
+    fn channels(&self, topics: &[Topic]) -> Vec<String> {
         let names = self.client.names();
         let channel_of = |key: &Key| names.channel(key).unwrap_or_else(|| names.key(key));
         let channels = topics.iter().filter_map(|topic| match topic {
@@ -95,7 +96,7 @@ impl RedisSubscription {
             }
             Topic::Session(session) => Some(names.session_end_channel(session)),
         });
-        (channels.collect(), topics.contains(&Topic::Leases))
+        channels.collect()
     }
 
     /// Records what a message announces. Returns whether it is the test message.
@@ -105,7 +106,8 @@ impl RedisSubscription {
             return true;
         }
         match self.client.names().parse_channel(channel) {
-            // A subscriber of all leases receives other messages both by the pattern and by their channel.
+            // The pattern for all leases matches the store's other channels too. Those messages are ignored
+            // when they come through the pattern, so that none is reported twice.
             Some(ChannelSubject::Entry(key))
                 if !message.from_pattern() || key.collection == Collection::Lease =>
             {
@@ -119,6 +121,8 @@ impl RedisSubscription {
         false
     }
 
+    /// Parses a published entry, which for a message is preceded by a line with its item. If that fails, the
+    /// event only names the key, and the listener reads the entry itself.
     fn parse_event(&self, key: Key, payload: &[u8]) -> Event {
         let (item, text) = match payload.iter().position(|byte| *byte == b'\n') {
             Some(end) if key.collection == Collection::Message => (&payload[..end], &payload[end + 1..]),
@@ -154,27 +158,21 @@ impl fmt::Debug for RedisSubscription {
 
 impl Subscription for RedisSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        let sessions = |topics: &[Topic]| {
-            let sessions = topics.iter().filter_map(|topic| match topic {
-                Topic::Session(session) => Some(session.clone()),
-                _ => None,
-            });
-            sessions.collect::<Vec<_>>()
-        };
-        self.polls.update(sessions(add), &sessions(remove));
+        self.polls.update(sessions_of(add), &sessions_of(remove));
 
-        let (channels, has_all_leases) = self.channels(add);
-        self.subscribe(&channels).await?;
-        let pattern = self.client.names().every_channel();
-        if has_all_leases {
+        let added_channels = self.channels(add);
+        self.subscribe(&added_channels).await?;
+        let pattern = self.client.names().channel_pattern();
+        if add.contains(&Topic::Leases) {
             match with_timeout(self.response_timeout(), self.sink.psubscribe(&pattern)).await {
+                // The server has refused the pattern, so fall back to polling.
                 Err(error) if !error.is_unknown() => self.polls_all = true,
                 result => result?,
             }
         }
 
-        let (channels, has_all_leases) = self.channels(remove);
-        if has_all_leases && !std::mem::take(&mut self.polls_all) {
+        let channels = self.channels(remove);
+        if remove.contains(&Topic::Leases) && !std::mem::take(&mut self.polls_all) {
             with_timeout(self.response_timeout(), self.sink.punsubscribe(&pattern)).await?;
         }
         for chunk in channels.chunks(MAX_CHANNELS_PER_REQUEST) {
@@ -212,17 +210,27 @@ impl Subscription for RedisSubscription {
         }
 
         if let Some(echo) = &self.echo
-            // If the message cannot be published, the cause may be another connection.
-            && self.client.ask(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok()
+            // `PUBLISH` uses another connection. If it fails, this one is tested by the ping below.
+            && self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok()
         {
             let response_timeout = self.response_timeout();
             return match timeout(response_timeout, self.read_echo()).await {
                 Ok(result) => result,
-                Err(_) => Err(timeout_error(response_timeout, false)),
+                Err(_) => Err(response_timeout_error(response_timeout)),
             };
         }
         with_timeout(self.response_timeout(), async { self.sink.ping::<Value>().await.map(drop) }).await
     }
+}
+
+fn sessions_of(topics: &[Topic]) -> Vec<SessionId> {
+    topics
+        .iter()
+        .filter_map(|topic| match topic {
+            Topic::Session(session) => Some(session.clone()),
+            _ => None,
+        })
+        .collect()
 }
 
 async fn with_timeout(
@@ -231,6 +239,6 @@ async fn with_timeout(
 ) -> Result<(), DriverError> {
     match timeout(limit, work).await {
         Ok(result) => result.map_err(|error| failure(&error)),
-        Err(_) => Err(timeout_error(limit, false).with_unknown(true)),
+        Err(_) => Err(response_timeout_error(limit).with_unknown(true)),
     }
 }

@@ -15,6 +15,11 @@ use std::time::Duration;
 
 /// The largest number of connections of a store.
 pub(crate) const MAX_CONNECTIONS: usize = 64;
+const DEFAULT_CONNECTIONS: usize = 4;
+const DEFAULT_SESSION_POLL: Duration = Duration::from_millis(10);
+/// The lower bound of the default response timeout. It must exceed the second that a statement may wait for a
+/// lock.
+const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses an address, and takes missing parts from the environment.
 pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKind> {
@@ -37,9 +42,8 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     parameters.alias("witness_poll", "session_poll")?;
     let schema = Schema::new(parameters.take("schema").as_deref().unwrap_or(schema::DEFAULT))?;
     let connections = parse_pool_size(parameters.take("connections"))?;
-    // A statement may wait a second for a lock.
-    let mut limits = Limits::read_response(&mut parameters)?.at_least(Duration::from_secs(2));
-    let session_poll = parameters.timeout("session_poll", Duration::from_millis(10))?;
+    let mut limits = Limits::read_response(&mut parameters)?.at_least(MIN_RESPONSE_TIMEOUT);
+    let session_poll = parameters.timeout("session_poll", DEFAULT_SESSION_POLL)?;
     let migrates = parameters.flag("migrate")?.unwrap_or_default();
     let allows_read_only = parameters.flag("allow_read_only")?.unwrap_or_default();
     let password = parameters.secret("password")?;
@@ -50,7 +54,7 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     let server = servers::client(&settings, env)?;
     let password = match password {
         None if server.get_password().is_none() => Password::from_passfile(&settings, &server, env)?,
-        secret => secret.map(Password::Named),
+        secret => secret.map(Password::Explicit),
     };
 
     Ok(Config {
@@ -68,8 +72,9 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
 
 /// Parses the size of the pool. One connection is for requests that never wait, and the others are for
 /// changes, which may wait for a locked row.
-fn parse_pool_size(number: Option<String>) -> Result<usize, StoreErrorKind> {
-    match number.as_deref().unwrap_or("4").parse() {
+fn parse_pool_size(text: Option<String>) -> Result<usize, StoreErrorKind> {
+    let Some(text) = text else { return Ok(DEFAULT_CONNECTIONS) };
+    match text.parse() {
         Ok(number @ 1..=MAX_CONNECTIONS) => Ok(number),
         _ => refuse(format!("connections must be a number from 1 to {MAX_CONNECTIONS}")),
     }
@@ -89,16 +94,61 @@ fn parse_connect_timeout(text: &str) -> Result<Duration, StoreErrorKind> {
 /// Derives the verification mode and the certificate files from libpq's `ssl*` settings and default files.
 fn resolve_tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind> {
     let get = |name| settings.get(name).map(str::to_owned);
-    let trust = settings.get("sslmode").map(Trust::parse).transpose();
-    let trust = trust.or_else(|problem| settings.refuse("sslmode", problem))?;
-    let roots = get("sslrootcert").or_else(|| match trust? {
+    let sslmode = settings
+        .get("sslmode")
+        .map(Trust::parse)
+        .transpose()
+        .or_else(|problem| settings.refuse("sslmode", problem))?;
+    let roots = get("sslrootcert").or_else(|| match sslmode? {
         Trust::Disable | Trust::Prefer => None,
-        _ => Some(service::at_home(".postgresql/root.crt", env)?.display().to_string()),
+        _ => Some(service::find_user_file(".postgresql/root.crt", env)?.display().to_string()),
     });
 
-    // These rules follow libpq. Anybody can get a certificate from the system's authorities, so only the name
-    // in it proves something.
-    let trust = match (trust, roots.as_deref()) {
+    let trust = resolve_trust(settings, sslmode, roots.as_deref())?;
+
+    if matches!(trust, Trust::VerifyCa | Trust::VerifyFull)
+        && service::find_user_file(".postgresql/root.crl", env).is_some()
+    {
+        address::warn_once(
+            "~/.postgresql/root.crl is not used: leasehold does not check whether a certificate is revoked",
+        );
+    }
+
+    let is_direct = uses_direct_tls(settings, trust)?;
+    let sends_sni = settings.get("sslsni") != Some("0");
+
+    let roots = roots.filter(|roots| roots != "system");
+    let with_client_files = |certificate, key| {
+        let files = address::Tls::in_files([
+            ("sslrootcert", roots.clone()),
+            ("sslcert", certificate),
+            ("sslkey", key),
+        ])?;
+        Ok::<_, StoreErrorKind>(Tls { trust, files, is_direct, sends_sni })
+    };
+    let or_default_file =
+        |name, file| get(name).or_else(|| Some(service::find_user_file(file, env)?.display().to_string()));
+    let certificate = or_default_file("sslcert", ".postgresql/postgresql.crt");
+    let key = or_default_file("sslkey", ".postgresql/postgresql.key");
+    if let Ok(tls) = with_client_files(certificate, key)
+        && tls.connector().is_ok()
+    {
+        return Ok(tls);
+    }
+    // The user has not asked for the default files, so they are ignored if they cannot be used.
+    with_client_files(get("sslcert"), get("sslkey"))
+}
+
+/// Decides how the server is verified, from `sslmode` and the root certificates, by the rules of libpq.
+///
+/// Anybody can get a certificate from the system's authorities, so they are accepted only if the host name is
+/// verified too.
+fn resolve_trust(
+    settings: &Settings,
+    sslmode: Option<Trust>,
+    roots: Option<&str>,
+) -> Result<Trust, StoreErrorKind> {
+    let trust = match (sslmode, roots) {
         (None | Some(Trust::VerifyFull), Some("system")) => Trust::VerifyFull,
         (_, Some("system")) | (Some(Trust::VerifyCa), None) => {
             return settings.refuse(
@@ -116,15 +166,11 @@ fn resolve_tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind>
         }
         (trust, _) => trust.unwrap_or(Trust::Prefer),
     };
+    Ok(trust)
+}
 
-    if matches!(trust, Trust::VerifyCa | Trust::VerifyFull)
-        && service::at_home(".postgresql/root.crl", env).is_some()
-    {
-        address::warn_once(
-            "~/.postgresql/root.crl is not used: leasehold does not check whether a certificate is revoked",
-        );
-    }
-
+/// Whether the TLS handshake starts at once, without PostgreSQL's own negotiation.
+fn uses_direct_tls(settings: &Settings, trust: Trust) -> Result<bool, StoreErrorKind> {
     let is_direct = match settings.get("sslnegotiation") {
         None | Some("postgres") => false,
         // Direct TLS cannot fall back to plain text.
@@ -137,26 +183,7 @@ fn resolve_tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind>
         Some("direct") => true,
         Some(_) => return settings.refuse("sslnegotiation", "must be postgres or direct"),
     };
-    let sends_sni = settings.get("sslsni") != Some("0");
-
-    let roots = roots.filter(|roots| roots != "system");
-    let with_client_files = |certificate, key| {
-        let files = address::Tls::in_files([
-            ("sslrootcert", roots.clone()),
-            ("sslcert", certificate),
-            ("sslkey", key),
-        ])?;
-        Ok::<_, StoreErrorKind>(Tls { trust, files, is_direct, sends_sni })
-    };
-    let or_default_file =
-        |name, file| get(name).or_else(|| Some(service::at_home(file, env)?.display().to_string()));
-    // The user has not asked for the default files, so they are ignored if they cannot be used.
-    with_client_files(
-        or_default_file("sslcert", ".postgresql/postgresql.crt"),
-        or_default_file("sslkey", ".postgresql/postgresql.key"),
-    )
-    .and_then(|tls| tls.connector().map(|_| tls))
-    .or_else(|_| with_client_files(get("sslcert"), get("sslkey")))
+    Ok(is_direct)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::{
     platform,
-    service::{Env, at_home},
+    service::{Env, find_user_file},
     settings::Settings,
 };
 use leasehold_core::{
@@ -22,10 +22,10 @@ type Key = [String; 4];
 #[derive(Clone)]
 pub(crate) enum Password {
     /// From the file or environment variable that the address names.
-    Named(Secret),
+    Explicit(Secret),
     /// From a line of the password file. `initial_password` is the fallback if the line can no longer be
     /// read.
-    Listed { path: PathBuf, keys: Vec<Key>, initial_password: Secret },
+    Passfile { path: PathBuf, keys: Vec<Key>, initial_password: Secret },
 }
 
 impl Password {
@@ -37,7 +37,9 @@ impl Password {
         env: Env<'_>,
     ) -> Result<Option<Self>, StoreErrorKind> {
         let explicit_path = settings.get("passfile").and_then(|path| path::absolute(path).ok());
-        let Some(path) = explicit_path.clone().or_else(|| at_home(".pgpass", env)) else { return Ok(None) };
+        let Some(path) = explicit_path.clone().or_else(|| find_user_file(".pgpass", env)) else {
+            return Ok(None);
+        };
 
         let name = format!("the password file {}", path.display());
         let text = match read_file(&path) {
@@ -45,7 +47,8 @@ impl Password {
             Err(problem) if settings.in_address("passfile").is_some() => {
                 return refuse(format!("{name} {problem}"));
             }
-            // The server may need no password.
+            // The address does not name the file, and the server may need no password, so this is not an
+            // error.
             Err(problem) => {
                 if explicit_path.is_some() {
                     warn_once(&format!("{name} {problem}"));
@@ -62,14 +65,14 @@ impl Password {
             ));
             return Ok(None);
         }
-        Ok(Some(Self::Listed { path, keys, initial_password }))
+        Ok(Some(Self::Passfile { path, keys, initial_password }))
     }
 
     /// Returns the current password. If it comes from a file, the file is read again.
     pub(crate) fn reveal(&self) -> Arc<str> {
         match self {
-            Self::Named(secret) => secret.reveal(),
-            Self::Listed { path, keys, initial_password } => read_file(path)
+            Self::Explicit(secret) => secret.reveal(),
+            Self::Passfile { path, keys, initial_password } => read_file(path)
                 .ok()
                 .and_then(|text| find_password(&text, keys))
                 .map_or_else(|| initial_password.reveal(), Into::into),
@@ -77,13 +80,16 @@ impl Password {
     }
 }
 
+/// Returns one key for each host. As in libpq, the default socket directory is looked up as `localhost`.
 fn lookup_keys(server: &Config) -> Vec<Key> {
-    let ports = server.get_ports().iter().cycle().chain(std::iter::repeat(&5432));
+    let ports = server.get_ports().iter().cycle().chain(std::iter::repeat(&super::DEFAULT_PORT));
     let key = |(host, port): (&Host, &u16)| {
         let host = match host {
             Host::Tcp(name) => name.clone(),
             #[cfg(unix)]
-            Host::Unix(folder) if folder == path::Path::new(super::servers::SOCKETS) => "localhost".into(),
+            Host::Unix(folder) if folder == path::Path::new(super::servers::SOCKET_DIRECTORY) => {
+                "localhost".into()
+            }
             #[cfg(unix)]
             Host::Unix(folder) => folder.display().to_string(),
         };
@@ -97,19 +103,29 @@ fn lookup_keys(server: &Config) -> Vec<Key> {
 /// Returns the password of the first line that matches a key, trying the keys in order. A field of `*`
 /// matches anything.
 fn find_password(text: &str, keys: &[Key]) -> Option<String> {
-    let password = |key: &Key, line: &str| {
-        let rest = key.iter().try_fold(line, |line, expected_value| {
-            let (value, rest) = split_field(line);
-            rest.filter(|_| line.starts_with("*:") || value == *expected_value)
-        });
-        Some(split_field(rest?).0)
-    };
-    keys.iter().find_map(|key| text.split(['\r', '\n']).find_map(|line| password(key, line.trim_start())))
+    keys.iter().find_map(|key| text.split(['\r', '\n']).find_map(|line| match_line(line.trim_start(), key)))
+}
+
+/// Returns the password of a line `HOST:PORT:DATABASE:USER:PASSWORD`, if the line matches `key`.
+fn match_line(line: &str, key: &Key) -> Option<String> {
+    let mut rest = line;
+    for expected_value in key {
+        // The raw text is tested, because an escaped `\*` is not a wildcard.
+        let is_wildcard = rest.starts_with("*:");
+        let (value, after_field) = split_field(rest);
+        if !is_wildcard && value != *expected_value {
+            return None;
+        }
+        rest = after_field?;
+    }
+    let (password, _) = split_field(rest);
+    Some(password)
 }
 
 /// Splits a line at its first unescaped colon. Returns the unescaped field, and the rest if there is a colon.
 fn split_field(line: &str) -> (String, Option<&str>) {
-    let (mut chars, mut value) = (line.chars(), String::new());
+    let mut chars = line.chars();
+    let mut value = String::new();
     while let Some(c) = chars.next() {
         match c {
             ':' => return (value, Some(chars.as_str())),

@@ -17,6 +17,7 @@ pub(super) fn user_file(file: &str, env: impl Fn(&str) -> Option<String>) -> Opt
     Some([&folder, "postgresql", name].iter().collect())
 }
 
+/// Whether the file's group or other users have any permission on it. libpq ignores such a password file.
 #[cfg(unix)]
 pub(super) fn is_open_to_others(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;

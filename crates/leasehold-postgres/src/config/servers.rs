@@ -9,7 +9,7 @@ use std::path::Path;
 use tokio_postgres::{Config, config::TargetSessionAttrs};
 
 /// The default directory of the server's Unix socket.
-pub(super) const SOCKETS: &str = "/var/run/postgresql";
+pub(super) const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
 const DEFAULT_PORT: &str = "5432";
 
 /// Builds a client configuration for the same server and database that libpq would use.
@@ -17,9 +17,9 @@ pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreE
     let mut client = settings.client()?;
     add_hosts(&mut client, settings)?;
 
-    let user = settings.get("user").map(str::to_owned);
-    // A container may run under an id that has no account.
-    let user = user.or_else(|| whoami::username().ok()).or_else(|| env("USER"));
+    // `USER` is the last resort, for a container that runs under an id without an account.
+    let user =
+        settings.get("user").map(str::to_owned).or_else(|| whoami::username().ok()).or_else(|| env("USER"));
     if let Some(database) = settings.get("dbname").or(user.as_deref()) {
         client.dbname(database);
     }
@@ -43,6 +43,13 @@ pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreE
         }
     });
 
+    warn_if_location_changed(&client, settings, env);
+    Ok(client)
+}
+
+/// Warns if version 0.1.0 read the same address as another server or database. Old and new replicas would
+/// then not share their leases.
+fn warn_if_location_changed(client: &Config, settings: &Settings, env: Env<'_>) {
     let host = settings.get("hostaddr").or_else(|| settings.get("host"));
     let location = describe_location(host, settings.get("port"), client.get_dbname());
     let former_location = describe_former_location(settings, env);
@@ -53,9 +60,9 @@ pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreE
              postgres://USER@HOST:PORT/DATABASE"
         ));
     }
-    Ok(client)
 }
 
+/// Validates the comma-separated lists `host`, `hostaddr` and `port`, and adds them to `client`.
 fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorKind> {
     let list = |name| settings.get(name).map_or_else(Vec::new, |list| list.split(',').collect());
     let [hosts, addresses, ports] = ["host", "hostaddr", "port"].map(list);
@@ -65,7 +72,8 @@ fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorK
     }
 
     for port in &ports {
-        let Ok(port @ 1..) = if port.is_empty() { DEFAULT_PORT } else { port.trim() }.parse::<u16>() else {
+        let text = if port.is_empty() { DEFAULT_PORT } else { port.trim() };
+        let Ok(port @ 1..) = text.parse::<u16>() else {
             return settings.refuse("port", "cannot be parsed: write a number from 1 to 65535");
         };
         client.port(port);
@@ -99,18 +107,20 @@ fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorK
 }
 
 fn default_host() -> &'static str {
-    if Path::new(SOCKETS).exists() { SOCKETS } else { "localhost" }
+    if Path::new(SOCKET_DIRECTORY).exists() { SOCKET_DIRECTORY } else { "localhost" }
 }
 
 /// Formats the first server and the database as `HOST:PORT/DATABASE`.
 fn describe_location(hosts: Option<&str>, ports: Option<&str>, database: Option<&str>) -> String {
-    let [host, port] = [(hosts, default_host()), (ports, DEFAULT_PORT)].map(|(list, default)| {
-        list.and_then(|list| list.split(',').next())
-            .map(str::trim)
-            .filter(|first| !first.is_empty())
-            .unwrap_or(default)
-    });
+    let host = first_item(hosts, default_host());
+    let port = first_item(ports, DEFAULT_PORT);
     format!("{host}:{port}/{}", database.unwrap_or_default().trim())
+}
+
+/// Returns the first item of a comma-separated list, or `default` if it is missing or empty.
+fn first_item<'a>(list: Option<&'a str>, default: &'a str) -> &'a str {
+    let first = list.unwrap_or_default().split(',').next().unwrap_or_default().trim();
+    if first.is_empty() { default } else { first }
 }
 
 /// Formats where version 0.1.0 would have connected. It preferred the host behind the `@`, gave it port 5432,

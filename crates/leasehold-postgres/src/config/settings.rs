@@ -28,7 +28,8 @@ const INTERPRETED: [(&str, &str); 16] = [
     ("sslsni", "PGSSLSNI"),
     ("sslnegotiation", "PGSSLNEGOTIATION"),
 ];
-/// Settings that are passed to the client unchanged.
+/// Settings that are passed to the client unchanged, and their environment variables. The variable is empty
+/// if libpq has none.
 const PASSED_ON: [(&str, &str); 8] = [
     ("options", "PGOPTIONS"),
     ("application_name", "PGAPPNAME"),
@@ -69,6 +70,7 @@ const ALIASES: [(&str, &str); 6] = [
     ("targetServerType", "target_session_attrs"),
 ];
 
+/// Where a value came from, so that an error can point the user there.
 #[derive(Clone, Copy)]
 enum Source {
     Address,
@@ -91,72 +93,82 @@ impl Settings {
     /// Reads the settings from all sources, and refuses unknown parameters. `body` is the part of the address
     /// between `://` and `?`.
     pub(super) fn read(body: &str, mut parameters: Parameters, env: Env<'_>) -> Result<Self, StoreErrorKind> {
-        let all_settings = || {
-            INTERPRETED
-                .into_iter()
-                .chain(PASSED_ON)
-                .chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
-        };
         let mut settings = Self::default();
 
-        // The first value of a setting wins, so the sources are read in order of precedence: parameters
-        // first.
-        parameters.ignore(IGNORED_PARAMETERS);
-        ALIASES.iter().try_for_each(|(other, name)| parameters.alias(other, name))?;
-        for (name, _) in all_settings() {
-            settings.set_if_absent(name, parameters.take(name), Source::Address);
-        }
-        let is_strict = parameters.take("sslaccept").map(|value| match &*value {
-            "strict" => Ok(true),
-            "accept_invalid_certs" => Ok(false),
-            _ => refuse("sslaccept must be strict or accept_invalid_certs"),
-        });
-        // Prisma asks for verification with `sslaccept=strict`, beside `sslmode=require`.
-        if is_strict.transpose()? == Some(true) {
-            settings.values.insert("sslmode", ("verify-full".into(), Source::Address));
-        }
-        settings.set_if_absent("sslmode", parameters.take("ssl"), Source::Address);
+        // The first value of a setting wins, so the sources are read in order of precedence.
+        settings.read_parameters(&mut parameters)?;
         let options = parameters.take_map("options");
         parameters.finish()?;
-
         settings.read_body(body)?;
+        settings.read_service(env)?;
+        settings.read_environment(env);
 
-        settings.read_variable("service", "PGSERVICE", env);
-        if let Some(service) = settings.get("service").map(str::to_owned) {
-            for (key, value) in service::find(&service, env)? {
-                if IGNORED_PARAMETERS.split_whitespace().any(|name| name == key) {
-                    continue;
-                }
-                let Some((name, _)) = all_settings().find(|(name, _)| *name == key && key != "service")
-                else {
-                    return refuse(format!("the service {service:?} sets {key}, which is not supported"));
-                };
-                settings.set_if_absent(name, Some(value), Source::Service);
-            }
-        }
-
-        for (name, variable) in all_settings().filter(|(_, variable)| !variable.is_empty()) {
-            settings.read_variable(name, variable, env);
-        }
+        // These options extend the value from any source, so they are added last.
         for (name, value) in options {
             settings.add_option(&name, &value);
         }
-        let require_ssl = env("PGREQUIRESSL").filter(|value| value.starts_with('1'));
-        settings.set_if_absent(
-            "sslmode",
-            require_ssl.map(|_| "require".into()),
-            Source::Variable("PGREQUIRESSL"),
-        );
+        settings.check_supported()?;
+        Ok(settings)
+    }
 
+    /// Takes libpq's settings, and other clients' spellings of them, from the query string.
+    fn read_parameters(&mut self, parameters: &mut Parameters) -> Result<(), StoreErrorKind> {
+        parameters.ignore(IGNORED_PARAMETERS);
+        for (alias, name) in ALIASES {
+            parameters.alias(alias, name)?;
+        }
+        for (name, _) in all_settings() {
+            self.set_if_absent(name, parameters.take(name), Source::Address);
+        }
+        match parameters.take("sslaccept").as_deref() {
+            // Prisma asks for verification with `sslaccept=strict` beside `sslmode=require`, so this
+            // overrides `sslmode`.
+            Some("strict") => {
+                self.values.insert("sslmode", ("verify-full".into(), Source::Address));
+            }
+            Some("accept_invalid_certs") | None => {}
+            Some(_) => return refuse("sslaccept must be strict or accept_invalid_certs"),
+        }
+        self.set_if_absent("sslmode", parameters.take("ssl"), Source::Address);
+        Ok(())
+    }
+
+    /// Reads the section of the service file that `service=` or `PGSERVICE` names, if any.
+    fn read_service(&mut self, env: Env<'_>) -> Result<(), StoreErrorKind> {
+        self.read_variable("service", "PGSERVICE", env);
+        let Some(service) = self.get("service").map(str::to_owned) else { return Ok(()) };
+        for (key, value) in service::find(&service, env)? {
+            if IGNORED_PARAMETERS.split_whitespace().any(|name| name == key) {
+                continue;
+            }
+            let Some((name, _)) = all_settings().find(|(name, _)| *name == key && key != "service") else {
+                return refuse(format!("the service {service:?} sets {key}, which is not supported"));
+            };
+            self.set_if_absent(name, Some(value), Source::Service);
+        }
+        Ok(())
+    }
+
+    fn read_environment(&mut self, env: Env<'_>) {
+        for (name, variable) in all_settings().filter(|(_, variable)| !variable.is_empty()) {
+            self.read_variable(name, variable, env);
+        }
+        if env("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
+            self.set_if_absent("sslmode", Some("require".into()), Source::Variable("PGREQUIRESSL"));
+        }
+    }
+
+    /// Fails if a setting asks for a security check that would otherwise be skipped silently.
+    fn check_supported(&self) -> Result<(), StoreErrorKind> {
         for (name, _, harmless_values) in UNSUPPORTED {
-            if settings.get(name).is_some_and(|value| !harmless_values.contains(&value)) {
-                return settings.refuse(
+            if self.get(name).is_some_and(|value| !harmless_values.contains(&value)) {
+                return self.refuse(
                     name,
                     "asks for a check that leasehold cannot make: leave it out for this process",
                 );
             }
         }
-        Ok(settings)
+        Ok(())
     }
 
     fn set_if_absent(&mut self, name: &'static str, value: Option<String>, source: Source) {
@@ -195,7 +207,8 @@ impl Settings {
     fn read_body(&mut self, body: &str) -> Result<(), StoreErrorKind> {
         let (login, location) = body.split_once('@').unwrap_or(("", body));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        // To libpq, `HOST:PORT/a@b` has no login, but the database `a@b`.
+        // libpq reads `HOST:PORT/a@b` as the database `a@b` without a login. An address that could be read
+        // either way is refused.
         let may_be_host = |(before, _): (&str, _)| {
             before.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
         };
@@ -257,9 +270,20 @@ impl Settings {
     }
 }
 
+/// Returns the name and the environment variable of every known setting.
+fn all_settings() -> impl Iterator<Item = (&'static str, &'static str)> {
+    INTERPRETED.into_iter().chain(PASSED_ON).chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
+}
+
+/// Splits `HOST:PORT` or `[IPV6]:PORT`. A missing port is returned as an empty string.
 fn split_host_port(text: &str) -> (&str, &str) {
-    let ipv6 = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.split_once("]:").or_else(|| Some((rest.strip_suffix(']')?, ""))));
-    ipv6.or_else(|| text.split_once(':')).unwrap_or((text, ""))
+    if let Some(rest) = text.strip_prefix('[') {
+        if let Some(host_and_port) = rest.split_once("]:") {
+            return host_and_port;
+        }
+        if let Some(host) = rest.strip_suffix(']') {
+            return (host, "");
+        }
+    }
+    text.split_once(':').unwrap_or((text, ""))
 }

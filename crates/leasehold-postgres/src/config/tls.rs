@@ -29,10 +29,13 @@ pub(crate) struct Tls {
     pub(crate) files: address::Tls,
     /// Whether TLS begins at once, without PostgreSQL's own request for it.
     pub(crate) is_direct: bool,
+    /// Whether the handshake names the host (Server Name Indication).
     pub(crate) sends_sni: bool,
 }
 
 impl Trust {
+    /// Parses `sslmode`, or the `ssl` parameter of other clients. The error is a phrase that follows the
+    /// setting's name in a message.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         Ok(match text {
             "disable" | "false" | "0" => Self::Disable,
@@ -61,6 +64,7 @@ impl Tls {
     pub(crate) fn connector(&self) -> Result<MakeRustlsConnect, StoreErrorKind> {
         let mut client = TlsClient::default();
         client.files = self.files.clone();
+        // The server accepts direct TLS only with this ALPN protocol.
         client.protocol = self.is_direct.then_some("postgresql");
         client.verify = match self.trust {
             Trust::Disable | Trust::Prefer | Trust::Require => Verify::Nothing,

@@ -13,7 +13,7 @@ pub(super) const NO_SETTINGS: &str = "startup parameter";
 /// An error that retrying does not resolve.
 pub(super) enum PermanentError {
     /// The error is equivalent to this SQLSTATE of the server.
-    Like(SqlState),
+    Equivalent(SqlState),
     /// Access is denied, and the message says why.
     Denied,
     /// The provider has stopped the database.
@@ -22,26 +22,27 @@ pub(super) enum PermanentError {
     Config(&'static str),
 }
 
-const PASSWORD: PermanentError = PermanentError::Like(SqlState::INVALID_PASSWORD);
-const LOGIN: PermanentError = PermanentError::Like(SqlState::INVALID_AUTHORIZATION_SPECIFICATION);
-const DATABASE: PermanentError = PermanentError::Like(SqlState::INVALID_CATALOG_NAME);
+const WRONG_PASSWORD: PermanentError = PermanentError::Equivalent(SqlState::INVALID_PASSWORD);
+const LOGIN_REJECTED: PermanentError =
+    PermanentError::Equivalent(SqlState::INVALID_AUTHORIZATION_SPECIFICATION);
+const NO_SUCH_DATABASE: PermanentError = PermanentError::Equivalent(SqlState::INVALID_CATALOG_NAME);
 const DISABLED: PermanentError = PermanentError::Stopped("its provider has disabled it");
 
 /// Fragments of messages, and their meaning. The first row whose fragments all occur in the lower-cased
 /// message applies.
 static PERMANENT_ERRORS: &[(&[&str], PermanentError)] = &[
-    // The server's own words.
-    (&["authentication failed"], PASSWORD),
-    (&["database \"", "\" does not exist"], DATABASE),
-    (&["role \"", "\" does not exist"], LOGIN),
-    (&["is not permitted to log in"], LOGIN),
-    (&["pg_hba.conf"], LOGIN),
+    // Messages of PostgreSQL that a pooler passes on.
+    (&["authentication failed"], WRONG_PASSWORD),
+    (&["database \"", "\" does not exist"], NO_SUCH_DATABASE),
+    (&["role \"", "\" does not exist"], LOGIN_REJECTED),
+    (&["is not permitted to log in"], LOGIN_REJECTED),
+    (&["pg_hba.conf"], LOGIN_REJECTED),
     (&["permission denied for database"], PermanentError::Denied),
     // PgBouncer.
-    (&["no such database"], DATABASE),
-    (&["no such user"], LOGIN),
-    (&["login rejected"], LOGIN),
-    (&["ssl required"], LOGIN),
+    (&["no such database"], NO_SUCH_DATABASE),
+    (&["no such user"], LOGIN_REJECTED),
+    (&["login rejected"], LOGIN_REJECTED),
+    (&["ssl required"], LOGIN_REJECTED),
     (&["wrong password type"], PermanentError::Denied),
     (
         &[NO_SETTINGS],
@@ -53,11 +54,12 @@ static PERMANENT_ERRORS: &[(&[&str], PermanentError)] = &[
             "this pooler allows no transactions, which a migration needs: run it on the server itself",
         ),
     ),
-    // Supavisor. It does not know the tenant of a paused project either, so that is no error of the address.
+    // Supavisor. A paused project also yields "tenant not found", so that message is `Denied` rather than
+    // `Config`.
     (&["tenant", "user", "not found"], PermanentError::Denied),
-    (&["user not found"], LOGIN),
+    (&["user not found"], LOGIN_REJECTED),
     (&["allow_list"], PermanentError::Denied),
-    (&["ssl connection is required"], LOGIN),
+    (&["ssl connection is required"], LOGIN_REJECTED),
     (&["tenant is banned"], DISABLED),
     (
         &["no tenant identifier"],
@@ -74,7 +76,7 @@ static PERMANENT_ERRORS: &[(&[&str], PermanentError)] = &[
     (&["endpoint", "be found"], PermanentError::Denied),
     (&["is not allowed to connect"], PermanentError::Denied),
     (&["blocked network"], PermanentError::Denied),
-    (&["connection is insecure"], LOGIN),
+    (&["connection is insecure"], LOGIN_REJECTED),
     (
         &["endpoint id is not specified"],
         PermanentError::Config("the proxy cannot tell which endpoint is meant"),
@@ -86,8 +88,13 @@ pub(super) fn is_relayed(error: &DbError) -> bool {
     [SqlState::PROTOCOL_VIOLATION, SqlState::INTERNAL_ERROR].contains(error.code()) && !is_rollback(error)
 }
 
+/// Looks up an error of a pooler or proxy. Returns `None` if it is transient, or comes from the server
+/// itself.
 pub(super) fn permanent_error(error: &DbError) -> Option<&'static PermanentError> {
-    let message = is_relayed(error).then(|| error.message().to_lowercase())?;
+    if !is_relayed(error) {
+        return None;
+    }
+    let message = error.message().to_lowercase();
     PERMANENT_ERRORS
         .iter()
         .find(|(parts, _)| parts.iter().all(|part| message.contains(part)))

@@ -1,4 +1,8 @@
 //! The migration of layout 1 to layout 2.
+//!
+//! Layout 1 was accessed through SQL functions, and layout 2 is a plain table of entries. The migration
+//! refuses to run while a lease or a *gate* (a lock on a resource, held while a writer's command runs) is
+//! held.
 
 use super::{grants_sql, identifier, tables_sql};
 use crate::{config::Schema, error::Fault};
@@ -7,9 +11,11 @@ use leasehold_fence::postgres as fences;
 use tokio_postgres::{Client, Row};
 
 /// Switches to the owner of the old tables, so that it owns the new ones even if an administrator migrates.
-const BEGIN: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL statement_timeout = 0; \
+const PREPARE_TRANSACTION: &str = "SET LOCAL search_path = pg_catalog, pg_temp; \
+    SET LOCAL statement_timeout = 0; \
     SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class WHERE oid = '@schema@.lease'::regclass";
 
+/// Finds a lease that fails the consistency check of layout 1.
 const FIND_CORRUPT: &str =
     "SELECT name, problem FROM @schema@.lease l, @schema@.problem(l) WHERE problem IS NOT NULL LIMIT 1";
 
@@ -34,7 +40,7 @@ const LIST_GRANTS: &str = "SELECT proname::text, coalesce(rolname::text, 'public
 pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Fault> {
     let quoted = schema.quoted();
     let in_schema = |sql: &str| sql.replace("@schema@", &quoted);
-    client.batch_execute(&in_schema(BEGIN)).await?;
+    client.batch_execute(&in_schema(PREPARE_TRANSACTION)).await?;
     if let Some((name, problem)) = query_pairs(client, &in_schema(FIND_CORRUPT)).await?.pop() {
         return Err(DriverError::corrupt(format!("table lease, row {name:?}"), problem).into());
     }
@@ -44,11 +50,13 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
     client.batch_execute(&in_schema("LOCK TABLE @schema@.lease")).await?;
     check_nothing_held(client, &in_schema(FIND_HELD)).await?;
 
-    let marks = identifier(schema)?;
+    let schema_identifier = identifier(schema)?;
     let mut sql = in_schema("DROP TABLE @schema@.layout;\n") + &tables_sql(schema);
     sql += &in_schema(include_str!("migrate.sql"));
-    sql += &fences::marks_sql(&marks);
+    sql += &fences::marks_sql(&schema_identifier);
 
+    // Each role gets the privileges that correspond to the old functions it could call: `acquire` stands for
+    // write access, `look` for read access, and the others for fenced writes.
     for (function, role) in query_pairs(client, &in_schema(LIST_GRANTS)).await? {
         let to_role = format!("TO \"{}\";\n", role.replace('"', "\"\""));
         match &*function {
@@ -58,7 +66,7 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
                 sql += &format!("GRANT EXECUTE ON FUNCTION {quoted}.guard, {quoted}.guard_table {to_role}");
             }
             "fenced" => {
-                sql += &fences::grants_sql(&marks, &role);
+                sql += &fences::grants_sql(&schema_identifier, &role);
                 sql += &format!(
                     "GRANT EXECUTE ON FUNCTION {quoted}.fenced(text, text, bigint, bigint) {to_role}"
                 );
@@ -70,10 +78,13 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
 }
 
 async fn check_nothing_held(client: &Client, sql: &str) -> Result<(), Fault> {
-    let row = query_pairs(client, sql).await?.pop();
-    row.map_or(Ok(()), |(what, name)| Err(still_held(format_args!("{what} {name:?}")).into()))
+    match query_pairs(client, sql).await?.pop() {
+        Some((what, name)) => Err(still_held(format_args!("{what} {name:?}")).into()),
+        None => Ok(()),
+    }
 }
 
+/// Runs a query that returns two text columns.
 async fn query_pairs(client: &Client, sql: &str) -> Result<Vec<(String, String)>, Fault> {
     let pair = |row: &Row| Ok((row.try_get(0)?, row.try_get(1)?));
     client.query_typed(sql, &[]).await?.iter().map(pair).collect()

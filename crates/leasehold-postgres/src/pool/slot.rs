@@ -16,7 +16,7 @@ use leasehold_core::{
     backoff::Backoff,
     driver::{
         DriverError,
-        link::{backoff, is_renewal},
+        link::{self, is_renewal},
     },
     sync::lock,
 };
@@ -26,8 +26,8 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// The first and the longest pause between attempts to connect.
-const RECONNECT_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(10);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// How often a replaced connection is checked for the end of its last request.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -39,12 +39,20 @@ type Connecting = Shared<BoxFuture<'static, ConnectResult>>;
 pub(crate) struct Slot {
     // A std mutex, because it is never held across an await.
     state: Arc<Mutex<State>>,
-    /// Each statement that may wait for a lock holds a clone.
-    pub(super) blocking: Arc<()>,
+    /// The original of the guards that [`Self::mark_blocking`] hands out.
+    blocking: BlockingGuard,
+}
+
+/// Marks a slot as possibly blocked. Each statement that may wait for a lock holds a clone, so the reference
+/// count tells whether there is such a statement.
+#[derive(Clone, Default)]
+pub(super) struct BlockingGuard {
+    holders: Arc<()>,
 }
 
 struct State {
     connection: Option<Arc<Connection>>,
+    /// The login in progress, which all callers share.
     login: Option<Connecting>,
     /// The pause before the next login, if the last one has failed.
     pause: Option<Duration>,
@@ -55,13 +63,20 @@ struct State {
 
 impl Slot {
     pub(super) fn new() -> Self {
-        let backoff = backoff(RECONNECT_BACKOFF.0, RECONNECT_BACKOFF.1);
+        let backoff = link::backoff(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
         let state = State { connection: None, login: None, pause: None, backoff, stale_backend: None };
-        Self { state: Arc::new(state.into()), blocking: Arc::default() }
+        Self { state: Arc::new(state.into()), blocking: BlockingGuard::default() }
     }
 
+    /// Marks the slot as possibly blocked until the guard is dropped.
+    pub(super) fn mark_blocking(&self) -> BlockingGuard {
+        self.blocking.clone()
+    }
+
+    /// Whether a statement that may wait for a lock is using the slot.
     pub(super) fn may_be_blocked(&self) -> bool {
-        Arc::strong_count(&self.blocking) > 1
+        // One reference is the slot's own.
+        Arc::strong_count(&self.blocking.holders) > 1
     }
 
     /// Returns the slot's connection, even if it is not usable.
@@ -83,7 +98,8 @@ impl Slot {
         }
     }
 
-    /// Returns the slot's connection, if it is doubted and the caller is a renewal.
+    /// Returns the slot's connection, if it is doubted and the current task is renewing a lease. A renewal
+    /// cannot wait for the replacement, so it tries this connection too.
     pub(super) fn doubted_for_renewal(&self) -> Option<Arc<Connection>> {
         if !is_renewal() {
             return None;
@@ -111,9 +127,11 @@ impl Slot {
 }
 
 impl State {
+    /// Drops the connection. If it has timed out, its server process may linger, and is recorded for
+    /// termination.
     fn close(&mut self) {
         if let Some(connection) = self.connection.take()
-            && connection.is_silent()
+            && connection.has_timed_out()
         {
             self.stale_backend = Some(connection.backend());
         }
@@ -121,9 +139,10 @@ impl State {
 
     /// Closes a doubted connection on which no answer is awaited.
     fn close_if_unused(&mut self) {
-        if self.connection.as_ref().is_some_and(|old_connection| {
-            !old_connection.is_usable() && old_connection.pending_requests() == 0
-        }) {
+        if let Some(connection) = &self.connection
+            && !connection.is_usable()
+            && connection.pending_requests() == 0
+        {
             self.close();
         }
     }
@@ -147,7 +166,7 @@ async fn replace_connection(
     if let Ok(connection) = &result {
         let stale_backend = lock(&slot).stale_backend.take();
         if let Some(backend) = stale_backend {
-            server.end_backend(connection, backend).await;
+            server.terminate_backend(connection, backend).await;
         }
     }
 
@@ -173,8 +192,8 @@ async fn drain(old_connection: Arc<Connection>, slot: Weak<Mutex<State>>, server
     }
     let current = slot.upgrade().and_then(|slot| lock(&slot).connection.clone());
     if let Some(current) = current
-        && old_connection.is_silent()
+        && old_connection.has_timed_out()
     {
-        server.end_backend(&current, old_connection.backend()).await;
+        server.terminate_backend(&current, old_connection.backend()).await;
     }
 }

@@ -12,77 +12,92 @@ use leasehold_core::{
 use redis::Value;
 use std::sync::Arc;
 
-/// The result of one request in a batch; `None` if it was not carried out, and must be sent alone.
-pub(super) type Outcome = Option<Result<Answer, DriverError>>;
+/// The result of one request in a batch.
+#[derive(Clone)]
+pub(super) enum BatchOutcome {
+    /// The request has its final result.
+    Finished(Result<Answer, DriverError>),
+    /// The request was certainly not carried out, and its caller must send it alone.
+    NotExecuted,
+}
 
 impl Client {
     /// Sends a request, in a batch with other callers' requests if possible. See
-    /// [`ask_alone`](Self::ask_alone) for repetitions.
-    pub(crate) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
+    /// [`execute_alone`](Self::execute_alone) for repetitions.
+    pub(crate) async fn execute(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
         let request = Arc::new(request.into());
-        let caller = (request.fits_a_batch() && !self.is_sharded()).then(|| self.0.batcher.enter());
-        if let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) {
+        let may_batch = request.fits_a_batch() && !self.is_sharded();
+        let caller = if may_batch { Some(self.inner.batcher.enter()) } else { None };
+        // A batch is only worthwhile if there are concurrent callers.
+        if let Some(caller) = &caller
+            && caller.has_company()
+        {
             let spawn = |batch| drop(self.spawn(inherit_renewal(self.clone().send_batch(batch))));
-            if let Some(answer) = caller.join(request.clone(), spawn).await? {
+            if let BatchOutcome::Finished(answer) = caller.join(request.clone(), spawn).await? {
                 return answer;
             }
         }
-        // Boxed, so that a call in a batch takes no room for connecting and repeating.
-        Box::pin(self.ask_alone(request)).await
+        // Boxing keeps the large state for connecting and retrying out of the future of every batched call.
+        Box::pin(self.execute_alone(request)).await
     }
 
     /// Returns a guard. While it lives, every call that fits a batch is sent in one.
     pub(crate) fn expect_many(&self) -> impl Sized + Send {
-        self.0.batcher.expect_many()
+        self.inner.batcher.expect_many()
     }
 
-    async fn send_batch(self, mut batch: Batch<Arc<Request>, Outcome>) {
+    /// Waits for callers to join `batch`, sends it, and delivers the outcomes. Requests are combined only if
+    /// all keys are known to be on one server.
+    async fn send_batch(self, mut batch: Batch<Arc<Request>, BatchOutcome>) {
         batch.gather().await;
-        // A renewal can use a doubted connection, and so does not wait for a new one.
+        // A lease renewal does not wait for a new connection, because it can also use an old one whose
+        // answers are late.
         let connect_result = if is_renewal() { Ok(()) } else { self.connection().await.map(drop) };
         let send = async |requests: Vec<Arc<Request>>| match (connect_result, &requests[..]) {
-            (Err(error), _) => vec![Some(Err(error.with_unknown(false))); requests.len()],
-            (Ok(()), [request]) => vec![Some(self.ask_alone(request.clone()).await)],
+            (Err(error), _) => vec![BatchOutcome::Finished(Err(error.with_unknown(false))); requests.len()],
+            (Ok(()), [request]) => vec![BatchOutcome::Finished(self.execute_alone(request.clone()).await)],
             (Ok(()), _) => match self.probe_shards(None).await {
-                Ok(()) if self.is_one_server() => self.ask_together(&requests).await,
-                Ok(()) => vec![None; requests.len()],
-                Err(error) => vec![Some(Err(error)); requests.len()],
+                Ok(()) if self.is_one_server() => self.execute_batch(&requests).await,
+                Ok(()) => vec![BatchOutcome::NotExecuted; requests.len()],
+                Err(error) => vec![BatchOutcome::Finished(Err(error)); requests.len()],
             },
         };
         batch.send(send).await;
     }
 
     /// Sends the requests as one script call, and returns their outcomes in the order of `requests`.
-    async fn ask_together(&self, requests: &[Arc<Request>]) -> Vec<Outcome> {
-        // Deletions go last. A server at its memory limit accepts a deletion, and then every later write of
-        // the same script.
+    async fn execute_batch(&self, requests: &[Arc<Request>]) -> Vec<BatchOutcome> {
+        // Deletions go last. Once a script has deleted a key, Redis accepts its later writes even at the
+        // memory limit, so they would bypass that limit.
         let mut order: Vec<usize> = (0..requests.len()).collect();
         order.sort_by_key(|index| requests[*index].deletes);
 
         let batch = Request::batch(order.iter().map(|index| &*requests[*index]));
-        let (values, is_repeated) = match self.ask_alone(batch.into()).await {
+        let (values, is_repeated) = match self.execute_alone(batch.into()).await {
             Ok(Answer { value: Value::Array(values), is_repeated }) => (values, is_repeated),
             Ok(_) => {
-                let error = DriverError::unknown(StoreErrorKind::Other);
-                return vec![
-                    Some(Err(error.because("the answer is not that of the script")));
-                    requests.len()
-                ];
+                let error = DriverError::unknown(StoreErrorKind::Other)
+                    .because("the answer is not that of the script");
+                return vec![BatchOutcome::Finished(Err(error)); requests.len()];
             }
             Err(error) => return vec![outcome_of_error(error); requests.len()],
         };
 
         let not_run =
             || outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated));
-        let mut outcomes = vec![None; requests.len()];
+        let mut outcomes = vec![BatchOutcome::NotExecuted; requests.len()];
         let mut values = values.into_iter();
         for index in order {
             outcomes[index] = match values.next() {
                 Some(Value::ServerError(error)) => {
                     let error = self.to_driver_error(&error.into(), &requests[index], is_repeated);
-                    error.is_unknown().then_some(Err(error))
+                    if error.is_unknown() {
+                        BatchOutcome::Finished(Err(error))
+                    } else {
+                        BatchOutcome::NotExecuted
+                    }
                 }
-                Some(value) => Some(Ok(Answer { value, is_repeated })),
+                Some(value) => BatchOutcome::Finished(Ok(Answer { value, is_repeated })),
                 None => not_run(),
             };
         }
@@ -92,7 +107,11 @@ impl Client {
 
 /// Returns what the failure of a batch means for each request. After a refusal they are sent again one by
 /// one, because it may concern only one of them, such as a key that the user may not access.
-fn outcome_of_error(error: DriverError) -> Outcome {
+fn outcome_of_error(error: DriverError) -> BatchOutcome {
     let is_server_failure = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
-    (error.is_unknown() || is_server_failure).then_some(Err(error))
+    if error.is_unknown() || is_server_failure {
+        BatchOutcome::Finished(Err(error))
+    } else {
+        BatchOutcome::NotExecuted
+    }
 }

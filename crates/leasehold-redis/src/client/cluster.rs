@@ -48,28 +48,29 @@ async fn with_timeout<T>(
     answer: impl Future<Output = Result<T, RedisError>>,
 ) -> Result<T, RedisError> {
     match timeout(limit, answer).await.map_err(io::Error::from)? {
-        // The client connects only to update its map, and fails all requests with that error, also those that
-        // it has sent.
+        // If a connection for updating the slot map is refused, the `redis` crate fails all requests with
+        // that error, even those already sent. It is turned into a generic I/O error, so that callers do not
+        // conclude that nothing was sent.
         Err(error) if error.is_connection_refusal() => Err(io::Error::other(error.to_string()).into()),
         answer => answer,
     }
 }
 
 /// Sends a command to the server that has its slot.
-pub(super) async fn ask(connection: &mut Cluster, cmd: &Cmd) -> Result<Value, RedisError> {
-    let mut answer = connection.send(cmd).await;
+pub(super) async fn execute(cluster: &mut Cluster, cmd: &Cmd) -> Result<Value, RedisError> {
+    let mut answer = cluster.send(cmd).await;
     for retries in 0..MAX_RETRIES {
         answer = match answer {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::Ask) => {
                 match redirect_target(&error) {
-                    Some(node) => ask_at(connection, node, cmd).await,
-                    None => connection.send(cmd).await,
+                    Some(node) => send_after_asking(cluster, node, cmd).await,
+                    None => cluster.send(cmd).await,
                 }
             }
-            Err(error) if is_certainly_not_done(&error) => {
+            Err(error) if is_safe_to_retry(&error) => {
                 // The client has learned that its map is outdated, and is updating it.
                 tokio::time::sleep(FIRST_RETRY_DELAY * 2_u32.pow(retries)).await;
-                connection.send(cmd).await
+                cluster.send(cmd).await
             }
             answer => return answer.map_err(map_redirect_error),
         }
@@ -79,24 +80,24 @@ pub(super) async fn ask(connection: &mut Cluster, cmd: &Cmd) -> Result<Value, Re
 
 /// Sends several commands to the server that has the slot of a key. If the server refuses the first one
 /// because it lacks the slot, none was carried out.
-pub(super) async fn ask_all(
-    connection: &mut Cluster,
+pub(super) async fn execute_pipeline(
+    cluster: &mut Cluster,
     pipeline: &Pipeline,
     key: &[u8],
 ) -> Result<Vec<Value>, RedisError> {
     let mut retries = 0;
     loop {
         let server = SingleNodeRoutingInfo::SpecificNode(Route::new(slot(key), SlotAddr::Master));
-        let answers = connection.send_to(server, pipeline.clone()).await;
+        let answers = cluster.send_to(server, pipeline.clone()).await;
         let error = match &answers {
             Ok(answers) => answers.first().cloned().unwrap_or(Value::Nil).extract_error().err(),
             Err(error) => Some(error.clone()),
         };
         match error {
-            Some(error) if is_certainly_not_done(&error) && retries == MAX_RETRIES => {
+            Some(error) if is_safe_to_retry(&error) && retries == MAX_RETRIES => {
                 return Err(map_redirect_error(error));
             }
-            Some(error) if is_certainly_not_done(&error) => {
+            Some(error) if is_safe_to_retry(&error) => {
                 tokio::time::sleep(FIRST_RETRY_DELAY * 2_u32.pow(retries)).await;
                 retries += 1;
             }
@@ -117,8 +118,9 @@ fn map_redirect_error(error: RedisError) -> RedisError {
     redis::make_extension_error("TRYAGAIN".to_owned(), Some(message))
 }
 
-/// Whether the request failed because of a change in the Cluster, or because the server could not be reached.
-fn is_certainly_not_done(error: &RedisError) -> bool {
+/// Whether the request was certainly not carried out, for a temporary reason: the Cluster is changing, or
+/// there is no connection to the node.
+fn is_safe_to_retry(error: &RedisError) -> bool {
     use ServerErrorKind::{Ask, BusyLoading, ClusterDown, MasterDown, Moved, ReadOnly, TryAgain};
     match error.kind() {
         ErrorKind::Server(kind) => {
@@ -131,24 +133,29 @@ fn is_certainly_not_done(error: &RedisError) -> bool {
 
 /// Returns the server to which a slot is being moved.
 fn redirect_target(error: &RedisError) -> Option<SingleNodeRoutingInfo> {
-    let (host, port) = error.redirect_node()?.0.rsplit_once(':')?;
-    let host = host.to_owned();
-    let port = port.parse().ok()?;
-    (!host.is_empty() && host != "?").then_some(SingleNodeRoutingInfo::ByAddress { host, port })
+    let (address, _slot) = error.redirect_node()?;
+    let (host, port) = address.rsplit_once(':')?;
+    // Redis sends an empty host or `?` if it does not know the node's endpoint.
+    if host.is_empty() || host == "?" {
+        return None;
+    }
+    Some(SingleNodeRoutingInfo::ByAddress { host: host.to_owned(), port: port.parse().ok()? })
 }
 
 /// Sends a command to `node` after `ASKING`, which lets it use a slot that the node is still importing.
-async fn ask_at(
-    connection: &mut Cluster,
+async fn send_after_asking(
+    cluster: &mut Cluster,
     node: SingleNodeRoutingInfo,
     cmd: &Cmd,
 ) -> Result<Value, RedisError> {
     let mut pipeline = Pipeline::with_capacity(2);
     pipeline.cmd("ASKING").add_command(cmd.clone());
-    let mut values = connection.send_to(node, pipeline).await?;
+    let mut values = cluster.send_to(node, pipeline).await?;
     let answer = values.pop().unwrap_or(Value::Nil).extract_error();
-    match values.pop().unwrap_or(Value::Nil).extract_error() {
-        // The user lacks permission for `ASKING`, so the commands after it were refused too.
+    let asking_answer = values.pop().unwrap_or(Value::Nil).extract_error();
+    match asking_answer {
+        // If `ASKING` was refused, for example by an ACL, that is why the command failed, so report that
+        // error.
         Err(error) if answer.is_err() => Err(error),
         _ => answer,
     }

@@ -33,7 +33,8 @@ impl Connection {
         }
     }
 
-    /// Applies the present limits, which follow the ttls of the leases.
+    /// Updates the timeout of this handle. `limits` changes over time, because it is derived from the ttls of
+    /// the leases in use.
     pub(super) fn apply_limits(&mut self, limits: &Limits) {
         match self {
             Self::Server(connection, _) => connection.set_response_timeout(limits.response()),
@@ -41,7 +42,8 @@ impl Connection {
         }
     }
 
-    /// Gives a renewal its longer limit.
+    /// Lengthens the timeout of this handle if the current task is renewing a lease. Has no effect in a
+    /// Cluster.
     pub(super) fn apply_caller_limit(&mut self, limits: &Limits) {
         if let Self::Server(connection, _) = self {
             connection.set_response_timeout(limits.for_caller(limits.response()));
@@ -49,7 +51,7 @@ impl Connection {
     }
 
     /// Sends a request. If the server does not have the script, sends it again with its text.
-    pub(crate) async fn ask(&mut self, request: &Request) -> Result<Value, RedisError> {
+    pub(crate) async fn execute(&mut self, request: &Request) -> Result<Value, RedisError> {
         match self.send(&request.cmd).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
                 self.send(&request.with_text()).await
@@ -66,31 +68,36 @@ impl Connection {
                 Value::ServerError(error) => Err(error.into()),
                 answer => Ok(answer),
             },
-            Self::Cluster(connection) => cluster::ask(connection, cmd).await,
+            Self::Cluster(connection) => cluster::execute(connection, cmd).await,
         }
     }
 
     /// Sends a request, then waits for replicas. Returns the answer, and the number of replicas that have the
     /// write.
-    pub(super) async fn ask_then_wait(
+    pub(super) async fn execute_then_wait(
         &mut self,
         request: &Request,
         wait: Wait,
     ) -> Result<(Value, Result<u32, RedisError>), RedisError> {
         let mut pipeline = Pipeline::with_capacity(2);
-        // Send the text of the script: if the script were missing, `WAIT` would wait for nothing.
+        // The script is sent as text rather than by hash, so that it cannot fail with `NOSCRIPT` while `WAIT`
+        // is already queued behind it.
         pipeline.add_command(request.with_text());
         let millis = u64::try_from(wait.timeout.as_millis()).unwrap_or(u64::MAX);
         pipeline.cmd("WAIT").arg(wait.replicas).arg(millis);
 
         let mut answers = match self {
-            Self::Server(connection, _) => connection.send_packed_commands(&pipeline, 0, 2).await?,
-            Self::Cluster(connection) => cluster::ask_all(connection, &pipeline, request.first_key()).await?,
+            Self::Server(connection, _) => {
+                connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?
+            }
+            Self::Cluster(connection) => {
+                cluster::execute_pipeline(connection, &pipeline, request.first_key()).await?
+            }
         };
 
         let replica_count = answers.pop().unwrap_or(Value::Nil).extract_error();
         let answer = answers.pop().unwrap_or(Value::Nil).extract_error()?;
-        // If the user may not use `WAIT`, the script was still carried out.
+        // A failure of `WAIT` is returned beside the answer, because the script has run regardless.
         Ok((answer, replica_count.and_then(|count| Ok(u32::from_redis_value(count)?))))
     }
 }

@@ -17,6 +17,7 @@ pub(super) async fn open(server: &Client, config: &Config) -> Result<PubSub, Red
     let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) =
         server.get_connection_info().addr()
     else {
+        // A Unix socket needs no name resolution.
         return server.get_async_pubsub().await;
     };
 
@@ -24,6 +25,7 @@ pub(super) async fn open(server: &Client, config: &Config) -> Result<PubSub, Red
     for address in lookup(host, *port).await? {
         attempts.push(open_at(server, config, host, address));
     }
+    // All addresses are tried at once.
     let result = first_ok(Duration::ZERO, attempts, |error| !error.is_io_error()).await;
     result.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into()))
 }
@@ -44,12 +46,14 @@ async fn open_at(
     tls.verify = if config.skips_verify { Verify::Nothing } else { Verify::Full };
     match encrypt(tcp, &tls, host).await {
         Some(stream) => PubSub::new(settings, stream).await,
-        // The `redis` crate may trust other authorities, by a feature that the program has enabled. If it
-        // fails too, its error reads like those of all other connections.
+        // Fall back to the `redis` crate's own TLS, which may trust more authorities, depending on its
+        // enabled features. If that fails too, the error is the same as for any other connection.
         None => server.get_async_pubsub().await,
     }
 }
 
+/// Performs the TLS handshake. Returns `None` on any failure, because the caller's fallback reports the
+/// error.
 async fn encrypt(tcp: TcpStream, tls: &TlsClient, host: &str) -> Option<TlsStream<TcpStream>> {
     let config = tls.config_with(ensure_provider()).ok()?;
     let name = ServerName::try_from(host.to_owned()).ok()?;

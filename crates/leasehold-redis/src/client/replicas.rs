@@ -1,10 +1,10 @@
 //! Requests that wait until replicas have their write. Each needs a connection of its own, because `WAIT`
 //! blocks all later requests on its connection.
 
-use super::{Client, Connection, Tries};
+use super::{Client, Connection, RetryHistory};
 use crate::{
     config::Wait,
-    error::{failure, is_lost},
+    error::{failure, is_connection_lost},
     script::Request,
 };
 use leasehold_core::{StoreErrorKind, driver::DriverError, sync::lock};
@@ -31,14 +31,15 @@ impl Default for WaitPool {
 /// The answer to a request that waited for replicas.
 pub(crate) struct ReplicatedAnswer {
     pub(crate) value: Value,
+    /// Whether the request was resent, and so may have been carried out twice.
     pub(crate) is_repeated: bool,
     /// How many replicas have the write, or why this is unknown.
     pub(crate) replicas: Result<u32, DriverError>,
 }
 
 impl Client {
-    /// Sends a request as [`ask`](Self::ask) does, and then waits until replicas have its write.
-    pub(crate) async fn ask_then_wait(
+    /// Sends a request as [`execute`](Self::execute) does, and then waits until replicas have its write.
+    pub(crate) async fn execute_then_wait(
         &self,
         request: &Request,
         wait: Wait,
@@ -46,31 +47,44 @@ impl Client {
         // If the server is unreachable, report that at once, without waiting for a free connection.
         self.connection().await?;
         // The semaphore is never closed.
-        let _permit = self.0.replicas.permits.acquire().await.ok();
+        let _permit = self.inner.replicas.permits.acquire().await.ok();
 
-        let mut tries = Tries::default();
+        let mut history = RetryHistory::default();
         loop {
             let result = self.take_or_connect(wait).await;
-            let mut connection = result.map_err(|error| error.with_unknown(tries.is_repeated))?;
-            let answer = connection.ask_then_wait(request, wait).await;
+            let mut connection = result.map_err(|error| error.with_unknown(history.is_repeated))?;
+            let answer = connection.execute_then_wait(request, wait).await;
             let server = connection.sentinel_host();
-            if answer.as_ref().is_err_and(is_lost) {
+            if answer.as_ref().is_err_and(is_connection_lost) {
                 // If one connection has ended, the idle ones have probably ended too.
-                lock(&self.0.replicas.idle).clear();
+                lock(&self.inner.replicas.idle).clear();
             } else {
-                lock(&self.0.replicas.idle).push(connection);
+                lock(&self.inner.replicas.idle).push(connection);
             }
 
-            if let Some((value, replicas)) = self.resolve_answer(request, server, answer, &mut tries).await? {
+            if let Some((value, replicas)) =
+                self.resolve_answer(request, server, answer, &mut history).await?
+            {
                 let replicas = replicas.map_err(|error| failure(&error));
-                return Ok(ReplicatedAnswer { value, is_repeated: tries.is_repeated, replicas });
+                return Ok(ReplicatedAnswer { value, is_repeated: history.is_repeated, replicas });
             }
         }
     }
 
+    /// Opens a connection whose response timeout allows for the time that `WAIT` may block.
+    async fn open_wait_connection(&self, wait: Wait) -> Result<Connection, DriverError> {
+        let response_timeout = self.config().limits.response() + wait.timeout;
+        let connection = if self.has_sentinels() {
+            self.connect_via_sentinels(response_timeout).await?
+        } else {
+            self.inner.servers.connect(response_timeout).await?
+        };
+        self.verify_connection(connection).await
+    }
+
     /// Takes an idle connection from the pool, or opens a new one.
     async fn take_or_connect(&self, wait: Wait) -> Result<Connection, DriverError> {
-        if let Some(connection) = lock(&self.0.replicas.idle).pop() {
+        if let Some(connection) = lock(&self.inner.replicas.idle).pop() {
             return Ok(connection);
         }
         // If the shared connection cannot be opened, another one cannot either.
@@ -79,16 +93,10 @@ impl Client {
         let (result_tx, result_rx) = oneshot::channel();
         let client = self.clone();
         self.spawn(async move {
-            let response_timeout = client.config().limits.response() + wait.timeout;
-            let result = match client.has_sentinels() {
-                true => client.connect_via_sentinels(response_timeout).await,
-                false => client.0.servers.connect(response_timeout).await,
-            };
-            let result = match result {
-                Ok(connection) => client.verify_connection(connection).await,
-                error_result => error_result,
-            };
+            let result = client.open_wait_connection(wait).await;
 
+            // The server may be gone, so drop the shared connection too, unless it has been replaced
+            // meanwhile. Later requests then go through its reconnection and backoff.
             if result.is_err() && !client.is_cluster() {
                 let mut state = client.lock();
                 if state.generation == generation {
@@ -98,7 +106,7 @@ impl Client {
 
             // If the caller has stopped waiting, keep the connection for the next one.
             if let Err(Ok(connection)) = result_tx.send(result) {
-                lock(&client.0.replicas.idle).push(connection);
+                lock(&client.inner.replicas.idle).push(connection);
             }
         });
         result_rx.await.unwrap_or_else(|_| Err(StoreErrorKind::Unreachable.into()))

@@ -13,7 +13,7 @@ mod view;
 use super::{Client, Connection};
 use crate::{
     config::Target,
-    error::{not_connected, timeout_error},
+    error::{setup_error, timeout_error},
 };
 use leasehold_core::{
     BootClock, Clock, Finding, Moment, Severity, StoreErrorKind,
@@ -35,6 +35,8 @@ const MAX_SENTINEL_WAIT: Duration = Duration::from_secs(3);
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a sentinel that has failed is not asked again.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
+/// How long a new connection waits for the sentinels, as a multiple of the connect timeout.
+const DISCOVERY_TIMEOUT_FACTOR: u32 = 4;
 
 /// The latest answers of the configured sentinels. Empty if the address names no sentinels.
 pub(super) struct Sentinels {
@@ -52,15 +54,52 @@ struct Sentinel {
     /// The latest answer; `None` if the sentinel has not answered yet, has failed since, or does not know the
     /// name.
     view: Option<View>,
-    failure: Option<(DriverError, Moment)>,
+    /// Set if the latest query has failed.
+    failure: Option<Failure>,
     /// Whether an answer is late. The sentinel is then asked, but not waited for, until it answers again.
     is_late: bool,
     connection: Option<Connection>,
     task: Option<AbortHandle>,
 }
 
+struct Failure {
+    error: DriverError,
+    failed_at: Moment,
+}
+
+impl Sentinel {
+    fn has_failed_recently(&self) -> bool {
+        self.failure
+            .as_ref()
+            .is_some_and(|failure| BootClock.now().since(failure.failed_at) < PAUSE_AFTER_FAILURE)
+    }
+
+    fn record_answer(&mut self, round: u64, view: Option<View>, connection: Connection) {
+        self.round = round;
+        self.view = view;
+        self.connection = Some(connection);
+        self.failure = None;
+        self.is_late = false;
+    }
+
+    fn record_failure(&mut self, round: u64, error: DriverError) {
+        if self.view.is_some() {
+            tracing::warn!(
+                sentinel = %self.host,
+                error = %error.kind(),
+                "a sentinel has stopped answering, so a failover that it leads is noticed late"
+            );
+        }
+        self.round = round;
+        self.view = None;
+        self.connection = None;
+        self.failure = Some(Failure { error, failed_at: BootClock.now() });
+    }
+}
+
 impl Sentinels {
-    pub(super) fn of(target: &Target) -> watch::Sender<Self> {
+    /// Creates the state in a watch channel, on which callers wait for their round.
+    pub(super) fn channel(target: &Target) -> watch::Sender<Self> {
         let (hosts, name) = match target {
             Target::Sentinel { sentinels, master, .. } => (sentinels.clone(), master.clone()),
             _ => Default::default(),
@@ -92,11 +131,11 @@ impl Sentinels {
 
     /// Returns why no primary is known. A denied login is preferred, then an answer, then any other failure.
     fn failure(&self, round: u64) -> Option<DriverError> {
-        let mut failures = self.members.iter().filter_map(|member| Some(&member.failure.as_ref()?.0));
-        let denial = failures.clone().find(|error| is_denial(error)).cloned();
-        denial.or_else(|| {
-            if self.has_answer(round) { Some(no_primary_error()) } else { failures.next().cloned() }
-        })
+        let mut failures = self.members.iter().filter_map(|member| Some(&member.failure.as_ref()?.error));
+        if let Some(denial) = failures.clone().find(|error| is_denial(error)) {
+            return Some(denial.clone());
+        }
+        if self.has_answer(round) { Some(no_primary_error()) } else { failures.next().cloned() }
     }
 }
 
@@ -108,15 +147,15 @@ impl Client {
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
         let round = self.begin_round();
-        let limit = self.config().limits.connect(1) * 4;
+        let limit = self.config().limits.connect(1) * DISCOVERY_TIMEOUT_FACTOR;
         self.wait_until(limit, |state| {
-            state.is_complete(round) && state.has_answer(round)
-                || state.members.iter().all(|member| member.round >= round)
+            let have_all_finished = state.members.iter().all(|member| member.round >= round);
+            have_all_finished || (state.is_complete(round) && state.has_answer(round))
         })
         .await;
 
         let (primaries, failure) = {
-            let state = self.0.sentinels.borrow();
+            let state = self.inner.sentinels.borrow();
             (view::reachable_primaries(&state.views()), state.failure(round))
         };
         let attempts =
@@ -132,12 +171,12 @@ impl Client {
         host: Host,
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
-        let servers = &self.0.servers;
+        let servers = &self.inner.servers;
         let mut connection = servers.connect_to(&servers.client_for(&host)?, response_timeout).await?;
         match is_primary(&mut connection).await {
             Ok(true) => Ok(connection.with_sentinel_host(host)),
             Ok(false) => Err(no_primary_error()),
-            Err(error) => Err(not_connected(&error, false)),
+            Err(error) => Err(setup_error(&error)),
         }
     }
 
@@ -180,21 +219,22 @@ impl Client {
 
     /// Asks the sentinels about a server, and abandons the connection to it if it has been replaced.
     async fn role_of(&self, server: &Host) -> Role {
-        self.ask_sentinels().await;
-        let role = view::role_of(&self.0.sentinels.borrow().views(), server);
+        self.run_round().await;
+        let role = view::role_of(&self.inner.sentinels.borrow().views(), server);
         if role == Role::Replaced {
             let is_to_server =
                 |connection: &Connection| connection.sentinel_host().as_deref() == Some(server);
             self.lock().connection.take_if(|connection| is_to_server(connection));
-            lock(&self.0.replicas.idle).retain(|connection| !is_to_server(connection));
+            lock(&self.inner.replicas.idle).retain(|connection| !is_to_server(connection));
         }
         role
     }
 
     /// Runs a round, and waits for the answers of all sentinels that are not late.
-    async fn ask_sentinels(&self) {
+    async fn run_round(&self) {
         let round = self.begin_round();
-        // If all are late at once, this process may have been paused. Their answers are then about to arrive.
+        // If all sentinels are late at once, this process may have been paused, with their answers about to
+        // arrive. So wait for a first answer for up to twice the usual time.
         self.wait_until(self.sentinel_wait() * 2, |state| {
             state.is_complete(round)
                 && (state.has_answer(round) || state.members.iter().all(|member| member.failure.is_some()))
@@ -204,12 +244,12 @@ impl Client {
 
     /// Reports unusable and unlisted sentinels, whose failovers this process would notice late.
     pub(crate) async fn diagnose_sentinels(&self) -> Vec<Finding> {
-        self.ask_sentinels().await;
-        let state = self.0.sentinels.borrow();
+        self.run_round().await;
+        let state = self.inner.sentinels.borrow();
         let warning = |code, text| Finding { severity: Severity::Warning, code, text };
         let unusable = state.members.iter().filter(|member| member.view.is_none()).map(|member| {
             let cause = match &member.failure {
-                Some((error, _)) => error.kind().to_string(),
+                Some(failure) => failure.error.kind().to_string(),
                 None if member.is_late => "it does not answer".to_owned(),
                 None => format!("it knows no primary {:?}", state.name),
             };
@@ -222,7 +262,7 @@ impl Client {
         });
         let mut findings: Vec<_> = unusable.collect();
 
-        let known_count = state.views().iter().map(|view| view.sentinels).max().unwrap_or(0);
+        let known_count = state.views().iter().map(|view| view.sentinel_count).max().unwrap_or(0);
         let listed_count = state.members.len();
         if known_count > listed_count {
             let text = format!(
@@ -240,22 +280,18 @@ impl Client {
     }
 
     async fn wait_until(&self, limit: Duration, condition: impl FnMut(&Sentinels) -> bool) {
-        let mut state_rx = self.0.sentinels.subscribe();
+        let mut state_rx = self.inner.sentinels.subscribe();
         timeout(limit, async { drop(state_rx.wait_for(condition).await) }).await.ok();
     }
 
     /// Starts a round, whose queries are all sent after this call, and returns its number.
     fn begin_round(&self) -> u64 {
         let mut round = 0;
-        self.0.sentinels.send_if_modified(|state| {
+        self.inner.sentinels.send_if_modified(|state| {
             state.round += 1;
             round = state.round;
             for (index, member) in state.members.iter_mut().enumerate() {
-                if member
-                    .failure
-                    .as_ref()
-                    .is_some_and(|(_, failed_at)| BootClock.now().since(*failed_at) < PAUSE_AFTER_FAILURE)
-                {
+                if member.has_failed_recently() {
                     member.round = round;
                 } else if member.task.as_ref().is_none_or(AbortHandle::is_finished) {
                     member.task = Some(self.lock_on_live_runtime().spawn(self.clone().poll_sentinel(index)));
@@ -269,7 +305,7 @@ impl Client {
 
     /// Asks one sentinel until it has answered the latest round, or fails.
     async fn poll_sentinel(self, index: usize) {
-        let state_tx = &self.0.sentinels;
+        let state_tx = &self.inner.sentinels;
         let name = state_tx.borrow().name.clone();
         let mut is_done = false;
         while !is_done {
@@ -285,25 +321,14 @@ impl Client {
             state_tx.send_modify(|state| {
                 let member = &mut state.members[index];
                 match answer {
-                    Ok((view, connection)) => {
-member.round = round;
-member.view = view;
-member.connection = Some(connection);
-member.failure = None;
-member.is_late = false;
-                    }
-                    Err(error) => {
-                        if member.view.is_some() {
-                            tracing::warn!(sentinel = %member.host, error = %error.kind(), "a sentinel has stopped answering, so a failover that it leads is noticed late");
-                        }
-member.round = state.round;
-member.view = None;
-member.connection = None;
-                        member.failure = Some((error, BootClock.now()));
-                    }
+                    Ok((view, connection)) => member.record_answer(round, view, connection),
+                    // A failure also counts for the rounds that have begun since the query was sent.
+                    Err(error) => member.record_failure(state.round, error),
                 }
                 is_done = member.round == state.round;
-                if is_done { member.task = None; }
+                if is_done {
+                    member.task = None;
+                }
             });
         }
     }
@@ -314,26 +339,27 @@ member.connection = None;
         name: &str,
         existing_connection: Option<Connection>,
     ) -> Result<(Option<View>, Connection), DriverError> {
-        let servers = &self.0.servers;
+        let servers = &self.inner.servers;
         let config = self.config();
         if let Some(mut connection) = existing_connection {
             connection.apply_limits(&config.limits);
-            // If this fails, the sentinel may have closed an idle connection, or may want a new password.
-            if let Ok(view) = View::ask(&mut connection, name).await {
+            // On failure, reconnect below: the sentinel may have closed an idle connection, or may need a new
+            // password.
+            if let Ok(view) = View::fetch(&mut connection, name).await {
                 return Ok((view, connection));
             }
         }
         let mut connection = servers.connect_to(&servers.sentinel(index)?, config.limits.response()).await?;
-        let view = View::ask(&mut connection, name).await;
-        Ok((view.map_err(|error| not_connected(&error, false))?, connection))
+        let view = View::fetch(&mut connection, name).await;
+        Ok((view.map_err(|error| setup_error(&error))?, connection))
     }
 }
 
 async fn is_primary(server: &mut Connection) -> Result<bool, RedisError> {
-    match server.ask(&(&mut redis::cmd("ROLE")).into()).await {
+    match server.execute(&(&mut redis::cmd("ROLE")).into()).await {
         // The user may have the right to only one of the two commands.
         Err(error) if error.code().is_some() => {
-            let info = server.ask(&redis::cmd("INFO").arg("REPLICATION").into()).await?;
+            let info = server.execute(&redis::cmd("INFO").arg("REPLICATION").into()).await?;
             Ok(String::from_redis_value(info)?.contains("role:master"))
         }
         role => {

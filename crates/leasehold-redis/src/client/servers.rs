@@ -3,7 +3,7 @@
 use super::{cluster::Cluster, connection::Connection, pubsub};
 use crate::{
     config::{Config, Target},
-    error::{not_connected, timeout_error},
+    error::{connect_error, setup_error, timeout_error},
 };
 use leasehold_core::{
     StoreErrorKind,
@@ -22,8 +22,10 @@ use tokio::time::timeout;
 
 /// The number of slots of a Cluster.
 const SLOT_COUNT: u32 = 16_384;
-/// The time limit of the first, quick attempt to connect to a Cluster.
+/// The time limit for each node in the first, quick attempt to connect to a Cluster.
 const FIRST_TRY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time limit of that attempt as a whole, which includes reading the slot map.
+const FIRST_TRY_TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connects to the servers of an address.
 pub(super) struct Servers {
@@ -74,16 +76,18 @@ impl Servers {
     /// Opens the connection that all requests share.
     pub(super) async fn connect_shared(&self, is_first: bool) -> Result<Connection, DriverError> {
         let limits = &self.config.limits;
-        // A Cluster's client keeps its limits, and no ttl is known yet. With long limits, a silent node would
-        // cost short leases.
-        if let (true, None, Discovery::Cluster(client)) =
-            (is_first, limits.connect_timeout, &*self.discovery()?)
+        // A Cluster connection keeps the timeouts that it was opened with, and the first one is opened before
+        // any ttl is known. With the long defaults, one silent node could make short leases expire, so short
+        // timeouts are tried first.
+        if let Discovery::Cluster(client) = &*self.discovery()?
+            && is_first
+            && limits.connect_timeout.is_none()
         {
             let quick_config = ClusterConfig::new().set_connection_timeout(FIRST_TRY_TIMEOUT);
             let quick_config =
                 quick_config.set_response_timeout(limits.response_timeout.unwrap_or(FIRST_TRY_TIMEOUT));
             if let Ok(Ok(connection)) =
-                timeout(FIRST_TRY_TIMEOUT * 3, client.get_async_connection_with_config(quick_config)).await
+                timeout(FIRST_TRY_TOTAL_TIMEOUT, client.get_async_connection_with_config(quick_config)).await
             {
                 return Ok(Connection::Cluster(Cluster { connection, limit: limits.request() }));
             }
@@ -98,12 +102,12 @@ impl Servers {
             return self.connect_to(&self.single_client()?, response_timeout).await;
         };
 
-        let limits = ClusterConfig::new()
+        let options = ClusterConfig::new()
             .set_connection_timeout(self.config.limits.connect(self.handshake_factor()))
             .set_response_timeout(response_timeout);
         let connection = self
             .with_connect_timeout(2 * self.handshake_factor() - 1, || {
-                client.get_async_connection_with_config(limits.clone())
+                client.get_async_connection_with_config(options.clone())
             })
             .await?;
         Ok(Connection::Cluster(Cluster {
@@ -118,13 +122,13 @@ impl Servers {
         server: &Client,
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
-        let limits = AsyncConnectionConfig::new()
+        let options = AsyncConnectionConfig::new()
             .set_dns_resolver(Resolver)
             .set_connection_timeout(self.config.limits.connect_timeout)
             .set_response_timeout(Some(response_timeout));
-        // The client's own limit does not include the TLS handshake with a server that accepts the
-        // connection, but then stays silent.
-        let connecting = || server.get_multiplexed_async_connection_with_config(&limits);
+        // An outer timeout is needed, because that of the `redis` crate does not cover a TLS handshake in
+        // which the server stays silent.
+        let connecting = || server.get_multiplexed_async_connection_with_config(&options);
         self.with_connect_timeout(self.handshake_factor(), connecting)
             .await
             .map(|connection| Connection::Server(connection, None))
@@ -153,8 +157,7 @@ impl Servers {
 
     /// Returns a client for a Cluster node, or for a server that the sentinels have named.
     pub(super) fn client_for(&self, node: &Host) -> Result<Client, DriverError> {
-        build_client(connection_addr(node, &self.config), &self.config)
-            .map_err(|error| not_connected(&error, false))
+        build_client(connection_addr(node, &self.config), &self.config).map_err(|error| setup_error(&error))
     }
 
     /// Reads the answer to `CLUSTER SLOTS`. A node without a host has the host of the address.
@@ -198,7 +201,7 @@ impl Servers {
         let limit = limits.connect(1) * factor;
         let uses_tls = self.config.tls.is_some();
         match timeout(limit, Box::pin(limits.open(factor, attempt))).await {
-            Ok(Some(result)) => result.map_err(|error| not_connected(&error, uses_tls)),
+            Ok(Some(result)) => result.map_err(|error| connect_error(&error, uses_tls)),
             _ => Err(timeout_error(limit, uses_tls)),
         }
     }
@@ -207,7 +210,7 @@ impl Servers {
 impl CachedDiscovery {
     fn new(config: &Config) -> Result<Self, DriverError> {
         let secrets = config.secrets();
-        let discovery = Discovery::new(config).map_err(|error| not_connected(&error, false))?;
+        let discovery = Discovery::new(config).map_err(|error| setup_error(&error))?;
         Ok(Self { secrets, discovery: discovery.into() })
     }
 }
@@ -266,7 +269,7 @@ fn certificates(config: &Config) -> Option<TlsCertificates> {
 }
 
 fn connection_info(address: ConnectionAddr, config: &Config) -> Result<ConnectionInfo, RedisError> {
-    // A restrictive ACL may refuse the command that reports the library's name and version.
+    // `CLIENT SETINFO` is skipped, because a restrictive ACL may refuse it.
     let mut settings = RedisConnectionInfo::default().set_db(config.database).set_skip_set_lib_name();
     if let Some(user) = &config.login.user {
         settings = settings.set_username(user);

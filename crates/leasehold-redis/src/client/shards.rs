@@ -7,10 +7,10 @@
 //! The probe has more commands than a short job, and some services bill by the command. So a connection is
 //! probed only when a request first depends on the result.
 
-use super::{Client, Connection, is_dropped};
+use super::{Client, Connection, ConnectionFailure, is_dropped};
 use crate::{
-    error::{failure, is_cross_slot, is_lost},
-    script::READ_SECOND,
+    error::{failure, is_connection_lost, is_cross_slot},
+    script::READ_SECOND_KEY,
 };
 use futures_util::future::{FutureExt, Shared};
 use leasehold_core::{
@@ -31,36 +31,61 @@ const PROBE_KEY_COUNT: usize = 64;
 const PROBE_TTL_MS: u32 = 60_000;
 
 /// The shared result of a probe. It is an error only if the connection was lost.
-pub(super) type Probe = Shared<oneshot::Receiver<Result<(), RedisError>>>;
+type ProbeResult = Shared<oneshot::Receiver<Result<(), RedisError>>>;
+
+/// A running or finished probe.
+pub(super) struct Probe {
+    /// The generation of the probed connection.
+    generation: u64,
+    result: ProbeResult,
+}
+
+/// What a probe has found behind the address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Topology {
+    OneServer,
+    SeveralServers,
+    /// The probe's key did not exist, so the probe shows nothing.
+    Unknown,
+}
+
+/// Where the key of a probe comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ProbeKey {
+    /// The probe creates the key, and deletes it afterwards.
+    Temporary,
+    /// The probe only reads the key.
+    Existing,
+}
 
 /// What is known about the servers behind an address. All flags are false while nothing is known.
 #[derive(Default)]
 pub(super) struct Shards {
     /// Whether the server has refused keys of several slots in one request.
     has_slots: AtomicBool,
-    is_one: AtomicBool,
-    are_several: AtomicBool,
+    has_one_server: AtomicBool,
+    has_several_servers: AtomicBool,
 }
 
 impl Client {
     /// Whether all keys of a request must have one slot: in a Cluster, and behind a proxy that hides one.
     pub(crate) fn has_slots(&self) -> bool {
-        self.is_cluster() || self.0.shards.has_slots.load(Relaxed)
+        self.is_cluster() || self.inner.shards.has_slots.load(Relaxed)
     }
 
     /// Whether the keys are known to be on several servers, so that no index has all names.
     pub(crate) fn is_sharded(&self) -> bool {
-        self.has_slots() || self.0.shards.are_several.load(Relaxed)
+        self.has_slots() || self.inner.shards.has_several_servers.load(Relaxed)
     }
 
     /// Whether a script is known to reach all keys.
     pub(crate) fn is_one_server(&self) -> bool {
-        !self.has_slots() && (self.has_sentinels() || self.0.shards.is_one.load(Relaxed))
+        !self.has_slots() && (self.has_sentinels() || self.inner.shards.has_one_server.load(Relaxed))
     }
 
     /// Records that the server has hash slots, if `error` is a cross-slot refusal.
-    pub(super) fn note_slots(&self, error: &RedisError) {
-        self.0.shards.has_slots.fetch_or(is_cross_slot(error), Relaxed);
+    pub(super) fn record_cross_slot_error(&self, error: &RedisError) {
+        self.inner.shards.has_slots.fetch_or(is_cross_slot(error), Relaxed);
     }
 
     /// Probes the current connection, unless that was done. If this takes longer than `doubt_after`, later
@@ -76,7 +101,7 @@ impl Client {
         loop {
             let (connection, generation) =
                 self.connection().await.map_err(|error| error.with_unknown(false))?;
-            let probe = self.probe_of(connection, generation);
+            let probe = self.get_or_start_probe(connection, generation);
             let limit = doubt_after.unwrap_or_else(|| self.config().limits.renewal_patience());
             if is_renewal() && timeout(limit, probe.clone()).await.is_err() {
                 self.doubt_connection(generation);
@@ -84,7 +109,7 @@ impl Client {
             }
 
             match or_doubt(doubt_after, probe, || self.doubt_connection(generation)).await {
-                // Servers close idle connections, which shows only at the next request.
+                // A connection that the server closed while it was idle fails only now, so retry once.
                 Ok(Err(error)) if is_dropped(&error) && !is_repeated => is_repeated = true,
                 Ok(result) => return result.map_err(|error| failure(&error).with_unknown(false)),
                 Err(_) => return Err(DriverError::refused(StoreErrorKind::Unreachable)),
@@ -94,12 +119,12 @@ impl Client {
 
     /// Returns the probe of this connection, and starts it if necessary. All callers share it, and it
     /// continues if they stop waiting.
-    fn probe_of(&self, mut connection: Connection, generation: u64) -> Probe {
+    fn get_or_start_probe(&self, mut connection: Connection, generation: u64) -> ProbeResult {
         let mut state = self.lock();
-        if let Some((_, probe)) =
-            state.probe.as_ref().filter(|(probe_generation, _)| *probe_generation >= generation)
+        if let Some(probe) = &state.probe
+            && probe.generation >= generation
         {
-            return probe.clone();
+            return probe.result.clone();
         }
 
         let client = self.clone();
@@ -112,52 +137,55 @@ impl Client {
                 Err(error) if error.is_timeout() => {
                     client.doubt_connection(generation);
                     // The connection may come back into use, and is then probed again.
-                    client.lock().probe.take_if(|(probe_generation, _)| *probe_generation == generation);
+                    client.lock().probe.take_if(|probe| probe.generation == generation);
                 }
-                Err(_) => client.abandon_connection(generation, true),
+                Err(_) => client.abandon_connection(generation, ConnectionFailure::Unresponsive),
             }
             result_tx.send(result).ok();
         });
-        state.probe.insert((generation, result_rx.shared())).1.clone()
+        let result = result_rx.shared();
+        state.probe = Some(Probe { generation, result: result.clone() });
+        result
     }
 
     /// Probes the server, and records the result. An inconclusive probe keeps the result of an earlier
     /// connection.
     async fn run_probe(&self, connection: Connection) -> Result<(), RedisError> {
         let Connection::Server(mut connection, None) = connection else { return Ok(()) };
-        let mut is_one = self.is_visible_to_scripts(&mut connection, &self.random_key(), true).await;
-        if matches!(is_one, Ok(None)) {
-            // A client that cannot write probes with the layout key. That is only the fallback, because a
-            // server that once had the key keeps its copy.
-            is_one = self.is_visible_to_scripts(&mut connection, &self.names().layout(), false).await;
+        let mut result = self.detect_topology(&mut connection, &self.random_key(), ProbeKey::Temporary).await;
+        if matches!(result, Ok(Topology::Unknown)) {
+            // A client that cannot write probes with the key of the layout version. That is less reliable,
+            // because a shard that once had this key keeps its copy.
+            result = self.detect_topology(&mut connection, &self.names().layout(), ProbeKey::Existing).await;
         }
 
-        match is_one {
-            Ok(Some(is_one)) => {
-                self.0.shards.is_one.store(is_one, Relaxed);
-                self.0.shards.are_several.store(!is_one, Relaxed);
+        match result {
+            Ok(Topology::Unknown) => {}
+            Ok(topology) => {
+                self.inner.shards.has_one_server.store(topology == Topology::OneServer, Relaxed);
+                self.inner.shards.has_several_servers.store(topology == Topology::SeveralServers, Relaxed);
             }
-            Ok(None) => {}
-            Err(error) if is_lost(&error) => return Err(error),
-            Err(error) => self.note_slots(&error),
+            Err(error) if is_connection_lost(&error) => return Err(error),
+            Err(error) => self.record_cross_slot_error(&error),
         }
         Ok(())
     }
 
-    /// Whether scripts find `key` whatever their first key is; `None` if it does not exist. This takes one
-    /// round trip.
-    async fn is_visible_to_scripts(
+    /// Reads `key` from many scripts with random first keys, in one round trip. A proxy routes each script by
+    /// its first key, so with several servers, some scripts miss `key`.
+    async fn detect_topology(
         &self,
         connection: &mut MultiplexedConnection,
         key: &str,
-        is_temporary: bool,
-    ) -> Result<Option<bool>, RedisError> {
+        key_kind: ProbeKey,
+    ) -> Result<Topology, RedisError> {
+        let is_temporary = key_kind == ProbeKey::Temporary;
         let mut pipeline = Pipeline::new();
         if is_temporary {
             pipeline.cmd("SET").arg(key).arg(1).arg("PX").arg(PROBE_TTL_MS);
         }
         for _ in 0..PROBE_KEY_COUNT {
-            pipeline.cmd("EVAL").arg(READ_SECOND).arg(2).arg(self.random_key()).arg(key);
+            pipeline.cmd("EVAL").arg(READ_SECOND_KEY).arg(2).arg(self.random_key()).arg(key);
         }
         // The plain read comes last, so that a key that was evicted meanwhile is not taken for one on another
         // server.
@@ -167,9 +195,15 @@ impl Client {
         }
 
         let answers = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
+        // Skip the answers to `SET` and `DEL`.
         let reads = answers.into_iter().skip(is_temporary.into()).take(PROBE_KEY_COUNT + 1);
         let mut values = reads.map(Value::extract_error).collect::<Result<Vec<_>, _>>()?;
-        Ok(values.pop().filter(|value| *value != Value::Nil).map(|_| !values.contains(&Value::Nil)))
+        let plain_read = values.pop();
+        Ok(match plain_read {
+            None | Some(Value::Nil) => Topology::Unknown,
+            Some(_) if values.contains(&Value::Nil) => Topology::SeveralServers,
+            Some(_) => Topology::OneServer,
+        })
     }
 
     fn random_key(&self) -> String {

@@ -12,6 +12,18 @@ pub(crate) const MAX_PREFIX: usize = 100;
 /// The default ports of servers and sentinels.
 const DEFAULT_PORT: u16 = 6379;
 const DEFAULT_SENTINEL_PORT: u16 = 26379;
+const DEFAULT_PREFIX: &str = "leasehold:";
+const DEFAULT_SESSION_POLL: Duration = Duration::from_millis(10);
+const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The kind of [`Target`] that a scheme selects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TargetKind {
+    Server,
+    Socket,
+    Sentinel,
+    Cluster,
+}
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password
@@ -24,8 +36,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         let schemes = Config::SCHEMES.join(", ");
         return refuse(format!("this is not a scheme of redis stores; supported are {schemes}"));
     }
-    let (protocol, kind) =
-        scheme.split_once('+').unwrap_or((scheme, if scheme == "unix" { scheme } else { "" }));
+    let (protocol, kind) = split_scheme(scheme);
 
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("a redis store", query)?;
@@ -33,35 +44,36 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
 
     let is_encrypted = parameters.flag("ssl")? == Some(true) || matches!(protocol, "rediss" | "valkeys");
     // The `redis` crate uses this suffix to turn off certificate verification.
-    let insecure = if is_encrypted { rest.strip_suffix("#insecure") } else { None };
-    let skips_verify = dialect::skips_verify(&mut parameters, is_encrypted, insecure.is_some())?;
-    let rest = insecure.unwrap_or(rest);
+    let without_insecure_suffix = if is_encrypted { rest.strip_suffix("#insecure") } else { None };
+    let skips_verify =
+        dialect::skips_verify(&mut parameters, is_encrypted, without_insecure_suffix.is_some())?;
+    let rest = without_insecure_suffix.unwrap_or(rest);
 
     let sentinel_login = take_sentinel_login(&mut parameters)?;
-    if kind != "sentinel" && sentinel_login != Login::default() {
+    if kind != TargetKind::Sentinel && sentinel_login != Login::default() {
         return refuse("parameters that begin with sentinel_ need a redis+sentinel:// address");
     }
 
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-    if kind == "unix" && is_encrypted {
+    if kind == TargetKind::Socket && is_encrypted {
         return refuse("ssl is not for a socket: leave it out");
     }
-    if kind == "unix" && !login.is_empty() && (path.contains('@') || query.contains('@')) {
+    if kind == TargetKind::Socket && !login.is_empty() && (path.contains('@') || query.contains('@')) {
         return refuse("in a password, write / as %2F and @ as %40");
     }
 
-    let (target, number) = parse_target(kind, hosts, path, sentinel_login)?;
+    let (target, database_in_path) = parse_target(kind, hosts, path, sentinel_login)?;
     let config = Config {
         target,
-        database: parse_database(parameters.take("db").as_deref().or(number).unwrap_or("0"))?,
+        database: parse_database(parameters.take("db").as_deref().or(database_in_path).unwrap_or("0"))?,
         login: dialect::login(&mut parameters, login)?,
         tls: parameters.tls(is_encrypted, "rediss")?,
         skips_verify,
-        prefix: prefix(parameters.take("prefix").as_deref().unwrap_or("leasehold:"))?,
+        prefix: parse_prefix(parameters.take("prefix").as_deref().unwrap_or(DEFAULT_PREFIX))?,
         limits: Limits::read(&mut parameters)?,
         wait: take_wait(&mut parameters)?,
-        session_poll: parameters.timeout("session_poll", Duration::from_millis(10))?,
+        session_poll: parameters.timeout("session_poll", DEFAULT_SESSION_POLL)?,
     };
     parameters.finish()?;
 
@@ -69,6 +81,17 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         return refuse("a Cluster has only database 0");
     }
     Ok(config)
+}
+
+/// Splits a supported scheme, such as `rediss+cluster`, into its protocol and the kind of target.
+fn split_scheme(scheme: &str) -> (&str, TargetKind) {
+    match scheme.split_once('+') {
+        Some((protocol, "unix")) => (protocol, TargetKind::Socket),
+        Some((protocol, "sentinel")) => (protocol, TargetKind::Sentinel),
+        Some((protocol, "cluster")) => (protocol, TargetKind::Cluster),
+        None if scheme == "unix" => (scheme, TargetKind::Socket),
+        _ => (scheme, TargetKind::Server),
+    }
 }
 
 /// Reads the credentials for the sentinels.
@@ -80,12 +103,12 @@ fn take_sentinel_login(parameters: &mut Parameters) -> Result<Login, StoreErrorK
 
 /// Parses the servers, and the database number if the path has one.
 fn parse_target<'a>(
-    kind: &str,
+    kind: TargetKind,
     hosts: &str,
     path: &'a str,
     login: Login,
 ) -> Result<(Target, Option<&'a str>), StoreErrorKind> {
-    if kind == "unix" {
+    if kind == TargetKind::Socket {
         let path = decode(&format!("{hosts}{path}"))?;
         if !path.starts_with('/') {
             return refuse("a socket needs an absolute path: write redis+unix:///run/redis.sock");
@@ -96,27 +119,27 @@ fn parse_target<'a>(
         return refuse("in a password, write / as %2F; in the name of a primary, write @ as %40");
     }
 
-    let port = if kind == "sentinel" { DEFAULT_SENTINEL_PORT } else { DEFAULT_PORT };
-    let host = |host| Host::parse(host, port, "redis://HOST:PORT/DB");
-    let hosts = hosts.split(',').map(host).collect::<Result<Vec<_>, _>>()?;
+    let port = if kind == TargetKind::Sentinel { DEFAULT_SENTINEL_PORT } else { DEFAULT_PORT };
+    let parse_host = |host| Host::parse(host, port, "redis://HOST:PORT/DB");
+    let hosts = hosts.split(',').map(parse_host).collect::<Result<Vec<_>, _>>()?;
 
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
-    let (target, number) = match (kind, &*segments) {
-        ("sentinel", [master, number @ ..]) => {
-            (Target::Sentinel { sentinels: hosts, master: decode(master)?, login }, number)
+    let (target, remaining_segments) = match (kind, &*segments) {
+        (TargetKind::Sentinel, [master, remaining_segments @ ..]) => {
+            (Target::Sentinel { sentinels: hosts, master: decode(master)?, login }, remaining_segments)
         }
-        ("sentinel", []) => {
+        (TargetKind::Sentinel, []) => {
             return refuse(
                 "the address of sentinels needs the name of the primary: write redis+sentinel://HOST,HOST/NAME",
             );
         }
-        ("cluster", number) => (Target::Cluster(hosts), number),
-        (_, number) => match <[Host; 1]>::try_from(hosts) {
-            Ok([host]) => (Target::Server(host), number),
+        (TargetKind::Cluster, remaining_segments) => (Target::Cluster(hosts), remaining_segments),
+        (_, remaining_segments) => match <[Host; 1]>::try_from(hosts) {
+            Ok([host]) => (Target::Server(host), remaining_segments),
             Err(_) => return refuse("several hosts need a redis+sentinel:// or redis+cluster:// address"),
         },
     };
-    match number {
+    match remaining_segments {
         [] => Ok((target, None)),
         [number] => Ok((target, Some(number))),
         _ => refuse("an address has at most one database number"),
@@ -131,7 +154,7 @@ fn parse_database(text: &str) -> Result<i64, StoreErrorKind> {
 }
 
 fn take_wait(parameters: &mut Parameters) -> Result<Option<Wait>, StoreErrorKind> {
-    let timeout = parameters.timeout("wait_timeout", Duration::from_millis(100))?;
+    let timeout = parameters.timeout("wait_timeout", DEFAULT_WAIT_TIMEOUT)?;
     match parameters.take("wait").map(|replicas| replicas.parse()) {
         None => Ok(None),
         Some(Ok(0)) => refuse("wait=0 has no effect: leave it out"),
@@ -141,7 +164,7 @@ fn take_wait(parameters: &mut Parameters) -> Result<Option<Wait>, StoreErrorKind
 }
 
 /// Validates a key prefix. Braces are refused, because the first brace of a key begins its hash tag.
-pub(crate) fn prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
+pub(crate) fn parse_prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
     let has_valid_length = (1..=MAX_PREFIX).contains(&text.len());
     if has_valid_length && !text.chars().any(|c| matches!(c, '{' | '}') || c.is_control()) {
         return Ok(text.into());

@@ -11,6 +11,7 @@ const IGNORED_PARAMETERS: &str = "family socket_timeout socket_connect_timeout s
     max_connections decode_responses encoding client_name clientName connectionName connectTimeout keepAlive lazyConnect \
     maxRetriesPerRequest enableReadyCheck dial_timeout read_timeout write_timeout max_retries pool pool_size pool_timeout \
     min_idle_conns max_idle_conns conn_max_idle_time conn_max_lifetime";
+/// Alternative parameter names, each with the name that this crate reads.
 const ALIASES: [(&str, &str); 9] = [
     ("witness_poll", "session_poll"),
     ("ssl_ca_certs", "ca"),
@@ -23,10 +24,18 @@ const ALIASES: [(&str, &str); 9] = [
     ("tls", "ssl"),
 ];
 
+/// What redis-py's `ssl_cert_reqs` says about verifying the server's certificate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CertReqs {
+    Unset,
+    Disabled,
+    Required,
+}
+
 /// Drops the parameters that have no meaning here, and resolves aliases.
 pub(super) fn translate(parameters: &mut Parameters) -> Result<(), StoreErrorKind> {
     parameters.ignore(IGNORED_PARAMETERS);
-    // Every server speaks RESP2, and the store needs nothing of RESP3.
+    // `protocol` is validated but ignored: every server speaks RESP2, and the store needs nothing from RESP3.
     if !matches!(parameters.take("protocol").as_deref(), None | Some("2" | "3" | "resp2" | "resp3")) {
         return refuse("protocol must be resp2 or resp3");
     }
@@ -42,17 +51,8 @@ pub(super) fn skips_verify(
 ) -> Result<bool, StoreErrorKind> {
     let skip_verify = parameters.flag("skip_verify")?;
     let checks_name = parameters.flag("ssl_check_hostname")?;
-    let cert_reqs = parameters.take("ssl_cert_reqs").map(|value| value.to_ascii_lowercase());
-    let is_required = match cert_reqs.as_deref().map(|value| value.trim_start_matches("cert_")) {
-        None => None,
-        Some("none") => Some(false),
-        Some("required" | "optional") if is_encrypted => Some(true),
-        Some("required" | "optional") => {
-            return refuse("ssl_cert_reqs needs an encrypted connection: write rediss://");
-        }
-        Some(_) => return refuse("ssl_cert_reqs must be required or none"),
-    };
-    if checks_name == Some(false) && is_required != Some(false) {
+    let cert_reqs = take_cert_reqs(parameters, is_encrypted)?;
+    if checks_name == Some(false) && cert_reqs != CertReqs::Disabled {
         return refuse(
             "ssl_check_hostname cannot be turned off alone: use the name in the certificate, or ssl_cert_reqs=none",
         );
@@ -64,12 +64,12 @@ pub(super) fn skips_verify(
     };
     let disabled_by = first_set([
         (is_insecure, "#insecure"),
-        (is_required == Some(false), "ssl_cert_reqs=none"),
-        (is_required.is_none() && skip_verify == Some(true), "skip_verify"),
+        (cert_reqs == CertReqs::Disabled, "ssl_cert_reqs=none"),
+        (cert_reqs == CertReqs::Unset && skip_verify == Some(true), "skip_verify"),
     ]);
     let enabled_by = first_set([
         (skip_verify == Some(false), "skip_verify=false"),
-        (is_required == Some(true), "ssl_cert_reqs"),
+        (cert_reqs == CertReqs::Required, "ssl_cert_reqs"),
         (checks_name == Some(true), "ssl_check_hostname=true"),
     ]);
     match (disabled_by, enabled_by) {
@@ -78,6 +78,16 @@ pub(super) fn skips_verify(
         }
         (Some(disabled_by), None) if is_encrypted => parameters.refuse_unused_ca(disabled_by).map(|()| true),
         _ => Ok(false),
+    }
+}
+
+fn take_cert_reqs(parameters: &mut Parameters, is_encrypted: bool) -> Result<CertReqs, StoreErrorKind> {
+    let Some(value) = parameters.take("ssl_cert_reqs") else { return Ok(CertReqs::Unset) };
+    match value.to_ascii_lowercase().trim_start_matches("cert_") {
+        "none" => Ok(CertReqs::Disabled),
+        "required" | "optional" if is_encrypted => Ok(CertReqs::Required),
+        "required" | "optional" => refuse("ssl_cert_reqs needs an encrypted connection: write rediss://"),
+        _ => refuse("ssl_cert_reqs must be required or none"),
     }
 }
 
@@ -91,8 +101,8 @@ pub(super) fn login(parameters: &mut Parameters, text: &str) -> Result<Login, St
         Login { user: user.or(query_user), password: password.or_else(|| query_password.map(Secret::new)) };
 
     Ok(match ["REDISCLI_AUTH", "VALKEYCLI_AUTH"].into_iter().find_map(secret_variable) {
-        // The variable may be meant for another server. A server without a password accepts any password, if
-        // the user is named.
+        // The variable may be meant for another server, while this one needs no password. Naming the
+        // `default` user keeps the login working, because such a server then accepts any password.
         Some(password) if login.password.is_none() => Login {
             user: login.user.or_else(|| Some("default".into())),
             password: Some(Secret::new(password)),

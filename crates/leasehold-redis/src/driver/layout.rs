@@ -10,11 +10,16 @@
 //! leasehold:{LEASE}:claim    the holder, or a successor; expires, as do candidates and messages
 //! leasehold:{LEASE}:door:R   a closed gate; expires
 //! ```
+//!
+//! A *mark* is the highest fencing token that a resource has accepted, a *gate* is a lock on a resource, and
+//! a *note* is the data that one holder of a lease leaves for the next. The tombstone locks programs of
+//! layout 1 out of a migrated lease.
 
 use super::{MAX_ENTRIES_PER_SCRIPT, RedisDriver, swap::new_version};
 use crate::{
     Config,
     entry::{self, NONE, StoredEntry},
+    names::IndexKeys,
     script::MIGRATE,
 };
 use futures_util::future::try_join_all;
@@ -83,8 +88,11 @@ impl RedisDriver {
         if let Some(refusal) = self.look_for_layout_1().await {
             return Err(refusal.into());
         }
-        // A user or a server that cannot write may still read.
-        self.client.ask(redis::cmd("SET").arg(self.client.names().layout()).arg(LAYOUT).arg("NX")).await.ok();
+        // A failure is ignored, so that a read-only user or server can still open the store.
+        self.client
+            .execute(redis::cmd("SET").arg(self.client.names().layout()).arg(LAYOUT).arg("NX"))
+            .await
+            .ok();
         Ok(false)
     }
 
@@ -104,8 +112,9 @@ impl RedisDriver {
 
     /// Returns an error that names an unmigrated lease, if a scan finds one within the response timeout.
     async fn look_for_layout_1(&self) -> Option<StoreErrorKind> {
-        let result = timeout(self.client.config().limits.response(), self.first_of_layout_1()).await;
-        Some(not_migrated(format_args!("lease {}", result.ok()?.ok()??.group)))
+        let result = timeout(self.client.config().limits.response(), self.find_unmigrated_key()).await;
+        let Ok(Ok(Some(key))) = result else { return None };
+        Some(not_migrated(format_args!("lease {}", key.group)))
     }
 
     /// Returns a key of layout 1, if a script must declare it. A Cluster allows any key of the script's slot,
@@ -127,24 +136,28 @@ impl RedisDriver {
         }
 
         self.convert_all(keys, Collection::Lease).await?;
-        // Until its lease had a tombstone, an old program could add marks.
+        // Scan again, because an old program could add marks until its lease had a tombstone.
         self.convert_all(self.keys_to_migrate().await?, Collection::FenceMark).await?;
         self.query(redis::cmd("SET").arg(self.client.names().layout()).arg(MIGRATED)).await
     }
 
-    async fn first_of_layout_1(&self) -> Result<Option<Key>, DriverError> {
+    async fn find_unmigrated_key(&self) -> Result<Option<Key>, DriverError> {
         let mut keys = self.keys_to_migrate().await?;
         keys.retain(|key| key.collection.is_permanent());
-        let errors = self.get(&keys).await.into_iter().map(Result::err);
-        let is_old = |error: DriverError| matches!(error.kind(), StoreErrorKind::NotLaidOut(_));
-        Ok(keys.into_iter().zip(errors).find_map(|(key, error)| is_old(error?).then_some(key)))
+        let results = self.get(&keys).await;
+        for (key, result) in keys.into_iter().zip(results) {
+            if result.is_err_and(|error| matches!(error.kind(), StoreErrorKind::NotLaidOut(_))) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
     }
 
     /// Scans for the marks and gates of layout 1, and the leases of both layouts, which all get a tombstone.
     async fn keys_to_migrate(&self) -> Result<Vec<Key>, DriverError> {
         let names = self.client.names();
-        let key = |name: &String| {
-            let (group, kind) = names.parts(name)?;
+        let parse_key = |name: &String| {
+            let (group, kind) = names.split_tag(name)?;
             let (collection, item) = match kind.split_once(':') {
                 None if matches!(kind, "fence" | "claim" | "lease") => (Collection::Lease, ""),
                 Some(("gate", item)) => (Collection::FenceMark, item),
@@ -154,17 +167,18 @@ impl RedisDriver {
             Some(Key::new(collection, &group, &percent_decode_str(item).decode_utf8().ok()?))
         };
         let keys: BTreeSet<_> =
-            self.scan(&(names.escaped_prefix() + "{*")).await?.iter().filter_map(key).collect();
+            self.scan(&(names.escaped_prefix() + "{*")).await?.iter().filter_map(parse_key).collect();
         Ok(keys.into_iter().collect())
     }
 
+    /// Reads a string key. A missing key yields no bytes.
     async fn get_bytes(&self, name: &str) -> Result<Vec<u8>, DriverError> {
         Ok(self.query::<Option<_>>(redis::cmd("GET").arg(name)).await?.unwrap_or_default())
     }
 
     /// Reads a lease or a mark of layout 1, and refuses what is held. `None` if there is nothing to do.
     async fn read_old(&self, key: &Key) -> Result<Option<OldEntry>, DriverError> {
-        let Some(name) = self.client.names().in_layout_1(key) else {
+        let Some(name) = self.client.names().layout_1_key(key) else {
             return Err(still_held(format_args!("the gate of resource {:?}", key.item)).into());
         };
         // The record is read before the claim, because a later grant changes the record, which the script
@@ -183,27 +197,31 @@ impl RedisDriver {
         }
 
         let has_crashed = self.has_crashed(key).await?;
+        // A record has a line for the last term and one for the term before it, and then the note.
         let mut lines = old.stored.splitn(3, |byte| *byte == b'\n');
         let (Some(last), Some(_), note) = (lines.next(), lines.next(), lines.next()) else {
             // A value of one line is a tombstone, or was not written by leasehold.
-            return Ok(old.stored.is_empty().then_some(old));
+            return Ok(if old.stored.is_empty() { Some(old) } else { None });
         };
         let lease = from_utf8(last)
             .ok()
             .and_then(|last| parse_old_lease(last, has_crashed))
             .ok_or_else(corrupt_error)?;
-        old.note = lease.note.map(|_| note.map(<[u8]>::to_vec).ok_or_else(corrupt_error)).transpose()?;
+        if lease.note.is_some() {
+            old.note = Some(note.ok_or_else(corrupt_error)?.to_vec());
+        }
         Ok(Some(OldEntry { fence: lease.fence, value: lease.to_text().to_string(), ..old }))
     }
 
-    /// Whether a lease has a claim whose crash witness is gone. Refuses any other claim.
+    /// Returns `true` if the holder of a lease has crashed, which shows in its `witness` channel having no
+    /// subscriber, and `false` if there is no holder. Fails if the holder may be alive.
     async fn has_crashed(&self, key: &Key) -> Result<bool, DriverError> {
         let claim = self.get_bytes(&self.client.names().tagged_name(&key.group, "claim")).await?;
         let claim = String::from_utf8_lossy(&claim);
         if !claim.starts_with("fence=") {
             return Ok(false);
         }
-        // In a Cluster, each server counts only its own subscribers.
+        // In a Cluster, each server counts only its own subscribers, so a count of 0 proves nothing.
         if !self.client.is_cluster()
             && let Some(witness) = field_value(&claim, "witness")
             && let (_, 0) =
@@ -227,11 +245,11 @@ impl RedisDriver {
     async fn convert(&self, key: &Key) -> Result<(), DriverError> {
         let names = self.client.names();
         // The index is written first, so that no interruption leaves a lease that is not listed.
-        if let Some([set, hash]) = names.index(key.collection)
+        if let Some(IndexKeys { set, hash }) = names.index(key.collection)
             && !self.client.has_slots()
-            && self.client.ask(redis::cmd("SADD").arg(set).arg(&*key.group)).await.is_err()
+            && self.client.execute(redis::cmd("SADD").arg(set).arg(&*key.group)).await.is_err()
         {
-            self.client.ask(redis::cmd("HSET").arg(hash).arg(&*key.group).arg("")).await?;
+            self.client.execute(redis::cmd("HSET").arg(hash).arg(&*key.group).arg("")).await?;
         }
 
         while let Some(old) = self.read_old(key).await? {
@@ -265,12 +283,12 @@ impl RedisDriver {
         let corrupt = |problem: &str| DriverError::corrupt(self.name(key), problem);
         let stored = StoredEntry::read(current_value, self.time().unwrap_or(0));
         let entry = stored.ok_or_else(|| corrupt("leasehold did not write it"))?.entry;
-        let current_value = match key.collection {
+        let current_fence = match key.collection {
             Collection::Lease => Lease::from_text(&entry.value).map_err(|problem| corrupt(&problem))?.fence,
             _ => parse_fence(&entry.value),
         };
 
-        let is_higher = old > current_value.ok_or_else(|| corrupt("it has no fence token"))?;
+        let is_higher = old > current_fence.ok_or_else(|| corrupt("it has no fence token"))?;
         if is_higher && entry.liveness.is_live() {
             return Err(still_held(format_args!("lease {:?}", key.group)).into());
         }
@@ -281,9 +299,11 @@ impl RedisDriver {
 /// A key of layout 1 with its content, and what that is in layout 2.
 struct OldEntry {
     name: String,
+    /// The raw value in layout 1, by which the script detects a concurrent change.
     stored: Vec<u8>,
     /// The fencing token; `None` for a lease that only layout 2 has.
     fence: Option<Fence>,
+    /// The value for layout 2.
     value: String,
     note: Option<Vec<u8>>,
 }

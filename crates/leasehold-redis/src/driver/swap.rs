@@ -1,10 +1,14 @@
 //! The driver's compare-and-swap: builds the script call for each change, and interprets its answer.
+//!
+//! Permanent entries, such as leases, are Redis strings. Expiring entries are fields of one hash for each
+//! group. An *ephemeral* entry is live only while its writer's session, a pub/sub subscription, exists. A
+//! *confirmed* write waits for replicas if the address asks for that.
 
 use super::{ReadResult, RedisDriver};
 use crate::{
     client::Answer,
     config::Wait,
-    entry::{self, NONE, StoredEntry},
+    entry::{self, ID_LEN, NONE, StoredEntry},
     script::{EXTEND, FIELD, Request, SWAP},
 };
 use leasehold_core::{
@@ -16,32 +20,39 @@ use leasehold_core::{
 use redis::Value;
 use std::time::Duration;
 
+// The conditions that the scripts accept in place of a version.
+const ANY_VERSION: &str = "*";
+const MUST_BE_ABSENT: &str = "-";
+/// A script's reply for an entry that it has changed. If it has changed all entries, it omits the replies.
+const APPLIED: i64 = 1;
+
 impl RedisDriver {
     /// Makes one change of a permanent entry, other than its expiry.
     ///
-    /// The steps for sessions and replicas are boxed, because every acquire and release would otherwise take
-    /// room for them.
+    /// The futures for sessions and replicas are boxed, so that they do not enlarge that of every acquire and
+    /// release.
     pub(super) async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let session = if swap.ephemeral { Box::pin(self.session.open()).await? } else { NONE };
         let version = new_version();
         let wait = if swap.confirmed { self.client.config().wait } else { None };
         let mut request = self.string_request(swap, &version, session, wait.is_some());
-        if swap.key.collection == Collection::Lease && !swap.confirmed {
-            // A shared lease is renewed by such a write. `swap.ttl` is the longest ttl of all sharers, and
-            // this sharer's may be shorter.
-            request.doubt_after = swap.ttl.map(|_| self.client.config().limits.renewal_patience());
+        if swap.key.collection == Collection::Lease && !swap.confirmed && swap.ttl.is_some() {
+            // This write may renew a lease with several holders. `swap.ttl` is the longest ttl among them, so
+            // the limit is derived from this process's own ttls instead.
+            request.doubt_after = Some(self.client.config().limits.renewal_patience());
         }
 
         let sent_at = BootClock.now();
-        let (Answer { value, is_repeated }, replication_failure) = self.ask(request, wait).await?;
+        let (Answer { value, is_repeated }, replication_failure) = self.execute(request, wait).await?;
 
         // The script answers `unseen` if the server does not see this process's session.
         if matches!(&value, Value::BulkString(word) if word == b"unseen") {
-            self.session.on_missed(sent_at);
+            self.session.on_reported_missing(sent_at);
             return Err(DriverError::refused(StoreErrorKind::SessionMissing).with_unknown(is_repeated));
         }
 
         let (server_time, mut replies) = self.split_time(value, sent_at)?;
+        // The script returns the current entry only if the condition has failed.
         if let Some(reply) = replies.pop() {
             return resolve_conflict(
                 self.parse_entry(&swap.key, reply, server_time),
@@ -61,13 +72,13 @@ impl RedisDriver {
 
     /// Sends a change, and waits for replicas if `wait` is set. The second value is an error if too few
     /// replicas have confirmed it.
-    async fn ask(
+    async fn execute(
         &self,
         request: Request,
         wait: Option<Wait>,
     ) -> Result<(Answer, Option<StoreErrorKind>), DriverError> {
-        let Some(wait) = wait else { return Ok((self.client.ask(request).await?, None)) };
-        let answer = Box::pin(self.client.ask_then_wait(&request, wait)).await?;
+        let Some(wait) = wait else { return Ok((self.client.execute(request).await?, None)) };
+        let answer = Box::pin(self.client.execute_then_wait(&request, wait)).await?;
         Ok((
             Answer { value: answer.value, is_repeated: answer.is_repeated },
             replication_error(answer.replicas, wait),
@@ -91,20 +102,23 @@ impl RedisDriver {
         // A grant, which is a confirmed write, checks the key of layout 1. A release must succeed whatever an
         // old program has written.
         let is_checked = swap.key.collection == Collection::Lease && (swap.confirmed || creates_or_deletes);
-        let old_key = is_checked.then(|| names.in_layout_1(&swap.key)).flatten();
+        let old_key = if is_checked { names.layout_1_key(&swap.key) } else { None };
 
         let mut keys = vec![key];
         if is_indexed || swap.attachment != Attachment::Keep {
             keys.push(names.attachment(&swap.key));
         }
-        keys.extend(index.into_iter().flatten().chain(self.declared_old_key(old_key.as_ref())));
+        if let Some(index) = index {
+            keys.extend([index.set, index.hash]);
+        }
+        keys.extend(self.declared_old_key(old_key.as_ref()));
 
         // `scripts/swap.lua` defines the arguments and their markers.
         let mut request = SWAP.call(&keys);
         request.deletes = swap.write == Write::Delete;
         match &swap.condition {
-            Condition::Always => request.arg("*"),
-            Condition::Absent => request.arg("-"),
+            Condition::Always => request.arg(ANY_VERSION),
+            Condition::Absent => request.arg(MUST_BE_ABSENT),
             Condition::Unchanged { version, live } => {
                 request.arg([&**version, if *live { "1" } else { "0" }].concat())
             }
@@ -119,9 +133,10 @@ impl RedisDriver {
         }));
 
         // The remaining arguments are optional, and are omitted if all have their defaults.
-        let channel = match defers_publish || !swap.key.collection.is_watched() {
-            true => Some(String::new()),
-            false => names.channel(&swap.key),
+        let channel = if defers_publish || !swap.key.collection.is_watched() {
+            Some(String::new())
+        } else {
+            names.channel(&swap.key)
         };
         if swap.attachment == Attachment::Keep && !is_indexed && channel.is_none() {
             return request;
@@ -142,9 +157,10 @@ impl RedisDriver {
     pub(super) async fn swap_fields(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
         let Some(first) = swaps.first() else { return Vec::new() };
         let name = self.client.names().key(&first.key);
-        let channel = match first.key.collection.is_watched() {
-            true => self.client.names().channel(&first.key).unwrap_or_else(|| name.clone()),
-            false => String::new(),
+        let channel = if first.key.collection.is_watched() {
+            self.client.names().channel(&first.key).unwrap_or_else(|| name.clone())
+        } else {
+            String::new()
         };
 
         let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
@@ -153,8 +169,8 @@ impl RedisDriver {
         for (swap, version) in swaps.iter().zip(&versions) {
             request.arg(&*swap.key.item);
             match &swap.condition {
-                Condition::Always => request.arg("*"),
-                Condition::Absent => request.arg("-"),
+                Condition::Always => request.arg(ANY_VERSION),
+                Condition::Absent => request.arg(MUST_BE_ABSENT),
                 Condition::Unchanged { version, .. } => request.arg(&**version),
             };
             request.arg(&**version).arg(swap.ttl.map_or(0, ceil_millis));
@@ -167,7 +183,7 @@ impl RedisDriver {
         }
         let sent_at = BootClock.now();
         let wait = if first.confirmed { self.client.config().wait } else { None };
-        let (Answer { value, is_repeated }, replication_failure) = match self.ask(request, wait).await {
+        let (Answer { value, is_repeated }, replication_failure) = match self.execute(request, wait).await {
             Ok(answer) => answer,
             Err(error) => return vec![Err(error); swaps.len()],
         };
@@ -184,7 +200,7 @@ impl RedisDriver {
             return versions.into_iter().map(success).collect();
         }
         let results = swaps.iter().zip(versions).zip(replies).map(|((swap, version), reply)| match reply {
-            Value::Int(1) => success(version),
+            Value::Int(APPLIED) => success(version),
             reply => {
                 resolve_conflict(self.parse_entry(&swap.key, reply, server_time), version, is_repeated, wait)
             }
@@ -194,9 +210,9 @@ impl RedisDriver {
 
     /// Extends permanent entries that have the same ttl.
     pub(super) async fn extend(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        let version = |swap: &Swap| match &swap.condition {
+        let expected_version = |swap: &Swap| match &swap.condition {
             Condition::Unchanged { version, live: true } => version.clone(),
-            // An entry that may have expired is not extended.
+            // `NONE` matches no version, so an entry that may have expired is not extended.
             _ => NONE.into(),
         };
 
@@ -205,27 +221,27 @@ impl RedisDriver {
         request.doubt_after = swaps.first().and_then(|swap| swap.ttl).map(renewal_patience);
         request.arg(swaps.first().and_then(|swap| swap.ttl).map_or(0, ceil_millis));
         for swap in swaps {
-            request.arg(&*version(swap));
+            request.arg(&*expected_version(swap));
         }
         let sent_at = BootClock.now();
-        let answer = self.client.ask(request).await;
+        let answer = self.client.execute(request).await;
         let is_repeated = answer.as_ref().is_ok_and(|answer| answer.is_repeated);
         let (server_time, replies) = match answer.and_then(|answer| self.split_time(answer.value, sent_at)) {
             Ok(parts) => parts,
             Err(error) => return vec![Err(error); swaps.len()],
         };
         if replies.is_empty() {
-            return swaps.iter().map(|swap| Ok(Swapped::Done(version(swap)))).collect();
+            return swaps.iter().map(|swap| Ok(Swapped::Done(expected_version(swap)))).collect();
         }
 
         let results = swaps.iter().zip(replies).map(|(swap, reply)| match reply {
-            Value::Int(1) => Ok(Swapped::Done(version(swap))),
-            // This also holds if the request was sent twice: the entry is gone now.
+            Value::Int(APPLIED) => Ok(Swapped::Done(expected_version(swap))),
+            // An extension keeps the version, so a repeated request cannot conflict with its own first try.
             reply => {
-                let reply = self
+                let current = self
                     .parse_entry(&swap.key, reply, server_time)
                     .map_err(|error| error.with_unknown(is_repeated))?;
-                Ok(Swapped::Conflict(reply.map(|stored| stored.entry)))
+                Ok(Swapped::Conflict(current.map(|stored| stored.entry)))
             }
         });
         results.collect()
@@ -234,18 +250,19 @@ impl RedisDriver {
     /// Announces a change that is now final. Processes that miss the message find the change when they poll.
     async fn publish(&self, swap: &Swap, version: &str, session: &str, now: u64) {
         let Write::Put(value) = &swap.write else { return };
+        // This is the expiry as the script computes it, with one extra millisecond.
         let until = swap.ttl.map_or(0, |ttl| now + ceil_millis(ttl) + 1);
         let names = self.client.names();
         let channel = names.channel(&swap.key).unwrap_or_else(|| names.key(&swap.key));
         let text = entry::encode(version, until, session, value);
-        self.client.ask(redis::cmd("PUBLISH").arg(channel).arg(text)).await.ok();
+        self.client.execute(redis::cmd("PUBLISH").arg(channel).arg(text)).await.ok();
     }
 }
 
 /// Returns a new version. It is random, because a counter could repeat a value on a server that lost its
 /// latest writes.
 pub(super) fn new_version() -> Version {
-    AttemptId::random().to_hex()[..16].into()
+    AttemptId::random().to_hex()[..ID_LEN].into()
 }
 
 /// Interprets a failed condition. Either another process has changed the entry, or this request was sent
@@ -257,12 +274,12 @@ fn resolve_conflict(
     wait: Option<Wait>,
 ) -> Result<Swapped, DriverError> {
     let entry = entry.map_err(|error| error.with_unknown(is_repeated))?;
-    let is_ours = |stored: &StoredEntry| stored.entry.version == version || *stored.before == *version;
+    let is_ours = |stored: &StoredEntry| stored.entry.version == version || *stored.origin == *version;
     match entry {
         entry if !is_repeated => Ok(Swapped::Conflict(entry.map(|stored| stored.entry))),
         Some(stored) if is_ours(&stored) && wait.is_none() => Ok(Swapped::Done(version)),
-        // `WAIT` covers only the writes of its own connection. The caller finds its change, and must make it
-        // again.
+        // The first try succeeded, but `WAIT` covers only the writes of its own connection, so replicas may
+        // lack the change. The outcome is reported as unknown, and the caller must write again.
         Some(stored) if is_ours(&stored) => {
             let cause = "the connection ended before replicas had confirmed the write";
             Err(DriverError::unknown(StoreErrorKind::Unreachable).because(cause))

@@ -1,4 +1,5 @@
-//! Finds out which sessions of other processes have ended.
+//! Finds out which sessions of other processes have ended. A *session* is a subscription that a process keeps
+//! for as long as it runs, so its end reveals a crash.
 //!
 //! Redis does not announce that a subscriber has gone: no keyspace event, no invalidation, and no blocked
 //! command ends with it. So waiting processes poll, with one small request for all sessions that they watch.
@@ -20,9 +21,10 @@ use std::{
 };
 use tokio::time::{Instant, sleep_until};
 
-/// Up to this many processes, each polls as often as one alone.
+/// Up to this many watchers each poll at the full rate. More watchers share that total rate.
 const MAX_FULL_RATE_POLLERS: u32 = 4;
-/// The longest pause is this many times the normal one, because the other processes may all have ended.
+/// Caps the mean pause at this multiple of the base interval, because the other watchers may all exit during
+/// a pause.
 const MAX_PAUSE_FACTOR: u32 = 100;
 /// The shortest pause after the server could not tell how many subscribers there are.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
@@ -35,11 +37,11 @@ pub(super) struct Polls {
     due: Instant,
     /// The request in progress. It is kept here, because the caller may stop waiting for the next event and
     /// do something else.
-    in_flight: Option<BoxFuture<'static, Result<Counts, DriverError>>>,
+    in_flight: Option<BoxFuture<'static, Result<PollResult, DriverError>>>,
 }
 
 /// The results of a poll.
-struct Counts {
+struct PollResult {
     ended: Vec<SessionId>,
     /// The smallest number of processes that watch one of the sessions.
     watchers: u32,
@@ -69,11 +71,11 @@ impl Polls {
         let sessions = &self.sessions;
         let in_flight =
             self.in_flight.get_or_insert_with(|| Box::pin(poll_sessions(client.clone(), sessions.clone())));
-        let counts = in_flight.await;
+        let result = in_flight.await;
         self.in_flight = None;
 
-        match counts {
-            Ok(Counts { ended, watchers }) => {
+        match result {
+            Ok(PollResult { ended, watchers }) => {
                 self.due = now() + self.pauses.next(watchers);
                 ended
             }
@@ -88,14 +90,14 @@ impl Polls {
 }
 
 /// Asks which sessions still have a subscriber, and how many processes watch for their end.
-async fn poll_sessions(client: Client, sessions: BTreeSet<SessionId>) -> Result<Counts, DriverError> {
+async fn poll_sessions(client: Client, sessions: BTreeSet<SessionId>) -> Result<PollResult, DriverError> {
     let names = client.names();
     let mut command = redis::cmd("PUBSUB");
     command.arg("NUMSUB");
     for session in &sessions {
-        command.arg(names.session(session)).arg(names.session_end_channel(session));
+        command.arg(names.session_channel(session)).arg(names.session_end_channel(session));
     }
-    let answer = client.ask(&mut command).await?;
+    let answer = client.execute(&mut command).await?;
     let counts = HashMap::<String, u32>::from_redis_value(answer.value);
     let counts = counts.map_err(|error| crate::error::failure(&error.into()))?;
 
@@ -103,19 +105,20 @@ async fn poll_sessions(client: Client, sessions: BTreeSet<SessionId>) -> Result<
     let watchers =
         sessions.iter().map(|session| count(names.session_end_channel(session))).min().unwrap_or(1);
     let ended: Vec<_> =
-        sessions.iter().filter(|session| count(names.session(session)) == 0).cloned().collect();
+        sessions.iter().filter(|session| count(names.session_channel(session)) == 0).cloned().collect();
 
     let announcements = ended.iter().map(async |session| {
-        client.ask(redis::cmd("PUBLISH").arg(names.session_end_channel(session)).arg("")).await.ok();
+        client.execute(redis::cmd("PUBLISH").arg(names.session_end_channel(session)).arg("")).await.ok();
     });
     join_all(announcements).await;
-    Ok(Counts { ended, watchers })
+    Ok(PollResult { ended, watchers })
 }
 
 /// The pause between two polls.
 #[derive(Debug)]
 struct Pauses {
     base: Duration,
+    /// Used only as a source of random jitter.
     random: Backoff,
 }
 
@@ -130,9 +133,8 @@ impl Pauses {
         if watchers <= 1 {
             return self.base;
         }
-        let mean = (self.base * watchers.min(MAX_FULL_RATE_POLLERS * MAX_PAUSE_FACTOR)
-            / MAX_FULL_RATE_POLLERS)
-            .max(self.base);
+        let capped_watchers = watchers.min(MAX_FULL_RATE_POLLERS * MAX_PAUSE_FACTOR);
+        let mean = (self.base * capped_watchers / MAX_FULL_RATE_POLLERS).max(self.base);
         mean / 2 + self.random.jitter(mean)
     }
 }

@@ -12,26 +12,30 @@ pub(super) struct View {
     /// The primary's address; `None` if the sentinel has promoted a replica, and this user may not ask which
     /// one.
     primary: Option<Host>,
+    /// Whether the sentinel flags the primary as `s_down` or `o_down`.
     is_down: bool,
     /// Whether the sentinel may have promoted a replica, and does not know the result yet.
     is_promoting: bool,
     /// The number of sentinels that this one knows, including itself.
-    pub(super) sentinels: usize,
+    pub(super) sentinel_count: usize,
 }
 
 /// What the sentinels say about a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
+    /// The server is still the primary.
     Primary,
+    /// Another server has been promoted.
     Replaced,
+    /// A failover is in progress, and its result is not known yet.
     Undecided,
 }
 
 impl View {
     /// Queries a sentinel, and returns `None` if it does not know `name`. The user needs permission only for
     /// `SENTINEL MASTERS`.
-    pub(super) async fn ask(sentinel: &mut Connection, name: &str) -> Result<Option<Self>, RedisError> {
-        let masters = sentinel.ask(&redis::cmd("SENTINEL").arg("MASTERS").into()).await?;
+    pub(super) async fn fetch(sentinel: &mut Connection, name: &str) -> Result<Option<Self>, RedisError> {
+        let masters = sentinel.execute(&redis::cmd("SENTINEL").arg("MASTERS").into()).await?;
         let masters = Vec::<HashMap<String, String>>::from_redis_value(masters)?;
         let Some(fields) =
             masters.iter().find(|master| master.get("name").is_some_and(|value| value == name))
@@ -45,20 +49,20 @@ impl View {
             primary: field("port").parse().ok().map(|port| Host { name: field("ip").to_owned(), port }),
             is_down: field("flags").contains("_down"),
             is_promoting: false,
-            sentinels: field("num-other-sentinels").parse::<usize>().unwrap_or(0).saturating_add(1),
+            sentinel_count: field("num-other-sentinels").parse::<usize>().unwrap_or(0).saturating_add(1),
         };
 
         match field("failover-state") {
-            // The sentinel is not elected to lead a failover yet, and never will be if it is cut off from the
-            // others.
+            // `wait_start` does not count as a failover: the sentinel has not been elected to lead one, and
+            // never will be if it is cut off from the others.
             "" | "wait_start" => {}
-            // The sentinel lists the new epoch beside the old primary until all replicas follow the new one,
-            // which can take minutes.
+            // `SENTINEL MASTERS` shows the new epoch with the old address until all replicas follow the new
+            // primary, which can take minutes. So the new address is requested separately.
             "reconf_slaves" | "update_config" => {
-                let address = sentinel
-                    .ask(&redis::cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name).into())
+                let answer = sentinel
+                    .execute(&redis::cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name).into())
                     .await;
-                let address = address.ok().and_then(|address| FromRedisValue::from_redis_value(address).ok());
+                let address = answer.ok().and_then(|value| FromRedisValue::from_redis_value(value).ok());
                 view.primary = address.map(|(name, port)| Host { name, port });
                 view.is_down = false;
             }
@@ -86,7 +90,8 @@ pub(super) fn reachable_primaries(views: &[&View]) -> Vec<Host> {
 pub(super) fn role_of(views: &[&View], server: &Host) -> Role {
     let primaries = || newest_views(views).filter_map(|view| view.primary.as_ref());
     if views.is_empty() {
-        // Sentinels that are down replace nobody, and their outage must not cost every lease.
+        // No sentinel answers. Assume that no failover has happened, so that an outage of the sentinels does
+        // not end every lease.
         Role::Primary
     } else if views.iter().any(|view| view.is_promoting) || primaries().next().is_none() {
         Role::Undecided
@@ -106,7 +111,7 @@ mod tests {
     }
 
     fn view(epoch: u64, port: Option<u16>) -> View {
-        View { epoch, primary: port.map(host), is_down: false, is_promoting: false, sentinels: 3 }
+        View { epoch, primary: port.map(host), is_down: false, is_promoting: false, sentinel_count: 3 }
     }
 
     #[test]
