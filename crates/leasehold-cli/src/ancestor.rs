@@ -3,13 +3,16 @@
 //! A script under a lease may call another one that asks for the same lease. The inner wrapper would wait for
 //! its ancestor, and the ancestor for it. The nearest leases are in `LEASEHOLD_NAME` and `LEASEHOLD_FENCES`,
 //! and each wrapper passes the others on in `LEASEHOLD_OUTER`.
+//!
+//! A *gate* is the lock on a resource that `fence check` holds while its command runs. Nested gates would
+//! deadlock in the same way, so they are tracked too.
 
 use crate::{child::Order, config, exit::Exit, say, session::Session};
 use leasehold::{
     Fence, LeaseName,
     store::{Claim, ResourceName, Verb},
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, env};
 
@@ -18,7 +21,11 @@ const OUTER_ENV_VAR: &str = "LEASEHOLD_OUTER";
 /// forever under new leases. The limit is above the 64 names that one hold may have.
 const MAX_LEASES: usize = 96;
 
-/// What an ancestor held when it started its command. The environment may outlive that, as in a daemon.
+/// How many bytes of the hash of its address identify a store.
+const STORE_ID_BYTES: usize = 8;
+
+/// A lease or gate that an ancestor held when it started its command. It may have been released since,
+/// because a daemon keeps its environment after the ancestor has exited.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct AncestorLease {
     /// The store, as hashed by [`store_id`].
@@ -34,34 +41,44 @@ struct AncestorLease {
 
 /// Identifies a store without passing its address on.
 fn store_id(url: &str) -> String {
-    Sha256::digest(config::redacted(url).as_bytes())[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    let hash = Sha256::digest(config::redacted(url).as_bytes());
+    hash[..STORE_ID_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the leases and gates of all ancestors, the nearest first.
 fn ancestor_leases() -> Vec<AncestorLease> {
-    let env_var = |name: &str| env::var(name).ok();
-    let nearest = || {
-        let store = store_id(&config::anchored(&env_var("LEASEHOLD_STORE")?));
-        let fence = env_var("LEASEHOLD_FENCE")?.parse().ok()?;
-        let replica = env_var("LEASEHOLD_REPLICA").unwrap_or_default();
-        let fences = env_var("LEASEHOLD_FENCES").and_then(|text| serde_json::from_str(&text).ok());
-        let mut fences: BTreeMap<String, u64> = fences.unwrap_or_default();
-        fences.insert(env_var("LEASEHOLD_NAME")?, fence);
-        let to_entry = move |(lease, fence)| AncestorLease {
-            store: store.clone(),
-            lease,
-            fence,
-            replica: replica.clone(),
-            gate: None,
-        };
-        Some(fences.into_iter().map(to_entry))
-    };
-
-    let outer =
-        env_var(OUTER_ENV_VAR).and_then(|text| serde_json::from_str::<Vec<AncestorLease>>(&text).ok());
-    nearest().into_iter().flatten().chain(outer.unwrap_or_default()).take(MAX_LEASES).collect()
+    let mut entries = nearest_leases().unwrap_or_default();
+    let outer: Vec<AncestorLease> = json_env_var(OUTER_ENV_VAR).unwrap_or_default();
+    entries.extend(outer);
+    entries.truncate(MAX_LEASES);
+    entries
 }
 
+/// Returns the leases of the nearest ancestor, or `None` if this process was not started under a lease.
+fn nearest_leases() -> Option<Vec<AncestorLease>> {
+    let store = store_id(&config::anchored(&env::var("LEASEHOLD_STORE").ok()?));
+    let first_fence = env::var("LEASEHOLD_FENCE").ok()?.parse().ok()?;
+    let replica = env::var("LEASEHOLD_REPLICA").unwrap_or_default();
+    // `LEASEHOLD_FENCES` is set only if the ancestor holds several leases.
+    let mut fences: BTreeMap<String, u64> = json_env_var("LEASEHOLD_FENCES").unwrap_or_default();
+    fences.insert(env::var("LEASEHOLD_NAME").ok()?, first_fence);
+
+    let entries = fences.into_iter().map(|(lease, fence)| AncestorLease {
+        store: store.clone(),
+        lease,
+        fence,
+        replica: replica.clone(),
+        gate: None,
+    });
+    Some(entries.collect())
+}
+
+/// Parses an environment variable as JSON. Returns `None` if it is unset or malformed.
+fn json_env_var<T: DeserializeOwned>(name: &str) -> Option<T> {
+    serde_json::from_str(&env::var(name).ok()?).ok()
+}
+
+/// Sets `LEASEHOLD_OUTER` for a command, unless there are no entries.
 fn with_outer_env(order: Order, entries: &[AncestorLease]) -> Order {
     match serde_json::to_string(entries) {
         Ok(text) if !entries.is_empty() => order.with(OUTER_ENV_VAR, text),
@@ -107,7 +124,8 @@ pub(crate) fn entered_gate(session: &Session, resource: &ResourceName, lease: &L
     entries_for(session, lease).iter().any(|entry| entry.gate.as_deref() == Some(resource.as_str()))
 }
 
-/// Returns the claim under which an ancestor still holds a lease.
+/// Returns the store's record of the lease if an ancestor still holds it. Returns `None` if none does, or if
+/// the store cannot be asked.
 async fn ancestor_claim(session: &Session, name: &LeaseName) -> Option<Claim> {
     let mut entries = entries_for(session, name);
     if entries.is_empty() {
@@ -120,13 +138,16 @@ async fn ancestor_claim(session: &Session, name: &LeaseName) -> Option<Claim> {
         // A shared term may go on after the ancestor has left it, so check that it is still a sharer.
         let sharers = session.handle.ask(Verb::Inspect, || session.store.sharers(name)).await.ok()??;
         entries.retain(|entry| {
+            // `seats` lists the replicas that share the lease. If the list is truncated, assume that the
+            // ancestor is among them.
             sharers.has_more || sharers.seats.iter().any(|seat| seat.as_str() == entry.replica)
         });
     }
     (!entries.is_empty()).then_some(claim)
 }
 
-/// Warns if an ancestor holds a lease that a hold of several names would acquire after this one.
+/// Warns of a lock-order inversion: an ancestor holds a lease whose name sorts after `awaited`. A process
+/// that asks for both at once acquires them in sorted order, and can deadlock with this one.
 pub(crate) async fn warn_of_order(session: &Session, awaited: &LeaseName) {
     let store = store_id(&session.url);
     for entry in ancestor_leases() {
@@ -143,7 +164,8 @@ pub(crate) async fn warn_of_order(session: &Session, awaited: &LeaseName) {
     }
 }
 
-/// Refuses to wait for any one of these leases if ancestors hold all of them.
+/// Fails if ancestors hold all of `names`, because waiting for one of them would then never end. Several
+/// names are the permits (*places*) of a semaphore.
 pub(crate) async fn refuse_deadlock(
     session: &Session,
     names: impl IntoIterator<Item = LeaseName>,

@@ -20,13 +20,16 @@ use std::{
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
-        mpsc::{SyncSender, sync_channel},
+        mpsc::{Receiver, SyncSender, sync_channel},
     },
     time::Duration,
 };
 
 /// The capacity of the queue, in lines.
 const QUEUE_CAPACITY: usize = 1024;
+
+/// The stack size of the writer thread, in bytes.
+const STACK_SIZE: usize = 128 * 1024;
 
 static STDERR: OnceLock<BackgroundWriter> = OnceLock::new();
 
@@ -64,30 +67,19 @@ impl BackgroundWriter {
     pub fn append(path: &Path) -> Result<Self, Errno> {
         let mut target = Target { path: Some(path.to_owned()), file: None, is_torn: false };
         match target.open() {
+            // ENXIO means that the FIFO has no reader yet. Each write tries to open it again.
             Ok(()) | Err(Errno::NXIO) => Ok(Self::start(target)),
             Err(errno) => Err(errno),
         }
     }
 
-    fn start(mut target: Target) -> Self {
+    fn start(target: Target) -> Self {
         let (queue, jobs) = sync_channel(QUEUE_CAPACITY);
         let dropped = Arc::new(AtomicU64::new(0));
         let dropped_by_thread = dropped.clone();
-        let thread = std::thread::Builder::new().name("leasehold-writer".into()).stack_size(128 * 1024);
+        let thread = std::thread::Builder::new().name("leasehold-writer".into()).stack_size(STACK_SIZE);
         // If the thread cannot be started, every line is dropped.
-        drop(thread.spawn(move || {
-            for job in jobs {
-                match job {
-                    Job::Line(line) => {
-                        let is_written = target.write(line);
-                        if !is_written {
-                            dropped_by_thread.fetch_add(1, Ordering::Relaxed);
-                        }
-                    }
-                    Job::Flush(done) => _ = done.send(()),
-                }
-            }
-        }));
+        thread.spawn(move || run_jobs(target, jobs, &dropped_by_thread)).ok();
         Self { queue, dropped }
     }
 
@@ -105,10 +97,25 @@ impl BackgroundWriter {
     }
 
     /// Waits at most `within` until all queued lines are written or dropped. It blocks, so use it only at
-    /// exit.
+    /// exit. Returns `false` if the time ran out, or if the queue is full.
     pub fn flush(&self, within: Duration) -> bool {
         let (done_tx, done_rx) = sync_channel(1);
         self.queue.try_send(Job::Flush(done_tx)).is_ok() && done_rx.recv_timeout(within).is_ok()
+    }
+}
+
+/// The loop of the writer thread, which ends when all senders are dropped.
+fn run_jobs(mut target: Target, jobs: Receiver<Job>, dropped: &AtomicU64) {
+    for job in jobs {
+        match job {
+            Job::Line(line) => {
+                let is_written = target.write(line);
+                if !is_written {
+                    dropped.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+            Job::Flush(done) => _ = done.send(()),
+        }
     }
 }
 
@@ -123,6 +130,7 @@ struct Target {
 }
 
 impl Target {
+    /// Opens or reopens the path. Standard error cannot be reopened, so for it this fails with EPIPE.
     fn open(&mut self) -> Result<(), Errno> {
         let path = self.path.as_ref().ok_or(Errno::PIPE)?;
         // Without NONBLOCK, opening a FIFO that has no reader would block the program's start.
@@ -155,12 +163,13 @@ impl Target {
             // End the partial line, so that this one can be parsed.
             line.insert(0, b'\n');
         }
-        let written = match self.write_once(&line) {
-            // The reader of a FIFO went away, and another may have come.
+        let result = match self.write_once(&line) {
+            // The FIFO has lost its reader, or never had one. Reopen it, in case there is a new reader.
             Err(Errno::PIPE) => self.open().and_then(|()| self.write_once(&line)),
-            written => written,
+            other => other,
         };
-        let written = written.unwrap_or(0);
+        let written = result.unwrap_or(0);
+        // A write of nothing tears no line, but does not end an earlier torn line either.
         self.is_torn = written < line.len() && (self.is_torn || written > 0);
         written == line.len()
     }
@@ -168,7 +177,7 @@ impl Target {
     /// Writes with a single write(2), so that the lines of several processes in one file stay whole.
     fn write_once(&self, line: &[u8]) -> Result<usize, Errno> {
         let file = match self.path {
-            // The descriptor is not duplicated, because the message may be that no descriptor is left.
+            // The descriptor is not duplicated, so that running out of descriptors can still be reported.
             None => rustix::stdio::stderr(),
             Some(_) => self.file.as_ref().ok_or(Errno::PIPE)?.as_fd(),
         };

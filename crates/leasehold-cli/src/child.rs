@@ -55,10 +55,10 @@ use tokio::{
 /// About how long the kernel needs to start a program.
 const EXEC_TIME: Duration = Duration::from_millis(1);
 
-/// The bounds of the time between two readings of the deadline, which is an eighth of the time left. So even
-/// a late renewal reaches the guard before the earlier deadline. The lower bound is the timer's resolution.
-/// The upper one is needed because the timer does not count the time of a suspend.
+/// The lower bound of [`check_interval`], which is the resolution of the timer.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// The upper bound of [`check_interval`]. It is needed because the timer stands still while the host is
+/// suspended, and the lease's clock does not.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest wait for a dropped child. A loaded kernel may need this long to end a large process.
@@ -66,6 +66,9 @@ const KILL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a command has to stop after TSTP, before we check whether it is stuck.
 const STOP_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// How long to wait for a signal that was already sent to this process to reach its listener.
+const SIGNAL_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A running command and its group.
 #[derive(Debug)]
@@ -144,19 +147,21 @@ impl Child {
         let reaper = keeper.reaper.clone();
         let scratch = order.scratch().map(ToOwned::to_owned);
         let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
-        // A short health check needs no guard.
+        // Only health checks run "apart". They are short, and need no guard process.
         let guard = if order.is_apart() { None } else { keeper.call(start_guard).await };
 
-        let mut spawn_guard = SpawnGuard(guard.clone());
+        let mut pending_spawn = PendingSpawn { guard: guard.clone() };
         // The guard gets its deadline before the command starts, because we may be paused at any point.
-        if spawn_guard.send_deadline(until()).is_zero() {
-            guard.inspect(Guard::dismiss);
+        if pending_spawn.send_deadline(until()).is_zero() {
+            if let Some(guard) = guard {
+                guard.dismiss();
+            }
             return Ok(None);
         }
 
         let send_deadlines = async {
             loop {
-                sleep(check_interval(spawn_guard.send_deadline(until()))).await;
+                sleep(check_interval(pending_spawn.send_deadline(until()))).await;
             }
         };
         let child_keeper = keeper.clone();
@@ -166,11 +171,12 @@ impl Child {
             never = send_deadlines => never,
         };
 
-        // Disarm the spawn guard: either the `Child` now owns the group, or nothing was started.
-        spawn_guard.0 = None;
+        // Either the `Child` now owns the group, or nothing was started.
+        pending_spawn.disarm();
         result.map(Some)
     }
 
+    /// The blocking part of [`spawn`](Self::spawn), which runs on the keeper's thread.
     fn fork(
         keeper: Keeper,
         order: &Order,
@@ -182,7 +188,7 @@ impl Child {
         let has_own_session = order.other_user().is_some();
         let guard = GuardHandle::new(guard, order.scratch());
         let spawn_error = |cause: String, source| {
-            // The guard may know the group of a fork whose exec failed.
+            // The child registers with the guard before exec, so the guard may be watching a dead group.
             guard.dismiss();
             SpawnError { text: format!("{}: {cause}", cause::display_program(order.program())), source }
         };
@@ -195,7 +201,7 @@ impl Child {
                 Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
                     format!("it cannot be started as user {}: {error}", user.name)
                 }
-                _ => cause::cause(order.program(), &error),
+                _ => cause::explain_spawn_error(order.program(), &error),
             };
             spawn_error(cause, error)
         })?;
@@ -301,12 +307,12 @@ impl Child {
         // because the command has its own group.
         if kill_current_process_group(Signal::TSTP).is_ok() {
             // Consume our own TSTP now, or it would stop the command again after it is continued.
-            timeout(Duration::from_millis(100), listener.wait_for(Signal::TSTP)).await.ok();
+            timeout(SIGNAL_DELIVERY_TIMEOUT, listener.wait_for(Signal::TSTP)).await.ok();
         }
         // TSTP is handled by us and so did not stop us; STOP does, before this call returns.
         signals::pause();
         // Consume the CONT that woke us, or it would undo the next Ctrl-Z.
-        timeout(Duration::from_millis(100), listener.wait_for(Signal::CONT)).await.ok();
+        timeout(SIGNAL_DELIVERY_TIMEOUT, listener.wait_for(Signal::CONT)).await.ok();
         Suspended::Woken
     }
 
@@ -349,7 +355,8 @@ impl Child {
             // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only
             // wanted without job control.
             Some(terminal) if wants_terminal => {
-                !(self.pause_asked && terminal.has_job_control()) && terminal.lend(group)
+                let must_stay_stopped = self.pause_asked && terminal.has_job_control();
+                !must_stay_stopped && terminal.lend(group)
             }
             // The kernel itself ignores Ctrl-Z for groups without a shell above them.
             Some(terminal) if signal == Signal::TSTP.as_raw() => !terminal.has_job_control(),
@@ -393,10 +400,10 @@ impl Child {
                     last_deadline = None;
                 }
 
-                let until = until();
-                let remaining = until.since(BootClock.now());
-                if last_deadline != Some(until) && guard.set_deadline(until) {
-                    last_deadline = Some(until);
+                let deadline = until();
+                let remaining = deadline.since(BootClock.now());
+                if last_deadline != Some(deadline) && guard.set_deadline(deadline) {
+                    last_deadline = Some(deadline);
                 }
                 sleep(check_interval(remaining)).await;
             }
@@ -443,11 +450,14 @@ impl Child {
             }
         }
 
-        let kill = match (needs_kill, has_exited) {
-            _ if self.is_interrupted => Some(Kill::SecondInterrupt),
-            (true, false) => Some(Kill::Command { grace }),
-            (true, true) => Some(Kill::Leftovers { grace }),
-            (false, _) => None,
+        let kill = if self.is_interrupted {
+            Some(Kill::SecondInterrupt)
+        } else if !needs_kill {
+            None
+        } else if has_exited {
+            Some(Kill::Leftovers { grace })
+        } else {
+            Some(Kill::Command { grace })
         };
         GroupEnd { status, kill }
     }
@@ -495,22 +505,29 @@ impl Drop for Child {
     }
 }
 
-/// The guard of a command that is being started. Only the guard knows the group so far, so only it can kill
-/// the group.
-struct SpawnGuard(Option<Guard>);
+/// Kills a command whose start is cancelled. Until the start returns, only the guard process knows the id of
+/// the group, so dropping this value makes the guard kill it.
+struct PendingSpawn {
+    guard: Option<Guard>,
+}
 
-impl SpawnGuard {
+impl PendingSpawn {
+    fn disarm(&mut self) {
+        self.guard = None;
+    }
+
     /// Sends the deadline, and returns the time that is left.
     fn send_deadline(&self, until: Moment) -> Duration {
-        if let Some(guard) = &self.0 {
+        if let Some(guard) = &self.guard {
             guard.set_deadline(until);
         }
         until.since(BootClock.now())
     }
 }
 
-impl Drop for SpawnGuard {
+impl Drop for PendingSpawn {
     fn drop(&mut self) {
+        // A deadline in the past makes the guard kill the group at once.
         self.send_deadline(Moment::from_nanos(0));
     }
 }
@@ -519,6 +536,8 @@ fn warn_unguarded(error: &io::Error) {
     tracing::warn!(%error, "no guard could be started: until one is, what the command starts will not be ended if this process is killed");
 }
 
+/// Returns how long to wait before the deadline is read again. It is a fraction of the time left, so that
+/// even a late renewal reaches the guard before the earlier deadline.
 fn check_interval(left: Duration) -> Duration {
     (left / 8).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
 }

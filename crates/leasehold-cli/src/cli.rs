@@ -139,11 +139,10 @@ fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Resu
     refuse_passwords(&command, &matches)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
 
-    if cli.verb.takes_messages()
-        && std::env::var_os("LEASEHOLD_FENCE").is_some()
-        && !is_given(&matches, "replica")
-    {
-        // The id was inherited from an outer `leasehold`. Two nodes with one id would take each other's messages.
+    let is_nested = std::env::var_os("LEASEHOLD_FENCE").is_some();
+    if cli.verb.takes_messages() && is_nested && !is_given(&matches, "replica") {
+        // The id was inherited from an outer `leasehold`. Discard it, because two nodes with one id would
+        // take each other's messages.
         cli.common.replica = None;
     }
 
@@ -168,11 +167,13 @@ pub(crate) fn match_arguments(
     arguments: &[impl Into<OsString> + Clone],
 ) -> Result<ArgMatches, clap::Error> {
     command.try_get_matches_from_mut(arguments.iter().cloned()).map_err(|error| {
-        let strict =
-            with_strict_durations(command.clone()).try_get_matches_from(arguments.iter().cloned()).err();
-        strict
-            .filter(|strict| error.use_stderr() && strict.kind() == ErrorKind::InvalidValue)
-            .unwrap_or(error)
+        let strict_result =
+            with_strict_durations(command.clone()).try_get_matches_from(arguments.iter().cloned());
+        // `use_stderr` is false for `--help` and `--version`, which clap also returns as errors.
+        match strict_result {
+            Err(strict) if error.use_stderr() && strict.kind() == ErrorKind::InvalidValue => strict,
+            _ => error,
+        }
     })
 }
 
@@ -186,33 +187,27 @@ fn with_strict_durations(command: clap::Command) -> clap::Command {
         .mut_subcommands(with_strict_durations)
 }
 
+/// Returns whether [`refuse_passwords`] skips the argument with this id.
+fn is_exempt_from_password_check(id: &str) -> bool {
+    /// These may contain a password, and are never shown.
+    const NEVER_SHOWN: &[&str] = &["store", "database", "otlp", "command", "health_cmd", "on_failure"];
+    /// Names have their own check, and reasons are masked.
+    const CHECKED_ELSEWHERE: &[&str] =
+        &["name", "names", "and", "and_shared", "retired", "starting_with", "what", "reason"];
+    /// The keys, values and errors of entities may be any text.
+    const FREE_TEXT: &[&str] = &["key", "after", "value", "error"];
+
+    NEVER_SHOWN.contains(&id) || CHECKED_ELSEWHERE.contains(&id) || FREE_TEXT.contains(&id)
+}
+
 /// Refuses an address with a password in place of a path, a prefix, a zone or any other word that messages quote.
 fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
-    // These arguments are not checked. The first six may contain a password, and are never shown. Names have
-    // their own check, and reasons are masked. The keys, values and errors of entities may be any text.
-    let exempt = [
-        "store",
-        "database",
-        "otlp",
-        "command",
-        "health_cmd",
-        "on_failure",
-        "name",
-        "names",
-        "and",
-        "and_shared",
-        "retired",
-        "starting_with",
-        "what",
-        "reason",
-        "key",
-        "after",
-        "value",
-        "error",
-    ];
-
-    for argument in command.get_arguments().filter(|argument| !exempt.contains(&argument.get_id().as_str())) {
-        let mut values = matches.get_raw(argument.get_id().as_str()).into_iter().flatten();
+    for argument in command.get_arguments() {
+        let id = argument.get_id().as_str();
+        if is_exempt_from_password_check(id) {
+            continue;
+        }
+        let mut values = matches.get_raw(id).into_iter().flatten();
         if values.any(|value| has_password(&value.to_string_lossy())) {
             let what = argument.get_long().map_or_else(|| "an argument".into(), |long| format!("--{long}"));
             let text = format!(
@@ -222,31 +217,34 @@ fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(),
         }
     }
 
-    let subcommand = matches
-        .subcommand()
-        .and_then(|(verb, subcommand)| Some((command.find_subcommand(verb)?, subcommand)));
-    subcommand.map_or(Ok(()), |(command, matches)| refuse_passwords(command, matches))
+    if let Some((verb, verb_matches)) = matches.subcommand()
+        && let Some(subcommand) = command.find_subcommand(verb)
+    {
+        refuse_passwords(subcommand, verb_matches)?;
+    }
+    Ok(())
 }
 
 /// The most characters that an error quotes of an argument, or of the reason, which may quote it again.
 const MAX_QUOTED: usize = 400;
 
+/// Redacts and escapes the user's input, and cuts it to [`MAX_QUOTED`] characters.
+fn shorten(input: &str) -> String {
+    // Redact first, because a password that is cut may not be recognized.
+    let mut excerpt = escape::line(&crate::config::redacted(input));
+    if let Some((end, _)) = excerpt.char_indices().nth(MAX_QUOTED) {
+        excerpt.replace_range(end.., "…");
+    }
+    excerpt
+}
+
 /// Renders an error with the user's input escaped and cut to one short line.
 fn render_error(mut error: clap::Error) -> String {
-    let shorten = |input: &str| {
-        // Redact first, because a password that is cut may not be recognized.
-        let mut excerpt = escape::line(&crate::config::redacted(input));
-        if let Some((end, _)) = excerpt.char_indices().nth(MAX_QUOTED) {
-            excerpt.replace_range(end.., "…");
-        }
-        excerpt
-    };
-
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
         let Some(ContextValue::String(input)) = error.get(kind) else { continue };
         let excerpt = shorten(input);
         if excerpt != *input {
-            // A tip would repeat it.
+            // Remove clap's tip, which would quote the original input.
             error.remove(ContextKind::Suggested);
             error.insert(kind, ContextValue::String(excerpt));
         }

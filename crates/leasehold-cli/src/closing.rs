@@ -10,13 +10,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long the node may take for those releases.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A store that is silent for this long is not waited for. It is longer than the search for the result of an
-/// unanswered request.
+/// The shutdown is abandoned when the store has not answered for this long. This leaves the node enough time
+/// to look up whether an unanswered request has acquired a lease.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before each probe. A normal shutdown is over before the first.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Shuts the node down, for as long as its store answers. A store that was slow to open gets more time.
+/// Shuts the node down, but gives up if its store stops answering. The store is probed by reading the lease
+/// `name`. `opened_in` is how long the store took to open: if it was slow, both timeouts are extended.
 pub(crate) async fn close(node: &Node, name: &LeaseName, opened_in: Duration) {
     let extra = if opened_in > CLOSE_TIMEOUT { node.store().time_limit() } else { Duration::ZERO };
     tokio::select! {
@@ -34,8 +35,9 @@ async fn wait_for_silence(store: &SharedStore, name: &LeaseName, limit: Duration
         let deadline = last_answer + limit;
         match timeout_at(deadline, store.inspect(name)).await {
             Ok(Ok(_)) => last_answer = Instant::now(),
-            // A refusal is an answer too.
+            // An error that is not transient, such as a denial, also shows that the store is reachable.
             Ok(Err(error)) if error.retry() != Retry::Soon => last_answer = Instant::now(),
+            // After a transient error, keep probing until the deadline.
             Ok(Err(_)) if Instant::now() < deadline => {}
             _ => return,
         }

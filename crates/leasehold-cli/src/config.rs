@@ -23,8 +23,8 @@ const SYSTEM_STATE: &str = "/var/lib";
 /// without a home (as cron and systemd may start a process), `/var/lib/leasehold/leases.db`.
 #[must_use]
 pub fn default_store() -> String {
-    let root = rustix::process::geteuid().is_root();
-    let dir = state_dir(root, env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
+    let is_root = rustix::process::geteuid().is_root();
+    let dir = state_dir(is_root, env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
     format!("sqlite:{}", percent_encode(&dir.join("leasehold/leases.db")))
 }
 
@@ -33,33 +33,39 @@ pub fn default_store() -> String {
 #[must_use]
 pub fn anchored(url: &str) -> String {
     let Ok(cwd) = env::current_dir().map(|cwd| percent_encode(&cwd)) else { return url.to_owned() };
-    match (url.strip_prefix("sqlite:"), url.split_once('?')) {
-        (Some(path), _) if is_relative(path) => format!("sqlite:{cwd}/{path}"),
-        (None, Some((base, query))) => {
-            let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-                Some((name, path)) if names_a_file(name) && path != "system" && is_relative_file(path) => {
-                    format!("{name}={}/{path}", cwd.replace('@', "%40"))
-                }
-                _ => pair.to_owned(),
-            });
-            format!("{base}?{}", pairs.collect::<Vec<_>>().join("&"))
+    if let Some(path) = url.strip_prefix("sqlite:") {
+        return if is_relative_sqlite_path(path) { format!("sqlite:{cwd}/{path}") } else { url.to_owned() };
+    }
+    let Some((base, query)) = url.split_once('?') else { return url.to_owned() };
+    let pairs: Vec<_> = query.split('&').map(|pair| anchor_parameter(pair, &cwd)).collect();
+    format!("{base}?{}", pairs.join("&"))
+}
+
+/// Puts `cwd` in front of the value of a `name=value` pair, if that is the relative path of a file.
+fn anchor_parameter(pair: &str, cwd: &str) -> String {
+    match pair.split_once('=') {
+        // `system` is not a path: it selects the system's root certificates.
+        Some((name, path)) if names_a_file(name) && path != "system" && is_relative_file(path) => {
+            format!("{name}={}/{path}", cwd.replace('@', "%40"))
         }
-        _ => url.to_owned(),
+        _ => pair.to_owned(),
     }
 }
 
+/// Returns whether a query parameter takes a path, judging by its name.
 fn names_a_file(parameter: &str) -> bool {
     matches!(parameter, "ca" | "kubeconfig")
         || ["file", "cert", "certs", "key"].iter().any(|end| parameter.ends_with(end))
 }
 
+/// Returns whether a percent-encoded path is relative, and exists.
 fn is_relative_file(path: &str) -> bool {
     decode(path).is_ok_and(|path| Path::new(&path).is_relative() && Path::new(&path).exists())
 }
 
 /// Returns whether the path of a SQLite URL is relative. An invalid path is not, because with a directory in
 /// front it would look valid.
-fn is_relative(rest: &str) -> bool {
+fn is_relative_sqlite_path(rest: &str) -> bool {
     let path = rest.split_once('?').map_or(rest, |(path, _)| path);
     !path.is_empty()
         && !["/", ":", "~", "file:", "sqlite:"].iter().any(|start| path.starts_with(start))
@@ -81,12 +87,14 @@ fn percent_encode(path: &Path) -> String {
 
 /// Chooses the state directory. Relative paths are ignored, as the XDG rules ask: leases must not depend on
 /// where a process was started.
-fn state_dir(root: bool, xdg: Option<OsString>, home: Option<OsString>) -> PathBuf {
+fn state_dir(is_root: bool, xdg: Option<OsString>, home: Option<OsString>) -> PathBuf {
     let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
-    match (absolute(xdg), root, absolute(home)) {
-        (Some(xdg), ..) => xdg,
+    if let Some(xdg) = absolute(xdg) {
+        return xdg;
+    }
+    match absolute(home) {
         // `HOME=/` is what a daemon without an account gets, and never a place to write.
-        (None, false, Some(home)) if home != Path::new("/") => home.join(".local/state"),
+        Some(home) if !is_root && home != Path::new("/") => home.join(".local/state"),
         _ => PathBuf::from(SYSTEM_STATE),
     }
 }
@@ -94,11 +102,11 @@ fn state_dir(root: bool, xdg: Option<OsString>, home: Option<OsString>) -> PathB
 /// Returns a name for a replica that was given none: host, process id and eight random hex digits.
 #[must_use]
 pub fn default_replica() -> ReplicaId {
-    let process_id = ReplicaId::generate();
+    let generated_id = ReplicaId::generate();
     let host = rustix::system::uname();
     let host = host.nodename().to_string_lossy();
     // A host name that is not valid in an id is left out.
-    ReplicaId::new(format!("{host}-{process_id}")).unwrap_or(process_id)
+    ReplicaId::new(format!("{host}-{generated_id}")).unwrap_or(generated_id)
 }
 
 #[cfg(test)]

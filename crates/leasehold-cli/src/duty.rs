@@ -3,6 +3,10 @@
 //!
 //! The runner passes the term to the command in environment variables, supervises the command, and ends its
 //! process group before the lease is released.
+//!
+//! A *term* is the time for which this replica holds the lease under one fencing token. A *note* is the bytes
+//! that one term leaves for the next, and a *slot* is one time at which a schedule is due. The *guard* is a
+//! second process, which kills the command if this one dies or is paused past the lease's deadline.
 
 mod drain;
 mod health;
@@ -19,7 +23,7 @@ use crate::{
     events::{Event, Events},
     exit::Exit,
     notes::Notes,
-    observed::CommandTracer,
+    observed::{CommandSpan, CommandTracer},
     say,
     signals::Signals,
     supervise::{Passing, Supervised, supervise},
@@ -52,8 +56,8 @@ pub(crate) struct CommandRunner {
     /// Whether the command is the job of a schedule. Such jobs often come from cron, which leaves background
     /// processes alone, so they get a warning when theirs are ended.
     pub(crate) is_slot: bool,
-    /// The command's shard, and the number of shards.
-    pub(crate) shard: Option<(u32, u32)>,
+    /// The command's shard, under `elect --shards`.
+    pub(crate) shard: Option<ShardPosition>,
     /// Whether the command gets a file for the load of its shard.
     pub(crate) reports_load: bool,
     /// The other leases that are held together with this one.
@@ -64,6 +68,24 @@ pub(crate) struct CommandRunner {
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
     pub(crate) tracer: CommandTracer,
+}
+
+/// Which of a group's shards a command runs for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ShardPosition {
+    index: u32,
+    count: u32,
+}
+
+/// What is known about a command once its process group is gone.
+struct CommandEnd {
+    status: ChildStatus,
+    /// Why the runner ended the command, or `None` if it exited by itself.
+    stop_reason: Option<StopReason>,
+    /// The last signal that was passed on to the command.
+    last_signal: Option<Signal>,
+    /// Whether the command exited by itself, and left other processes of its group running.
+    had_leftovers: bool,
 }
 
 /// How a run ended. In each case, no process of the command is left.
@@ -127,7 +149,11 @@ impl CommandRunner {
     /// Configures the runner for one of `count` shards. Many such commands run at once, so none gets our
     /// input or terminal.
     pub(crate) fn for_shard(self, shard: u32, count: u32) -> Self {
-        Self { shard: Some((shard, count)), command: self.command.with_input(""), ..self }
+        Self {
+            shard: Some(ShardPosition { index: shard, count }),
+            command: self.command.with_input(""),
+            ..self
+        }
     }
 
     /// Runs the command for as long as the term allows.
@@ -137,7 +163,9 @@ impl CommandRunner {
         let drain = self.drain.as_ref().map(Drain::register_command);
         let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
         if let Some(signal) = signals.pending_end().or_else(|| is_stopping.then_some(Signal::TERM)) {
-            self.terms(term).for_each(|term| term.pass_on());
+            for unused_term in self.terms(term) {
+                unused_term.pass_on();
+            }
             return RunOutcome::Signalled(signal);
         }
 
@@ -166,6 +194,7 @@ impl CommandRunner {
         let (notes, mut span, spawn_result) = start_permit.run(Box::pin(start)).await;
         let mut child = match spawn_result {
             Ok(Some(child)) => child,
+            // The lease's deadline passed before the command could start.
             Ok(None) => {
                 span.set_not_started();
                 self.on_not_started(term);
@@ -180,55 +209,22 @@ impl CommandRunner {
         };
         span.set_pid(child.pid());
 
-        // Supervise the command until its whole process group is gone.
+        // If this future is dropped from here on, the command is killed, and this value reports that.
         let kill_report = KillReport::new(term);
         // The guard needs new deadlines until the whole group is gone.
         let sending_deadlines = child.keep_trusted(move || grant.trusted_until());
-        let running = async {
-            let must_end = self.must_end(term, drain.as_ref());
-            let supervised =
-                supervise(&mut child, signals, self.passing, || term.check().is_ok(), must_end).await;
-            let has_leftovers = supervised.why.is_none() && !child.is_gone();
-            let group_end =
-                self.end(&mut child, supervised.why.as_ref(), drain.as_ref(), term, signals).await;
-            (supervised, has_leftovers, group_end)
-        };
-        let (Supervised { why, passed }, has_leftovers, group_end) = tokio::select! {
+        let running = self.supervise_until_gone(&mut child, drain.as_ref(), term, signals);
+        let end = tokio::select! {
             biased;
-            group_end = Box::pin(running) => group_end,
+            end = Box::pin(running) => end,
             never = sending_deadlines => match never {},
             never = self.report_load(term, notes.as_ref()) => match never {},
         };
         kill_report.cancel();
 
-        // Report how the command ended.
-        span.set_exited(
-            group_end.status,
-            matches!(why, Some(StopReason::Quiesce(_))) || passed == Some(Signal::TERM),
-        );
-        if has_leftovers && self.is_slot {
-            tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
-        }
-        let was_killed_by_guard = child.was_killed_by_guard(group_end.status);
-        if was_killed_by_guard {
-            say::note(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));
-        }
-
-        let end = match &why {
-            _ if group_end.status.code() == 0 => WorkEnd::Finished,
-            Some(_) => WorkEnd::Killed,
-            None if was_killed_by_guard => WorkEnd::Killed,
-            None => WorkEnd::Failed,
-        };
-        term.work_ended(end);
-        // Dying of TERM counts as an orderly end. Only a command that needed KILL marks the term as
-        // interrupted.
-        if why.is_some() && i32::from(group_end.status.code()) == 128 + Signal::KILL.as_raw() {
-            leasehold::extension::interrupted(term);
-        }
-        for term in self.terms(term) {
-            self.events.note_end(term.name(), end.as_str(), Some(group_end.status));
-        }
+        self.trace_end(term, &mut span, &end);
+        let was_killed_by_guard = child.was_killed_by_guard(end.status);
+        self.record_end(term, &end, was_killed_by_guard);
         if let Some(notes) = &notes {
             notes.pass_to_term(term).await;
         }
@@ -238,18 +234,71 @@ impl CommandRunner {
             // were paused.
             return wait_to_be_dropped().await;
         }
-        match why {
-            _ if was_killed_by_guard => RunOutcome::KilledByGuard,
+        if was_killed_by_guard {
+            return RunOutcome::KilledByGuard;
+        }
+        match end.stop_reason {
             Some(StopReason::GaveUp(why)) => RunOutcome::GaveUp(why),
-            Some(StopReason::Quiesce(_)) => RunOutcome::Ended(group_end.status),
+            Some(StopReason::Quiesce(_)) => RunOutcome::Ended(end.status),
             None => RunOutcome::Exited {
-                status: group_end.status,
-                on_request: was_requested(group_end.status, passed, child.had_terminal()),
+                status: end.status,
+                on_request: was_requested(end.status, end.last_signal, child.had_terminal()),
             },
         }
     }
 
-    /// Returns the term of each lease of the hold.
+    /// Supervises the command until it exits or must be ended, and then ends the rest of its group.
+    async fn supervise_until_gone(
+        &self,
+        child: &mut Child,
+        drain: Option<&CommandDrain>,
+        term: &Term,
+        signals: &mut Signals,
+    ) -> CommandEnd {
+        let must_end = self.must_end(term, drain);
+        let Supervised { why: stop_reason, passed: last_signal } =
+            supervise(child, signals, self.passing, || term.check().is_ok(), must_end).await;
+        let had_leftovers = stop_reason.is_none() && !child.is_gone();
+        let group_end = self.end(child, stop_reason.as_ref(), drain, term, signals).await;
+        CommandEnd { status: group_end.status, stop_reason, last_signal, had_leftovers }
+    }
+
+    /// Reports the end of the command in its span and in the log.
+    fn trace_end(&self, term: &Term, span: &mut CommandSpan, end: &CommandEnd) {
+        let was_asked_to_stop =
+            matches!(end.stop_reason, Some(StopReason::Quiesce(_))) || end.last_signal == Some(Signal::TERM);
+        span.set_exited(end.status, was_asked_to_stop);
+        if end.had_leftovers && self.is_slot {
+            tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
+        }
+    }
+
+    /// Records how the command ended, for the next holder of the lease and for `--events`.
+    fn record_end(&self, term: &Term, end: &CommandEnd, was_killed_by_guard: bool) {
+        if was_killed_by_guard {
+            say::note(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));
+        }
+
+        let was_stopped = end.stop_reason.is_some();
+        let work_end = if end.status.code() == 0 {
+            WorkEnd::Finished
+        } else if was_stopped || was_killed_by_guard {
+            WorkEnd::Killed
+        } else {
+            WorkEnd::Failed
+        };
+        term.work_ended(work_end);
+        // Dying of TERM counts as an orderly end. Only a command that needed KILL marks the term as
+        // interrupted.
+        if was_stopped && end.status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() {
+            leasehold::extension::interrupted(term);
+        }
+        for term in self.terms(term) {
+            self.events.note_end(term.name(), work_end.as_str(), Some(end.status));
+        }
+    }
+
+    /// Returns `term`, and the terms of the other leases that are held together with it.
     fn terms(&self, term: &Term) -> impl Iterator<Item = Term> {
         let others = self.other_leases.iter().filter(|name| *name != term.name());
         std::iter::once(term.clone()).chain(others.filter_map(|name| term.of(name)))
@@ -275,6 +324,7 @@ impl CommandRunner {
         }
     }
 
+    /// Creates the files for the term's notes. Returns `None` if the command gets none, or if that fails.
     async fn open_notes(&self, term: &Term, keeper: &Keeper) -> Option<Notes> {
         if term.is_shared() {
             return None;
@@ -296,6 +346,7 @@ impl CommandRunner {
         notes.ok()
     }
 
+    /// Records that no command ran, so that the next term inherits the note that this one was given.
     fn on_not_started(&self, term: &Term) {
         for term in self.terms(term) {
             self.events.note_end(term.name(), "not-started", None);
@@ -303,6 +354,7 @@ impl CommandRunner {
         }
     }
 
+    /// Records that the lease is given up because of the option named `by`.
     fn give_up(&self, term: &Term, by: &str, reason: String) -> StopReason {
         let event = Event::Quiescing { by: by.to_owned(), reason: reason.clone() };
         for term in self.terms(term) {
@@ -313,11 +365,12 @@ impl CommandRunner {
     }
 
     /// Adds the term's environment variables to a command.
-    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, order: Order) -> Order {
+    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut order: Order) -> Order {
         // The address may have a password, which is not for other users.
-        let order =
-            if order.other_user().is_none() { order.with("LEASEHOLD_STORE", &*self.url) } else { order };
-        let mut order = order
+        if order.other_user().is_none() {
+            order = order.with("LEASEHOLD_STORE", &*self.url);
+        }
+        order = order
             .with("LEASEHOLD_NAME", term.name().as_str())
             .with("LEASEHOLD_FENCE", term.fence().to_string())
             .with("LEASEHOLD_REPLICA", term.replica().as_str())
@@ -332,37 +385,33 @@ impl CommandRunner {
             order =
                 order.with("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
         }
-        let order = match self.shard {
-            Some((shard, count)) => {
-                order.with("LEASEHOLD_SHARD", shard.to_string()).with("LEASEHOLD_SHARDS", count.to_string())
-            }
-            None => order,
-        };
-        let order =
-            if self.reports_load { order.with("LEASEHOLD_LOAD_OUT", load::path(notes)) } else { order };
+        if let Some(ShardPosition { index, count }) = self.shard {
+            order =
+                order.with("LEASEHOLD_SHARD", index.to_string()).with("LEASEHOLD_SHARDS", count.to_string());
+        }
+        if self.reports_load {
+            order = order.with("LEASEHOLD_LOAD_OUT", load::path(notes));
+        }
 
         // The command's spans belong to the trace of its term. If the term has none, the inherited one stays.
-        let order = match term.trace().traceparent() {
-            Some(trace) => order
-                .with("TRACEPARENT", trace)
-                .with("TRACESTATE", term.trace().tracestate().unwrap_or_default()),
-            None => order,
-        };
+        if let Some(traceparent) = term.trace().traceparent() {
+            order = order
+                .with("TRACEPARENT", traceparent)
+                .with("TRACESTATE", term.trace().tracestate().unwrap_or_default());
+        }
 
-        match notes {
-            None => order,
-            Some(notes) => {
-                let order = order.with("LEASEHOLD_NOTE_OUT", notes.outgoing());
-                match notes.incoming() {
-                    Some(path) => order.with("LEASEHOLD_NOTE_IN", path),
-                    None => order,
-                }
+        if let Some(notes) = notes {
+            order = order.with("LEASEHOLD_NOTE_OUT", notes.outgoing());
+            if let Some(path) = notes.incoming() {
+                order = order.with("LEASEHOLD_NOTE_IN", path);
             }
         }
+        order
     }
 }
 
-/// Never completes. The holder of the term notices the loss too, and drops this future.
+/// Never completes. It is awaited when the lease is lost: the library notices the loss too, and drops this
+/// future.
 async fn wait_to_be_dropped<T>() -> T {
     std::future::pending().await
 }

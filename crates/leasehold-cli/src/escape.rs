@@ -16,10 +16,10 @@ pub(crate) fn lines(text: &str) -> String {
 }
 
 fn escape_except(text: &str, exceptions: &[char]) -> String {
-    if text
-        .bytes()
-        .all(|byte| matches!(byte, b' '..=b'~') || byte.is_ascii() && exceptions.contains(&byte.into()))
-    {
+    // Fast path: printable ASCII needs no escaping.
+    let is_plain =
+        |byte: u8| matches!(byte, b' '..=b'~') || (byte.is_ascii() && exceptions.contains(&byte.into()));
+    if text.bytes().all(is_plain) {
         return text.to_owned();
     }
     let mut escaped = String::with_capacity(text.len());

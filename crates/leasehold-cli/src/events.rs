@@ -26,7 +26,7 @@ pub struct Events {
     /// The destination, or `None` without `--events`.
     writer: Option<BackgroundWriter>,
     replica: ReplicaId,
-    /// Renewals are written only at the log level `debug` or below.
+    /// Renewals are written only at the log level `debug` or `trace`.
     renewals: bool,
     /// The status of the last command under each lease, which the library does not know.
     statuses: Arc<Mutex<HashMap<LeaseName, CommandResult>>>,
@@ -47,7 +47,7 @@ struct EventRecord<'a> {
     at: String,
     #[serde(flatten)]
     event: &'a Event,
-    /// `successor`, under its name in version 0.0.1.
+    /// A copy of `successor`, for readers that expect the name it had in version 0.0.1.
     #[serde(skip_serializing_if = "Option::is_none")]
     heir: Option<&'a str>,
     lease: String,
@@ -84,7 +84,7 @@ impl<'a> EventRecord<'a> {
     }
 }
 
-/// The outcome and the exit status of a command.
+/// The `outcome` and the `status` for [`Event::WorkerEnded`]. A command that was not started has no status.
 type CommandResult = (&'static str, Option<u8>);
 
 impl Events {
@@ -106,7 +106,8 @@ impl Events {
 
     /// Writes an event of this replica that happens now.
     pub fn put(&self, lease: &LeaseName, fence: Option<Fence>, event: &Event) {
-        self.write(Timestamp::now(), lease, fence, false, event);
+        let is_shared = false;
+        self.write(Timestamp::now(), lease, fence, is_shared, event);
     }
 
     /// Writes an event of a term that happens now.
@@ -116,17 +117,19 @@ impl Events {
 
     /// Writes an event of the library.
     pub fn observe(&self, observed: &leasehold::observe::Event) {
-        if self.writer.is_none() || (matches!(observed.what, Happening::Renewed { .. }) && !self.renewals) {
+        let is_filtered_out = matches!(observed.what, Happening::Renewed { .. }) && !self.renewals;
+        if self.writer.is_none() || is_filtered_out {
             return;
         }
         let Some(mut event) = Event::of(&observed.what) else { return };
         if let Event::WorkerEnded { outcome, status } = &mut event
-            && let Some((end, code)) = lock(&self.statuses).remove(&observed.lease)
+            && let Some((command_outcome, exit_code)) = lock(&self.statuses).remove(&observed.lease)
         {
-            *status = code;
-            // The library's worker supervises the command, and finishes even if the command fails.
+            *status = exit_code;
+            // The library's worker supervises the command, and finishes even if the command fails. Report the
+            // command's outcome in that case.
             if *outcome == "finished" {
-                *outcome = end;
+                *outcome = command_outcome;
             }
         }
         // A clock beyond the year 9999 is no reason to lose the event.
@@ -139,8 +142,10 @@ impl Events {
         self.note_end(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
     }
 
+    /// Like [`note_status`](Self::note_status), for an outcome that the status alone does not show.
     pub(crate) fn note_end(&self, lease: &LeaseName, outcome: &'static str, status: Option<ChildStatus>) {
-        lock(&self.statuses).insert(lease.clone(), (outcome, status.map(ChildStatus::code)));
+        let result = (outcome, status.map(ChildStatus::code));
+        lock(&self.statuses).insert(lease.clone(), result);
     }
 
     /// Flushes the events, for at most `within`. Returns how many were dropped.
@@ -154,14 +159,14 @@ impl Events {
 
     fn write(&self, at: Timestamp, lease: &LeaseName, fence: Option<Fence>, shared: bool, event: &Event) {
         if let Some(writer) = &self.writer {
-            let line =
+            let record =
                 EventRecord { shared, ..EventRecord::new(at, lease, Some(&self.replica), fence, event) };
-            writer.put(line.text().into_bytes());
+            writer.put(record.text().into_bytes());
         }
     }
 }
 
-/// One event as a line of JSON with its newline.
+/// Formats one event as a line of JSON with its newline.
 #[must_use]
 pub fn line(
     at: Timestamp,

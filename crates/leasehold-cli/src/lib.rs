@@ -64,7 +64,22 @@ impl child::Guard {
 
 /// Checks that a few file descriptors are free. Otherwise the runtime panics, and files seem to be missing.
 fn check_descriptors() -> std::io::Result<()> {
-    (0..4).map(|_| std::io::pipe()).collect::<Result<Vec<_>, _>>().map(drop)
+    const PROBE_PIPES: usize = 4;
+    // The pipes are collected so that all of them are open at the same time.
+    let _pipes = (0..PROBE_PIPES).map(|_| std::io::pipe()).collect::<Result<Vec<_>, _>>()?;
+    Ok(())
+}
+
+/// Builds the runtime. Its single thread renews the leases, so nothing may block it.
+fn build_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    /// In effect no limit, because each running command occupies a thread of the blocking pool.
+    const MAX_BLOCKING_THREADS: usize = 1 << 20;
+
+    check_descriptors()?;
+    tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(MAX_BLOCKING_THREADS)
+        .enable_all()
+        .build()
 }
 
 /// Returns which warnings about the store are logged. A service logs them once, but under cron each run would
@@ -78,6 +93,35 @@ fn findings_to_log(verb: &cli::Verb) -> log::Findings {
     }
 }
 
+/// If `url` has a password, executes the program again without `--OPTION` in its arguments, where every user
+/// could read it. Returns only if there is nothing to hide, or if the exec fails.
+fn hide_password(option: &str, url: Option<&str>) {
+    if let Some(url) = url
+        && config::redacted(url) != url
+    {
+        let error = title::hide_password(option, url);
+        say::note(format_args!("the {option}'s password remains visible in the process list: {error}"));
+    }
+}
+
+/// Starts telemetry and the log. A failure of telemetry is fatal only if the command line asks for telemetry.
+fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observed::Observed, Exit> {
+    let cli::Cli { verb, common } = &parsed.cli;
+    let observed = match observed::Observed::begin(common) {
+        Ok(observed) => observed,
+        Err(exit) if parsed.telemetry_in_arguments => return Err(exit),
+        Err(_) => {
+            say::note("no telemetry is sent: the variables OTEL_… may be meant for another program");
+            observed::Observed::none()
+        }
+    };
+    log::start_with(common.log, findings_to_log(verb), observed.telemetry(), verb.is_daemon());
+    if verb.holds_leases() || matches!(verb, cli::Verb::Run(_)) {
+        observed.warn_of_shared_port(common);
+    }
+    Ok(observed)
+}
+
 fn run_program() -> Exit {
     if child::Guard::is_requested(std::env::args_os()) {
         return child::Guard::main();
@@ -87,19 +131,11 @@ fn run_program() -> Exit {
         Err(exit) => return exit,
     };
 
-    // Hide passwords from the process list.
-    let addresses = [
-        ("store", parsed.cli.common.store.as_deref(), parsed.store_in_arguments),
-        ("database", parsed.cli.verb.database(), parsed.database_in_arguments),
-    ];
-    for (option, url, is_in_arguments) in addresses {
-        if is_in_arguments
-            && let Some(url) = url
-            && config::redacted(url) != url
-        {
-            let error = title::hide_password(option, url);
-            say::note(format_args!("the {option}'s password remains visible in the process list: {error}"));
-        }
+    if parsed.store_in_arguments {
+        hide_password("store", parsed.cli.common.store.as_deref());
+    }
+    if parsed.database_in_arguments {
+        hide_password("database", parsed.cli.verb.database());
     }
 
     if verbs::changes_in_steps(&parsed.cli.verb) {
@@ -112,24 +148,10 @@ fn run_program() -> Exit {
         systemd::reserve_socket();
     }
 
-    let common = &parsed.cli.common;
-    let observed = match observed::Observed::begin(common) {
+    let observed = match start_telemetry_and_log(&parsed) {
         Ok(observed) => observed,
-        Err(exit) if parsed.telemetry_in_arguments => return exit,
-        Err(_) => {
-            say::note("no telemetry is sent: the variables OTEL_… may be meant for another program");
-            observed::Observed::none()
-        }
+        Err(exit) => return exit,
     };
-    log::start_with(
-        common.log,
-        findings_to_log(&parsed.cli.verb),
-        observed.telemetry(),
-        parsed.cli.verb.is_daemon(),
-    );
-    if parsed.cli.verb.holds_leases() || matches!(parsed.cli.verb, cli::Verb::Run(_)) {
-        observed.warn_of_shared_port(common);
-    }
 
     if let Some(store) = &mut parsed.cli.common.store {
         // Normalized once, also for the command's environment. An invalid address is refused when it is
@@ -139,11 +161,7 @@ fn run_program() -> Exit {
         }
     }
 
-    // This thread renews the leases, so nothing may block it. Each running command takes a thread of the
-    // blocking pool.
-    let build =
-        || tokio::runtime::Builder::new_current_thread().max_blocking_threads(1 << 20).enable_all().build();
-    let runtime = match check_descriptors().and_then(|()| build()) {
+    let runtime = match build_runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
             say::note(format_args!("cannot start the runtime: {error}"));

@@ -104,16 +104,45 @@ pub(crate) enum Findings {
 /// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others
 /// would repeat the warning on each call, and `doctor` prints it itself.
 pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
-    start_with(wanted, if findings { Findings::All } else { Findings::None }, telemetry, false);
+    let findings = if findings { Findings::All } else { Findings::None };
+    let is_daemon = false;
+    start_with(wanted, findings, telemetry, is_daemon);
 }
 
+/// Like [`start`], with a finer choice of findings. `is_daemon` says whether the verb runs until it is
+/// stopped.
 pub(crate) fn start_with(
     options: Wanted,
     findings: Findings,
     telemetry: Option<&Telemetry>,
     is_daemon: bool,
 ) {
-    let level = options.level;
+    let mut filter = target_filter(options.level, findings);
+    if telemetry.is_some() && !is_daemon && options.level < Level::Info {
+        // Cron mails whatever a job writes to stderr, so a short run does not warn of an unreachable
+        // collector.
+        filter = filter.with_target("leasehold_otel", LevelFilter::OFF);
+    }
+
+    if options.format == Format::Json {
+        let messages =
+            tracing_subscriber::registry().with(stderr_layer(options).with_filter(LevelFilter::WARN));
+        MESSAGES.set(messages.into()).ok();
+    }
+    let result = match telemetry {
+        None => tracing_subscriber::registry().with(filter).with(stderr_layer(options)).try_init(),
+        // Spans are exported at any log level.
+        Some(telemetry) => tracing_subscriber::registry()
+            .with(telemetry.layer())
+            .with(stderr_layer(options).with_filter(filter))
+            .try_init(),
+    };
+    // This fails only if the log was already started.
+    result.ok();
+}
+
+/// Returns the filter for `level`, without noisy dependencies and unwanted findings.
+fn target_filter(level: Level, findings: Findings) -> Targets {
     // Ractor logs each step of an actor's life, and intended stops as errors. The library logs what matters.
     let mut filter = Targets::new().with_default(level.filter()).with_target("ractor", LevelFilter::OFF);
     // Our own errors already include the messages of the Kubernetes client.
@@ -128,34 +157,18 @@ pub(crate) fn start_with(
     if findings != Findings::All && level < Level::Info {
         filter = filter.with_target(Finding::LOG_TARGET, LevelFilter::OFF);
     }
-    if telemetry.is_some() && !is_daemon && level < Level::Info {
-        // A collector that is out of reach is no reason for a mail from cron.
-        filter = filter.with_target("leasehold_otel", LevelFilter::OFF);
-    }
-
-    if options.format == Format::Json {
-        let messages = tracing_subscriber::registry().with(lines(options).with_filter(LevelFilter::WARN));
-        MESSAGES.set(messages.into()).ok();
-    }
-    let result = match telemetry {
-        None => tracing_subscriber::registry().with(filter).with(lines(options)).try_init(),
-        // Spans are exported at any log level.
-        Some(telemetry) => tracing_subscriber::registry()
-            .with(telemetry.layer())
-            .with(lines(options).with_filter(filter))
-            .try_init(),
-    };
-    result.ok();
+    filter
 }
 
-fn lines<S>(options: Wanted) -> Box<dyn Layer<S> + Send + Sync>
+/// Returns the layer that formats events and writes them to standard error.
+fn stderr_layer<S>(options: Wanted) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
-    let lines = tracing_subscriber::fmt::layer().with_writer(move || Stderr(options.format));
+    let layer = tracing_subscriber::fmt::layer().with_writer(move || Stderr { format: options.format });
     match options.format {
-        Format::Text => lines.fmt_fields(EscapedFields).with_ansi(use_color(options.color)).boxed(),
-        Format::Json => lines.json().flatten_event(true).boxed(),
+        Format::Text => layer.fmt_fields(EscapedFields).with_ansi(use_color(options.color)).boxed(),
+        Format::Json => layer.json().flatten_event(true).boxed(),
     }
 }
 
@@ -192,11 +205,13 @@ impl<'w> FormatFields<'w> for EscapedFields {
 }
 
 /// A writer that never waits and never fails.
-struct Stderr(Format);
+struct Stderr {
+    format: Format,
+}
 
 impl Write for Stderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        BackgroundWriter::stderr().put(match self.0 {
+        BackgroundWriter::stderr().put(match self.format {
             Format::Text => line.to_vec(),
             Format::Json => escape::lines(&String::from_utf8_lossy(line)).into_bytes(),
         });

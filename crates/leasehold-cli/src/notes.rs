@@ -23,7 +23,8 @@ pub(crate) struct Notes {
     dir: PathBuf,
     /// A lock on the directory. Cleaners of temporary files skip a locked directory, however old it is.
     _lock: Option<File>,
-    inherited: bool,
+    /// Whether the previous term left a note.
+    has_incoming: bool,
     /// Runs the file operations, which may block.
     keeper: Keeper,
 }
@@ -37,8 +38,11 @@ impl Notes {
             let private = Permissions::from_mode(0o700);
             let dir = tempfile::Builder::new().prefix("leasehold-").permissions(private).tempdir()?.keep();
             let lock = File::open(&dir).ok().filter(|dir| dir.try_lock_shared().is_ok());
-            let notes = Self { dir, _lock: lock, inherited: note.is_some(), keeper: notes_keeper };
-            if let Some((note, path)) = note.zip(notes.incoming()) {
+            // The value is built before the write, so that its `Drop` removes the directory if that fails.
+            let notes = Self { dir, _lock: lock, has_incoming: note.is_some(), keeper: notes_keeper };
+            if let Some(note) = note
+                && let Some(path) = notes.incoming()
+            {
                 File::options()
                     .write(true)
                     .create_new(true)
@@ -57,7 +61,7 @@ impl Notes {
 
     /// Returns the file with the note of the term before.
     pub(crate) fn incoming(&self) -> Option<PathBuf> {
-        self.inherited.then(|| self.dir.join("in"))
+        self.has_incoming.then(|| self.dir.join("in"))
     }
 
     /// Returns where the command may leave a note; the file is not there yet.
@@ -69,13 +73,14 @@ impl Notes {
     pub(crate) async fn pass_to_term(&self, term: &Term) {
         let path = self.outgoing();
         let term = term.clone();
-        self.keeper.call(move || Self::read(&path, &term)).await;
+        self.keeper.call(move || Self::leave_note_from(&path, &term)).await;
     }
 
-    fn read(path: &Path, term: &Term) {
+    /// Leaves the content of the file as the term's note. Failures are only logged.
+    fn leave_note_from(path: &Path, term: &Term) {
         let mut note = Vec::new();
         // Check the type first, because opening a FIFO blocks until it has a writer.
-        let read = fs::metadata(path).and_then(|metadata| {
+        let file_size = fs::metadata(path).and_then(|metadata| {
             if !metadata.is_file() {
                 return Err(io::Error::other("it is not a file"));
             }
@@ -83,7 +88,7 @@ impl Notes {
             Ok(metadata.len())
         });
 
-        match read {
+        match file_size {
             Ok(_) if note.is_empty() => {}
             // Only the beginning was read, so report the size of the file.
             Ok(size) if size > MAX_NOTE => {

@@ -18,7 +18,11 @@ use leasehold_otel::{
     trace_of,
 };
 use rustix::process::Signal;
-use std::{env, ffi::OsStr, time::Duration, time::SystemTime};
+use std::{
+    env,
+    ffi::OsStr,
+    time::{Duration, SystemTime},
+};
 
 /// How long the end of the program may wait for a collector. Leases are released by then.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,15 +46,16 @@ impl Observed {
     pub fn begin(common: &Common) -> Result<Self, Exit> {
         let otlp = common.otlp.as_deref().filter(|url| !url.is_empty());
         let is_set = |name| env::var(name).is_ok_and(|value| !value.trim().is_empty());
-        let result = match (otlp, common.metrics) {
-            (Some(url), metrics) => Setup::from_env("leasehold").map(|setup| (setup.endpoint(url), metrics)),
-            (None, metrics) if ENDPOINT_ENV_VARS.into_iter().any(is_set) => {
-                Setup::from_env("leasehold").map(|setup| (setup.without_default_collector(), metrics))
-            }
-            (None, None) => return Ok(Self(None)),
-            (None, metrics) => Ok((Telemetry::builder("leasehold"), metrics)),
-        }
-        .and_then(|(setup, metrics)| match metrics {
+        let setup = if let Some(url) = otlp {
+            Setup::from_env("leasehold").map(|setup| setup.endpoint(url))
+        } else if ENDPOINT_ENV_VARS.into_iter().any(is_set) {
+            Setup::from_env("leasehold").map(Setup::without_default_collector)
+        } else if common.metrics.is_some() {
+            Ok(Telemetry::builder("leasehold"))
+        } else {
+            return Ok(Self::none());
+        };
+        let result = setup.and_then(|setup| match common.metrics {
             Some(address) => setup.prometheus(address).start(),
             None => setup.start(),
         });
@@ -65,7 +70,7 @@ impl Observed {
     /// rely on it.
     pub(crate) fn warn_of_shared_port(&self, common: &Common) {
         if common.metrics.is_none()
-            && let Some(address) = self.0.as_ref().and_then(Telemetry::metrics_address)
+            && let Some(address) = self.telemetry().and_then(Telemetry::metrics_address)
         {
             tracing::warn!(
                 "leasehold listens on {address} because of OTEL_METRICS_EXPORTER, so its command cannot; to leave that port to the \
@@ -87,7 +92,7 @@ impl Observed {
 
     /// Exports the events and measurements of a node.
     pub(crate) fn observe(&self, node: NodeBuilder) -> NodeBuilder {
-        match &self.0 {
+        match self.telemetry() {
             Some(telemetry) => telemetry.observe(node),
             None => node,
         }
@@ -95,14 +100,14 @@ impl Observed {
 
     /// Records whether the last attempt to load the crontab has failed.
     pub(crate) fn set_reload_failed(&self, has_failed: bool) {
-        if let Some(telemetry) = &self.0 {
+        if let Some(telemetry) = self.telemetry() {
             telemetry.set_reload_failed(has_failed);
         }
     }
 
     /// Returns the tracer for the commands that run under a lease.
     pub(crate) fn command_tracer(&self) -> CommandTracer {
-        CommandTracer(self.0.as_ref().and_then(Telemetry::tracer).cloned())
+        CommandTracer(self.telemetry().and_then(Telemetry::tracer).cloned())
     }
 
     /// Begins the span of the whole run, if the verb has one, as a child of `TRACEPARENT`, and makes it
@@ -110,7 +115,7 @@ impl Observed {
     /// trace.
     pub(crate) fn start_root_span(&self, verb: &Verb) -> RootSpan {
         let mut context = if verb.is_daemon() { Context::new() } else { parent_context(&inherited_trace()) };
-        let tracer = self.0.as_ref().and_then(Telemetry::tracer);
+        let tracer = self.telemetry().and_then(Telemetry::tracer);
         if let (Some(name), Some(tracer)) = (verb.span(), tracer) {
             let mut attributes = vec![KeyValue::new("process.pid", i64::from(std::process::id()))];
             if matches!(verb, Verb::Handoff(_)) {
@@ -131,14 +136,14 @@ impl Observed {
     /// `TRACEPARENT`.
     pub(crate) fn election_start(&self) -> tracing::Span {
         let inherited = inherited_trace();
-        if self.0.is_none() || inherited.is_none() {
+        if self.telemetry().is_none() || inherited.is_none() {
             return tracing::Span::none();
         }
         let _attached = parent_context(&inherited).attach();
         tracing::info_span!("leasehold elect", process.pid = i64::from(std::process::id()))
     }
 
-    /// Flushes, for at most 2 s.
+    /// Exports what is still buffered, for at most [`FLUSH_TIMEOUT`].
     pub(crate) fn finish(self) {
         if let Some(telemetry) = self.0
             && let Err(error) = telemetry.shutdown_blocking(FLUSH_TIMEOUT)
@@ -151,6 +156,7 @@ impl Observed {
 /// The span of a whole run.
 pub(crate) struct RootSpan {
     context: Context,
+    /// Whether this process started the span in `context`, and so must end it.
     has_span: bool,
     _attached: ContextGuard,
 }
@@ -162,7 +168,7 @@ impl RootSpan {
         }
         let span = self.context.span();
         span.set_attribute(KeyValue::new("process.exit.code", i64::from(exit.code())));
-        if let Some(kind) = error_type(exit) {
+        if let Some(kind) = run_error_type(exit) {
             span.set_attribute(KeyValue::new("error.type", kind));
             span.set_status(Status::error(kind));
         }
@@ -172,7 +178,7 @@ impl RootSpan {
 
 /// Returns the error of the run itself. A lease that another replica holds is no error, and a command's
 /// status is in its own span.
-const fn error_type(exit: Exit) -> Option<&'static str> {
+const fn run_error_type(exit: Exit) -> Option<&'static str> {
     match exit {
         Exit::Unreachable | Exit::Unknown => Some("store-unreachable"),
         Exit::Internal => Some("internal"),
@@ -183,6 +189,7 @@ const fn error_type(exit: Exit) -> Option<&'static str> {
     }
 }
 
+/// Returns the trace that the parent process has passed in the environment.
 fn inherited_trace() -> TraceContext {
     let parent = env::var("TRACEPARENT").unwrap_or_default();
     let state = env::var("TRACESTATE").unwrap_or_default();
@@ -215,8 +222,10 @@ impl CommandTracer {
 /// A running command. Its span is created at its end, with the earlier start time, because a span that stayed
 /// open for a whole term would be lost in a crash, and orphan the command's own spans.
 pub(crate) struct CommandSpan {
+    /// `None` if no traces are exported.
     pending: Option<PendingSpan>,
     pid: Option<i32>,
+    /// `Killed` until another outcome is set, because a run that is dropped kills its command.
     end: Outcome,
 }
 
@@ -231,6 +240,19 @@ enum Outcome {
     Terminated(ChildStatus),
 }
 
+impl Outcome {
+    /// Returns the span's `error.type`, or `None` if the outcome is not an error.
+    fn error_type(self) -> Option<String> {
+        match self {
+            Self::Exited(status) if status.code() != 0 => Some(status.code().to_string()),
+            Self::Exited(_) | Self::Terminated(_) => None,
+            Self::Killed => Some("killed".to_owned()),
+            Self::NotStarted => Some("not-started".to_owned()),
+        }
+    }
+}
+
+/// What is needed to create the span of a command when that ends.
 struct PendingSpan {
     tracer: SdkTracer,
     started_at: SystemTime,
@@ -244,8 +266,12 @@ impl CommandSpan {
     }
 
     pub(crate) fn set_exited(&mut self, status: ChildStatus, was_asked_to_stop: bool) {
-        let is_orderly = was_asked_to_stop && i32::from(status.code()) == 128 + Signal::TERM.as_raw();
-        self.end = if is_orderly { Outcome::Terminated(status) } else { Outcome::Exited(status) };
+        let died_of_term = status.code() == ChildStatus::Signalled(Signal::TERM.as_raw()).code();
+        self.end = if was_asked_to_stop && died_of_term {
+            Outcome::Terminated(status)
+        } else {
+            Outcome::Exited(status)
+        };
     }
 
     pub(crate) const fn set_not_started(&mut self) {
@@ -269,12 +295,7 @@ impl Drop for CommandSpan {
             attributes.push(KeyValue::new("process.exit.code", i64::from(status.code())));
         }
 
-        let error_type = match self.end {
-            Outcome::Exited(status) => (status.code() != 0).then(|| status.code().to_string()),
-            Outcome::Terminated(_) => None,
-            Outcome::Killed => Some("killed".to_owned()),
-            Outcome::NotStarted => Some("not-started".to_owned()),
-        };
+        let error_type = self.end.error_type();
         attributes.extend(error_type.clone().map(|kind| KeyValue::new("error.type", kind)));
 
         let builder = tracer.span_builder("command").with_start_time(started_at).with_attributes(attributes);

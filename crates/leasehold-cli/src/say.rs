@@ -12,6 +12,9 @@ use std::{
     time::Duration,
 };
 
+/// How long a slow reader of standard error may delay the exit.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// A write to standard output failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unwritten {
@@ -39,7 +42,8 @@ impl Unwritten {
 
 /// Prints a message on standard error, after the program's name. Never blocks.
 pub fn note(text: impl Display) {
-    if !log::takes(&text) {
+    let was_logged_as_json = log::takes(&text);
+    if !was_logged_as_json {
         raw(&format!("leasehold: {}\n", escape::line(&text.to_string())));
     }
 }
@@ -87,6 +91,7 @@ pub fn answer(text: &str, exit: Exit) -> Exit {
 pub fn still_read() -> Result<(), Unwritten> {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let stdout = rustix::stdio::stdout();
+    // The write end of a pipe reports POLLERR once its reader has closed it, even if no event is requested.
     let mut state = [PollFd::new(&stdout, PollFlags::empty())];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     match poll(&mut state, Some(&at_once)) {
@@ -99,5 +104,5 @@ pub fn still_read() -> Result<(), Unwritten> {
 
 /// Flushes standard error at the end of the program, for at most half a second.
 pub fn finish() {
-    BackgroundWriter::flush_stderr(Duration::from_millis(500));
+    BackgroundWriter::flush_stderr(FLUSH_TIMEOUT);
 }

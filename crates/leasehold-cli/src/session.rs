@@ -4,8 +4,9 @@
 mod names;
 mod retries;
 
-use crate::signals::Signals;
-use crate::{cli::Common, closing, config, events::Events, exit::Exit, observed::Observed, say};
+use crate::{
+    cli::Common, closing, config, events::Events, exit::Exit, observed::Observed, say, signals::Signals,
+};
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
     observe::Measurement,
@@ -15,7 +16,7 @@ use leasehold::{
         sync::lock,
     },
 };
-use retries::Retries;
+use retries::{Retries, StoreKind};
 use rustix::fs::{Access, access};
 use std::{
     fmt::Display,
@@ -35,6 +36,12 @@ const SHUTDOWN_ROUND_TRIPS: u32 = 6;
 /// How often `watch` looks for a SQLite file that does not exist yet.
 const CREATION_POLL: Duration = Duration::from_millis(100);
 
+/// How long a slow reader of `--events` may delay the exit.
+const EVENTS_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The time limit of a verb that does not wait for its store to come up.
+const NO_WAIT: Option<Duration> = Some(Duration::ZERO);
+
 /// An open store, and this process's identity in it.
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -42,7 +49,7 @@ pub(crate) struct Session {
     pub(crate) url: String,
     pub(crate) replica: ReplicaId,
     pub(crate) store: SharedStore,
-    /// The same store, with the time limit of each verb.
+    /// The same store, with a time limit on each request.
     pub(crate) handle: StoreHandle,
     pub(crate) events: Events,
     /// How long the store took for its last answer about a lease.
@@ -59,7 +66,7 @@ impl Session {
         let url = store_url(common.store.clone())?;
         let missing_path = if asks_to_create_file(&url) { None } else { absent_file(&url) };
         let empty = missing_path.map(|path| empty_store(&path)).transpose()?;
-        Self::open_at(url, empty, common, Some(Duration::ZERO)).await
+        Self::open_at(url, empty, common, NO_WAIT).await
     }
 
     /// Like [`open`](Self::open), for a verb that only reads.
@@ -70,13 +77,13 @@ impl Session {
 
     /// Like [`open`](Self::open), for a verb that writes even to an empty store.
     pub(crate) async fn open_or_create(common: Common) -> Result<Self, Exit> {
-        Self::open_within(common, Some(Duration::ZERO)).await
+        Self::open_within(common, NO_WAIT).await
     }
 
     /// If the store did not exist when it was opened, waits until another process has created it, and opens
     /// it.
     pub(crate) async fn wait_until_created(&mut self) -> Result<(), Exit> {
-        if self.store.capabilities().reach == Reach::Process {
+        if self.is_substitute() {
             while absent_file(&self.url).is_some() {
                 sleep(CREATION_POLL).await;
             }
@@ -88,10 +95,16 @@ impl Session {
 
     /// Returns the address of the store for messages, without secrets.
     pub(crate) fn address(&self) -> String {
-        match self.store.capabilities().reach {
-            Reach::Process => config::redacted(&self.url).to_string(),
-            _ => self.store.address().to_string(),
+        if self.is_substitute() {
+            config::redacted(&self.url).to_string()
+        } else {
+            self.store.address().to_string()
         }
+    }
+
+    /// Returns whether the store is the empty in-memory one that stands in for a missing SQLite file.
+    fn is_substitute(&self) -> bool {
+        self.store.capabilities().reach == Reach::Process
     }
 
     /// Opens or creates the store, and waits at most `at_most` for it to come up; `None` is no limit. A
@@ -112,6 +125,7 @@ impl Session {
         Self::open_at(store_url(common.store.clone())?, None, common, at_most).await
     }
 
+    /// Opens the events file, and connects to `url` unless a `substitute` for that store is given.
     async fn open_at(
         url: String,
         substitute: Option<SharedStore>,
@@ -163,11 +177,12 @@ impl Session {
         })
     }
 
-    /// Ends a node whose work needs at most `work` to end. A slow store gets more time for the releases.
-    pub(crate) async fn shut_down(&self, node: &Node, work: Duration) {
+    /// Ends a node whose work needs at most `stop_time` to end. A slow store gets more time for the releases.
+    pub(crate) async fn shut_down(&self, node: &Node, stop_time: Duration) {
         let latency = *lock(&self.latency);
         let extra = (latency * SHUTDOWN_ROUND_TRIPS).min(self.store.time_limit());
-        if node.shutdown(work + closing::CLOSE_TIMEOUT + extra).await >= Stopped::Unconfirmed {
+        let outcome = node.shutdown(stop_time + closing::CLOSE_TIMEOUT + extra).await;
+        if outcome >= Stopped::Unconfirmed {
             say::note("the store did not confirm the end in time, so a lease may stay held until it expires");
         }
     }
@@ -183,7 +198,7 @@ impl Session {
 
     /// Flushes the events, and reports how many were dropped.
     pub(crate) fn finish(&self) {
-        let dropped = self.events.finish(Duration::from_millis(500));
+        let dropped = self.events.finish(EVENTS_FLUSH_TIMEOUT);
         if dropped > 0 {
             say::note(format_args!("{dropped} events could not be written"));
         }
@@ -290,7 +305,8 @@ pub(crate) fn allow_read_only(url: &str) -> String {
 
 /// Opens a store, and tries again for as long as that can help.
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
-    let mut retries = Retries::new(at_most, url.starts_with("sqlite:"));
+    let store_kind = if url.starts_with("sqlite:") { StoreKind::File } else { StoreKind::Server };
+    let mut retries = Retries::new(at_most, store_kind);
     let mut was_reported = false;
     loop {
         let attempt_start = Instant::now();
@@ -323,18 +339,19 @@ pub(crate) fn store_failed(error: &StoreError) -> Exit {
     }
 }
 
-/// Reports a failed change, and whether it may have been made. `made` completes "it is unknown whether".
-pub(crate) fn change_failed(error: &StoreError, made: impl Display) -> Exit {
+/// Reports a failed change, and whether it may have been made. `change` is the clause that follows "it is
+/// unknown whether" in the message.
+pub(crate) fn change_failed(error: &StoreError, change: impl Display) -> Exit {
     let exit = store_failed(error);
     if error.is_unknown() {
-        return report_unknown(made);
+        return report_unknown(change);
     }
     say::note("nothing was changed");
     exit
 }
 
 /// Reports that a change may have been made.
-pub(crate) fn report_unknown(made: impl Display) -> Exit {
-    say::note(format_args!("it is unknown whether {made}; check with `leasehold status`"));
+pub(crate) fn report_unknown(change: impl Display) -> Exit {
+    say::note(format_args!("it is unknown whether {change}; check with `leasehold status`"));
     Exit::Unknown
 }

@@ -42,19 +42,21 @@ pub fn prepare() {
 /// The process still dies of the signal, or a shell would go on with its loop. A thread waits for it, since
 /// output can block the main one.
 pub(crate) fn before_ending(report: fn()) {
-    let ignored = ignored_mask();
+    let ignored = IgnoredSignals::read();
     let end_signals = [NixSignal::SIGINT, NixSignal::SIGTERM, NixSignal::SIGHUP];
     let end_signals: SigSet =
-        end_signals.into_iter().filter(|signal| ignored & (1 << (*signal as i32 - 1)) == 0).collect();
+        end_signals.into_iter().filter(|signal| !ignored.contains(*signal as i32)).collect();
     end_signals.thread_block().ok();
     let waiter = std::thread::Builder::new().spawn(move || {
         let signal = end_signals.wait().expect("the signals are valid");
         report();
         end_signals.thread_unblock().ok();
         nix::sys::signal::raise(signal).ok();
-        // The first process of a container does not die of its own signal.
+        // The first process of a container does not die of its own signal, so exit with the status that a
+        // shell would report for it.
         std::process::exit(128 + signal as i32);
     });
+    // Without the thread, nothing would receive the blocked signals.
     if waiter.is_err() {
         end_signals.thread_unblock().ok();
     }
@@ -79,13 +81,14 @@ impl Signals {
     /// # Errors
     /// If a handler cannot be installed.
     pub fn listen() -> io::Result<Self> {
-        // Read once, because each slot listens anew.
-        static AT_START: LazyLock<(u64, bool)> =
-            LazyLock::new(|| (ignored_mask(), fs::File::open("/dev/tty").is_ok()));
-        let (ignored, has_terminal) = *AT_START;
+        // These are read only once, because each run of a scheduled job creates a new listener.
+        static IGNORED_AT_START: LazyLock<IgnoredSignals> = LazyLock::new(IgnoredSignals::read);
+        static HAS_TERMINAL: LazyLock<bool> = LazyLock::new(|| fs::File::open("/dev/tty").is_ok());
+        let ignored = *IGNORED_AT_START;
+        let has_terminal = *HAS_TERMINAL;
         let streams = HANDLED
             .into_iter()
-            .filter(|signal| ignored & (1 << (signal.as_raw() - 1)) == 0)
+            .filter(|signal| !ignored.contains(signal.as_raw()))
             .map(|signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?)))
             .collect::<io::Result<_>>()?;
         Ok(Self { streams, has_terminal })
@@ -158,7 +161,7 @@ impl Signals {
     }
 }
 
-/// Lets the traces of the shutdown that follows name its signal.
+/// Records which signal causes the coming shutdown, so that its traces can name it.
 pub(crate) fn set_shutdown_trigger(node: &leasehold::Node, signal: Signal) {
     let name = NixSignal::try_from(signal.as_raw()).map_or("a signal", NixSignal::as_str);
     leasehold::extension::set_shutdown_trigger(node, name);
@@ -172,13 +175,22 @@ pub fn pause() {
     }
 }
 
-/// Returns the mask of ignored signals, with bit n-1 for signal n. Zero if it cannot be read.
-fn ignored_mask() -> u64 {
-    fs::read_to_string("/proc/self/status")
-        .ok()
-        .and_then(|status| {
-            let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
-            u64::from_str_radix(mask.trim(), 16).ok()
-        })
-        .unwrap_or(0)
+/// The signals that this process ignores.
+#[derive(Clone, Copy)]
+struct IgnoredSignals {
+    /// Bit n-1 is set if signal n is ignored.
+    mask: u64,
+}
+
+impl IgnoredSignals {
+    /// Reads the set from `/proc`. It is empty if that fails.
+    fn read() -> Self {
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let hex = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or_default();
+        Self { mask: u64::from_str_radix(hex.trim(), 16).unwrap_or(0) }
+    }
+
+    const fn contains(self, signal: i32) -> bool {
+        self.mask & (1 << (signal - 1)) != 0
+    }
 }

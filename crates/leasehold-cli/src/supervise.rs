@@ -19,6 +19,18 @@ pub enum Passing {
     None,
 }
 
+impl Passing {
+    /// Returns whether `signal` is passed on to the command.
+    fn includes(self, signal: Signal) -> bool {
+        match self {
+            Self::All => true,
+            Self::AllButEnds => !matches!(signal, Signal::INT | Signal::TERM),
+            Self::Notices => matches!(signal, Signal::HUP | Signal::USR1 | Signal::USR2),
+            Self::None => false,
+        }
+    }
+}
+
 /// Why the supervision of a command is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supervised<W> {
@@ -43,7 +55,7 @@ pub async fn supervise<W>(
     let mut passed = None;
     loop {
         tokio::select! {
-            // A required end comes before a signal that would continue the command.
+            // `must_end` is polled first, so that a pending CONT cannot resume a command that must end.
             biased;
             why = &mut must_end => return Supervised { why: Some(why), passed },
             event = child.event() => match event {
@@ -54,7 +66,11 @@ pub async fn supervise<W>(
                     }
                 }
             },
-            signal = signals.next() => passed = on_signal(child, signal, passing, &may_go_on).or(passed),
+            signal = signals.next() => {
+                if let Some(signal) = on_signal(child, signal, passing, &may_go_on) {
+                    passed = Some(signal);
+                }
+            }
         }
     }
 }
@@ -74,7 +90,8 @@ pub async fn drain<T>(
     tokio::pin!(gone, over);
     loop {
         tokio::select! {
-            // The signal that ends the drain is consumed here. In the grace, it would count once more.
+            // Signals are polled first, to consume the one that completes `over`. Otherwise `Child::end`
+            // would receive it, and take it for a further signal.
             biased;
             signal = signals.next() => {
                 on_signal(child, signal, passing, &may_go_on);
@@ -95,14 +112,13 @@ fn on_signal(
     match signal {
         Signal::CONT if may_go_on() => child.resume(),
         Signal::CONT => {}
-        Signal::INT if passing != Passing::All => child.note_interrupt(),
-        Signal::TERM if passing == Passing::AllButEnds => {}
-        _ if passing == Passing::None => {}
-        _ if passing == Passing::Notices && ![Signal::HUP, Signal::USR1, Signal::USR2].contains(&signal) => {}
-        signal => {
+        _ if passing.includes(signal) => {
             child.pass(signal);
             return Some(signal);
         }
+        // The caller handles this INT. It is still counted, so that the next one that is passed on is KILL.
+        Signal::INT => child.note_interrupt(),
+        _ => {}
     }
     None
 }

@@ -16,6 +16,9 @@ use rustix::{
 };
 use std::fs;
 
+/// How far up the process tree to look for a shell with job control.
+const MAX_ANCESTORS: usize = 64;
+
 /// The controlling terminal of this process, on its standard input.
 #[derive(Debug)]
 pub struct Terminal {
@@ -42,7 +45,7 @@ impl Terminal {
         tcgetpgrp(stdin()) == Ok(self.ours)
     }
 
-    /// Gives the terminal to a group, if we are in the foreground.
+    /// Gives the terminal to a group, if we are in the foreground. Returns whether it did.
     pub(crate) fn lend(&mut self, group: Pid) -> bool {
         // SIGTTOU is blocked for this whole process (see `signals::prepare`), so that this cannot stop us.
         let lent = self.is_foreground() && tcsetpgrp(stdin(), group).is_ok();
@@ -88,9 +91,10 @@ impl Terminal {
     pub(crate) fn has_job_control(&self) -> bool {
         let mut process = rustix::process::getppid();
         // Skip the ancestors in our own group, such as a script, to find the process that started the group.
-        for _ in 0..64 {
+        for _ in 0..MAX_ANCESTORS {
             match process {
                 Some(pid) if group_of(pid) == Some(self.ours) => process = parent_of(pid),
+                // A process in another group of our session is taken for a shell with job control.
                 Some(pid) => return unistd::getsid(Some(to_nix_pid(pid))) == unistd::getsid(None),
                 None => return false,
             }
@@ -108,8 +112,11 @@ fn group_of(pid: Pid) -> Option<Pid> {
     Pid::from_raw(unistd::getpgid(Some(to_nix_pid(pid))).ok()?.as_raw())
 }
 
+/// Reads the parent of `pid` from `/proc`.
 fn parent_of(pid: Pid) -> Option<Pid> {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
-    let parent = stat[stat.rfind(')')? + 1..].split_ascii_whitespace().nth(1)?.parse().ok()?;
+    // The format is `pid (name) state parent …`, and the name may contain spaces and parentheses.
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let parent = after_name.split_ascii_whitespace().nth(1)?.parse().ok()?;
     Pid::from_raw(parent)
 }

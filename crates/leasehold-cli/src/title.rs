@@ -24,15 +24,15 @@ pub fn hide_password(option: &str, url: &str) -> std::io::Error {
 }
 
 /// Drops `OPTION URL` and `OPTION=URL` up to `--`, after which the arguments belong to the command.
-fn remove_option(option: &str, arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+fn remove_option(option: &str, mut arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut other_arguments = Vec::new();
-    let mut arguments = arguments.peekable();
     while let Some(argument) = arguments.next() {
         if argument == "--" {
             other_arguments.push(argument);
             other_arguments.extend(arguments);
             break;
         } else if argument == option {
+            // Skip the option's value too.
             arguments.next();
         } else if !argument.as_encoded_bytes().starts_with(format!("{option}=").as_bytes()) {
             other_arguments.push(argument);

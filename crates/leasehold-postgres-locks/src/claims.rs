@@ -1,12 +1,14 @@
 //! Claims on rows of the user's own table, for long work with short transactions.
 //!
-//! ```text
-//!  claim 20  ── one statement, and no row stays locked ───┐
-//!  work on them for minutes, outside of transactions      │  every third of the ttl: renew all in one statement
-//!  per row: BEGIN ── the result ── finish ── COMMIT       │  a claim that was taken over is refused, and the result rolled back
-//!  a worker ends:  give back ◄── normally                 │
-//!                  the ttl   ◄── killed or paused ────────┘  then another worker claims its rows, under the next fence
-//! ```
+//! A *claim* is a lease on one row, stored in three columns of that row. A worker:
+//!
+//! 1. claims a batch of rows in one statement, which leaves no row locked;
+//! 2. works on them outside of any transaction, and renews the batch every third of the ttl;
+//! 3. finishes each claim in the transaction that writes the row's result;
+//! 4. gives back the unfinished claims when it stops.
+//!
+//! If a worker is killed or paused, its claims expire, and another worker claims the rows under the next
+//! fencing token. The old claims can then no longer be finished, so their results are rolled back.
 
 mod error;
 mod key;
@@ -20,7 +22,7 @@ use crate::work::LIMIT_IDLE;
 use leasehold_core::{BootClock, Clock, Fence, Moment, ReplicaId, Stale};
 use std::time::Duration;
 use tokio_postgres::{
-    GenericClient,
+    GenericClient, Row,
     types::{ToSql, Type},
 };
 
@@ -93,17 +95,20 @@ impl<K: RowKey> ClaimTable<K> {
             )
             .await?;
 
-        let claim = |row: &tokio_postgres::Row| {
-            let fence: i64 = row.try_get(1)?;
-            let fence = Fence::try_from(fence).ok();
-            Ok(RowClaim {
-                key: row.try_get(0)?,
-                fence: fence.ok_or_else(|| ClaimError::FenceExhausted { table: self.table().to_owned() })?,
-                reclaimed: row.try_get(2)?,
-                trusted_until: trust_deadline(sent_at, ttl),
-            })
-        };
-        rows.iter().map(claim).collect()
+        let trusted_until = trust_deadline(sent_at, ttl);
+        rows.iter().map(|row| self.decode_claim(row, trusted_until)).collect()
+    }
+
+    /// Decodes a row that [`claim_sql`](Self::claim_sql) has returned.
+    fn decode_claim(&self, row: &Row, trusted_until: Moment) -> Result<RowClaim<K>, ClaimError> {
+        let raw_fence: i64 = row.try_get(1)?;
+        Ok(RowClaim {
+            key: row.try_get(0)?,
+            fence: Fence::try_from(raw_fence)
+                .map_err(|_| ClaimError::FenceExhausted { table: self.table().to_owned() })?,
+            reclaimed: row.try_get(2)?,
+            trusted_until,
+        })
     }
 
     /// Renews claims for `ttl` from now, all in one statement.
@@ -127,19 +132,20 @@ impl<K: RowKey> ClaimTable<K> {
         let (keys, fences) = columns(&claims);
         let params: [(&(dyn ToSql + Sync), Type); 3] =
             [(&keys, K::ARRAY), (&fences, Type::INT8_ARRAY), (&millis, Type::FLOAT8)];
-        let mut renewed = vec![false; claims.len()];
+        let mut renewed_flags = vec![false; claims.len()];
         for row in client.query_typed(self.renew_sql(), &params).await? {
+            // The statement returns the position of each renewed claim in the arrays, counted from 1.
             let position: i64 = row.try_get(0)?;
-            if let Some(renewed) =
-                usize::try_from(position - 1).ok().and_then(|position| renewed.get_mut(position))
+            if let Ok(index) = usize::try_from(position - 1)
+                && let Some(is_renewed) = renewed_flags.get_mut(index)
             {
-                *renewed = true;
+                *is_renewed = true;
             }
         }
 
         let mut answer = Renewed { kept: Vec::new(), lost: Vec::new() };
-        for (mut claim, renewed) in claims.into_iter().zip(renewed) {
-            if renewed {
+        for (mut claim, is_renewed) in claims.into_iter().zip(renewed_flags) {
+            if is_renewed {
                 claim.trusted_until = claim.trusted_until.max(trust_deadline(sent_at, ttl));
                 answer.kept.push(claim);
             } else {
@@ -170,12 +176,14 @@ impl<K: RowKey> ClaimTable<K> {
     {
         let params: [(&(dyn ToSql + Sync), Type); 2] =
             [(&claim.key, K::TYPE), (&i64::from(claim.fence), Type::INT8)];
-        // Other workers pass over the row for as long as this transaction lasts.
+        // This locks the row, so other workers skip it until the transaction ends. `LIMIT_IDLE` bounds that
+        // time, in case this process is paused before its commit.
         let finish = format!("{} RETURNING {LIMIT_IDLE}", self.finish_sql());
         if tx.execute_typed(&finish, &params).await? > 0 {
             return Ok(());
         }
 
+        // No row matched the claim. Read the row's current fencing token to find out why.
         let rows = tx.query_typed(self.select_sql(), &[(&claim.key, K::TYPE)]).await?;
         let Some(row) = rows.first() else { return Err(ClaimError::NoRow) };
         let highest: i64 = row.try_get(0)?;

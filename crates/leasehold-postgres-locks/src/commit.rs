@@ -41,7 +41,7 @@ impl CommitError {
 }
 
 /// Classifies the error of a failed commit.
-pub(crate) fn not_committed(error: Error) -> CommitError {
+pub(crate) fn classify_commit_error(error: Error) -> CommitError {
     match error.code() {
         Some(&SqlState::IN_FAILED_SQL_TRANSACTION) => CommitError::Aborted,
         Some(code) if is_gone(code) => CommitError::Ended,
@@ -65,7 +65,7 @@ pub(crate) fn not_committed(error: Error) -> CommitError {
 pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
     // The savepoint fails after a failed statement and outside of a transaction, while a COMMIT alone would
     // not.
-    tx.batch_execute("SAVEPOINT leasehold; COMMIT").await.map_err(not_committed)?;
+    tx.batch_execute("SAVEPOINT leasehold; COMMIT").await.map_err(classify_commit_error)?;
     forget(tx);
     Ok(())
 }
@@ -75,9 +75,8 @@ pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
 #[doc(hidden)]
 #[must_use]
 pub fn is_refusal(error: &Error) -> bool {
-    error
-        .as_db_error()
-        .is_some_and(|db| db.parsed_severity() == Some(Severity::Error) && !leaves_in_doubt(db.code().code()))
+    let Some(db_error) = error.as_db_error() else { return false };
+    db_error.parsed_severity() == Some(Severity::Error) && !leaves_in_doubt(db_error.code().code())
 }
 
 /// Returns whether an SQLSTATE says nothing about the outcome, whatever its severity.
@@ -91,7 +90,11 @@ pub fn leaves_in_doubt(code: &str) -> bool {
 #[doc(hidden)]
 #[must_use]
 pub fn ends_session(code: &str) -> bool {
-    code.starts_with("57P") || code.starts_with("08")
+    /// The server is shutting down, or has terminated the session.
+    const SESSION_TERMINATED_PREFIX: &str = "57P";
+    const CONNECTION_EXCEPTION_CLASS: &str = "08";
+
+    code.starts_with(SESSION_TERMINATED_PREFIX) || code.starts_with(CONNECTION_EXCEPTION_CLASS)
 }
 
 /// Returns whether a statement about a savepoint failed because its transaction has ended.

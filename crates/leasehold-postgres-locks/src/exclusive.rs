@@ -1,13 +1,13 @@
 //! A lock for one transaction: acquired at its beginning, and released by its commit or rollback, whatever
 //! happens in between.
 //!
-//! ```text
-//!  BEGIN ISOLATION LEVEL READ COMMITTED
-//!  SAVEPOINT · pg_try_advisory_xact_lock(key) one round trip if it is free; if not, in one more:
-//!  lock_timeout := wait · pg_advisory_xact_lock(key) · lock_timeout := what it was
-//!  … the user's statements, each with a snapshot younger than the lock …
-//!  RELEASE · COMMIT                           one round trip; fails if a statement failed, or ended the transaction
-//! ```
+//! 1. The transaction begins as `READ COMMITTED`.
+//! 2. One round trip sets a savepoint and calls `pg_try_advisory_xact_lock`. If the lock is held, a second
+//!    one waits in `pg_advisory_xact_lock`, under a temporary `lock_timeout`.
+//! 3. The user's statements run, each with a snapshot that is taken after the lock was granted.
+//! 4. One round trip releases the savepoint and commits. The release fails if one of the user's statements
+//!    has failed, or has ended the transaction.
+//!
 //! It needs no lease, no table and no clock. The lock and the writes belong to one transaction, so neither
 //! can exist without the other.
 
@@ -135,7 +135,7 @@ impl TransactionLock {
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        let mut interrupt_guard = InterruptGuard::begin(self.interrupt.as_ref(), client);
+        let mut interrupt_guard = InterruptGuard::arm(self.interrupt.as_ref(), client);
         let result = self.run_transaction(client, work).await;
         interrupt_guard.disarm();
         result
@@ -147,7 +147,7 @@ impl TransactionLock {
     {
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
         let tx = begin.await.map_err(LockError::Postgres)?;
-        let lock_result = work::begin(&tx, pin!(self.take(&tx))).await;
+        let lock_result = work::begin(&tx, pin!(self.acquire(&tx))).await;
         if let Err(error) = lock_result {
             // The rollback is awaited, so that the client is ready again when the caller gets the error.
             let _ = tx.rollback().await;
@@ -167,12 +167,15 @@ impl TransactionLock {
     /// server. After `Busy` or an error of the server, the transaction can only be rolled back, unless the
     /// lock was only [tried](Self::try_once).
     pub async fn lock(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
-        let level = tx.query_typed("SELECT current_setting('transaction_isolation')", &[]).await;
-        let level = level.map_err(LockError::Postgres)?;
-        let level: String = wait::first(&level).map_err(LockError::Postgres)?.unwrap_or_default();
+        let rows = tx
+            .query_typed("SELECT current_setting('transaction_isolation')", &[])
+            .await
+            .map_err(LockError::Postgres)?;
+        let level: String = wait::first_value(&rows).map_err(LockError::Postgres)?.unwrap_or_default();
+        // PostgreSQL treats READ UNCOMMITTED as READ COMMITTED.
         if level != "read committed" && level != "read uncommitted" {
             return Err(LockError::Snapshot { key: self.key.clone(), level });
         }
-        self.take(tx).await
+        self.acquire(tx).await
     }
 }

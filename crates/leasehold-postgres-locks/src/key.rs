@@ -41,6 +41,17 @@ enum Number {
     Two(i32, i32),
 }
 
+/// The columns that identify an advisory lock in the view `pg_locks`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct LockTag {
+    /// The high half of a 64-bit key, or the first of two 32-bit keys.
+    pub(crate) classid: u32,
+    /// The low half of a 64-bit key, or the second of two 32-bit keys.
+    pub(crate) objid: u32,
+    /// 1 for a 64-bit key, and 2 for two 32-bit keys.
+    pub(crate) objsubid: i16,
+}
+
 impl Key {
     /// Returns the key of a name: any text, of any length.
     #[must_use]
@@ -75,14 +86,16 @@ impl Key {
         }
     }
 
-    /// Returns the lock's columns in `pg_locks`: `classid`, `objid` and `objsubid`.
-    pub(crate) const fn in_pg_locks(&self) -> (u32, u32, i16) {
+    /// Returns the lock's columns in `pg_locks`.
+    pub(crate) const fn in_pg_locks(&self) -> LockTag {
         match self.number {
             Number::One(key) => {
-                let [a, b, c, d, e, f, g, h] = key.to_be_bytes();
-                (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]), 1)
+                let bits = key.cast_unsigned();
+                LockTag { classid: (bits >> 32) as u32, objid: bits as u32, objsubid: 1 }
             }
-            Number::Two(one, two) => (one.cast_unsigned(), two.cast_unsigned(), 2),
+            Number::Two(one, two) => {
+                LockTag { classid: one.cast_unsigned(), objid: two.cast_unsigned(), objsubid: 2 }
+            }
         }
     }
 }
@@ -172,8 +185,8 @@ mod tests {
 
     #[test]
     fn a_key_is_found_again_among_the_locks_of_the_server() {
-        assert_eq!(Key::from(-1).in_pg_locks(), (u32::MAX, u32::MAX, 1));
-        assert_eq!(Key::from(1 << 32).in_pg_locks(), (1, 0, 1));
-        assert_eq!(Key::from((-1, 7)).in_pg_locks(), (u32::MAX, 7, 2));
+        assert_eq!(Key::from(-1).in_pg_locks(), LockTag { classid: u32::MAX, objid: u32::MAX, objsubid: 1 });
+        assert_eq!(Key::from(1 << 32).in_pg_locks(), LockTag { classid: 1, objid: 0, objsubid: 1 });
+        assert_eq!(Key::from((-1, 7)).in_pg_locks(), LockTag { classid: u32::MAX, objid: 7, objsubid: 2 });
     }
 }

@@ -8,6 +8,20 @@ use tokio_postgres::{Client, Error, error::SqlState};
 /// may interfere.
 const CHECKS: usize = 3;
 
+/// How many attempts must time out before a pooler is assumed. A pooler without a free session keeps us
+/// waiting every time, while one late answer may be due to a busy server or a paused process.
+const ATTEMPTS: usize = 2;
+
+/// The result of comparing the sessions of two connections.
+enum Verdict {
+    /// Our connection has kept its session to itself.
+    Dedicated,
+    /// A pooler shares sessions between connections.
+    Pooled,
+    /// An answer was late, which proves neither.
+    TimedOut,
+}
+
 /// Returns whether every statement of `ours` reaches the session that answered its first one, as session
 /// locks need it.
 ///
@@ -27,29 +41,30 @@ pub async fn is_one_session(
     other: &Client,
     within: Duration,
 ) -> Result<bool, Error> {
-    // A pooler without a free session keeps us waiting every time. One late answer may be a busy server or a
-    // paused process.
-    for _ in 0..2 {
-        if let Some(is_one) = compare_sessions(ours, first, other, within).await? {
-            return Ok(is_one);
+    for _ in 0..ATTEMPTS {
+        match compare_sessions(ours, first, other, within).await? {
+            Verdict::Dedicated => return Ok(true),
+            Verdict::Pooled => return Ok(false),
+            Verdict::TimedOut => {}
         }
     }
     Ok(false)
 }
 
-/// One attempt of [`is_one_session`]. Returns `None` if an answer was late.
+/// One attempt of [`is_one_session`].
 async fn compare_sessions(
     ours: &Client,
     first: i32,
     other: &Client,
     within: Duration,
-) -> Result<Option<bool>, Error> {
+) -> Result<Verdict, Error> {
     for _ in 0..CHECKS {
         if backend(ours).await? != first {
-            return Ok(Some(false));
+            return Ok(Verdict::Pooled);
         }
 
-        // A pool with one session cannot give us another. We would wait for `other`, and `other` for us.
+        // The timeouts prevent a deadlock in a pool of one session, where our statement waits for the
+        // transaction of `other` to end.
         let probe = timeout(within, async {
             other.batch_execute("BEGIN").await?;
             let other_pid = backend(other).await?;
@@ -58,29 +73,35 @@ async fn compare_sessions(
         let answer = probe.await;
         let rollback = timeout(within, other.batch_execute("ROLLBACK")).await;
 
-        match answer {
+        let (other_pid, our_answer) = match answer {
+            Ok(Ok(answers)) => answers,
             // In statement mode, PgBouncer refuses transactions.
-            Ok(Err(error)) if error.code() == Some(&SqlState::PROTOCOL_VIOLATION) => return Ok(Some(false)),
-            Ok(Err(error)) | Ok(Ok((_, Ok(Err(error))))) => return Err(error),
-            // `other` got our session.
-            Ok(Ok((other_pid, _))) if other_pid == first => return Ok(Some(false)),
+            Ok(Err(error)) if error.code() == Some(&SqlState::PROTOCOL_VIOLATION) => {
+                return Ok(Verdict::Pooled);
+            }
+            Ok(Err(error)) => return Err(error),
+            Err(_) => return Ok(Verdict::TimedOut),
+        };
+        match our_answer {
+            Ok(Err(error)) => return Err(error),
+            // `other` got our session, which is conclusive even if our statement has timed out.
+            _ if other_pid == first => return Ok(Verdict::Pooled),
             // Our statement went to another session.
-            Ok(Ok((_, Ok(Ok(own_pid))))) if own_pid != first => return Ok(Some(false)),
-            Ok(Ok((_, Ok(Ok(_))))) => {}
-            // One of the two timeouts has passed.
-            Ok(Ok((_, Err(_)))) | Err(_) => return Ok(None),
+            Ok(Ok(our_pid)) if our_pid != first => return Ok(Verdict::Pooled),
+            Ok(Ok(_)) => {}
+            Err(_) => return Ok(Verdict::TimedOut),
         }
 
         match rollback {
             Ok(Ok(())) => {}
-            Ok(Err(_)) => return Ok(Some(false)),
-            Err(_) => return Ok(None),
+            Ok(Err(_)) => return Ok(Verdict::Pooled),
+            Err(_) => return Ok(Verdict::TimedOut),
         }
     }
-    Ok(Some(true))
+    Ok(Verdict::Dedicated)
 }
 
-/// Returns the server process that answers now.
+/// Returns the id of the server process that answers now, or 0 if the server returns no row.
 ///
 /// # Errors
 /// The server's error, or the end of the connection.

@@ -1,13 +1,12 @@
 //! A lock for one session: held as long as its own connection is open.
 //!
-//! ```text
-//!  connect ─ pinned? ─ lock ─ fence ──── proof ──── proof ──── proof ──── unlock, close
-//!             no: a pooler, refused       every third of `silence`, within the remaining trust
-//!                                         connection closed, or no proof in time: lost
-//! ```
+//! [`WantedLock`] opens the connection, refuses it if a pooler shares its session, takes the advisory lock,
+//! and issues a fencing token.
 //!
-//! A *proof* is a query that confirms that the session still holds the lock. `silence` is how long the server
-//! waits for an unreachable client before it ends the session.
+//! The server ends the session of a client that is unreachable for a configured time, called `silence`. So
+//! the holder regularly requests a *proof*, a query that confirms that the session still holds the lock, and
+//! *trusts* the lock for a little less than `silence` after each one. The lock is lost when the connection
+//! closes, or when no proof arrives in that time.
 
 mod error;
 mod open;
@@ -16,7 +15,7 @@ mod wanted;
 pub use error::{NotLocked, SessionLost};
 pub use wanted::{MAX_SILENCE, MIN_SILENCE, WantedLock};
 
-use crate::key::Key;
+use crate::key::{Key, LockTag};
 use leasehold_core::{BootClock, Clock, Fence, Moment};
 use open::OpenSession;
 use std::{
@@ -37,6 +36,14 @@ const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
   WHERE locktype = 'advisory' AND granted AND mode = 'ExclusiveLock' AND pid = pg_backend_pid()
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
     AND classid = $1 AND objid = $2 AND objsubid = $3)";
+
+/// The row that [`PROOF`] returns.
+#[derive(Default)]
+struct Proof {
+    /// The id of the server process that answered.
+    backend: i32,
+    is_held: bool,
+}
 
 /// An advisory lock that is held by its own session.
 ///
@@ -65,7 +72,7 @@ const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
 ///   used for nothing else. So the same session cannot acquire the lock twice.
 /// * The holder notices a loss: at once if the connection ends, otherwise by the proofs that
 ///   [`lost`](Self::lost) or [`prove`](Self::prove) requests. [`check`](Self::check) compares the clock at
-///   the moment of the call, like a grant.
+///   the moment of the call.
 /// * The server gives up on an unreachable host after [`silence`](WantedLock::silence), and not earlier. By
 ///   then, that host has stopped trusting the lock. (This uses TCP settings. A server that does not support
 ///   them, such as one on Windows, waits for the system's default of two hours.)
@@ -147,8 +154,8 @@ impl SessionLock {
             // The end of the connection is checked first, because a request on a closed connection also
             // fails, but with a less useful error.
             biased;
-            why = self.session.end() => Err(SessionLost::Ended { key: self.key.clone(), why }),
-            proof = timeout(remaining, self.query_proof()) => {
+            why = self.session.closed() => Err(SessionLost::Ended { key: self.key.clone(), why }),
+            proof = timeout(remaining, self.confirm_held()) => {
                 proof.map_err(|_| self.silence_error())??;
                 let until = trust_deadline(sent_at, self.silence);
                 self.trusted_until.fetch_max(until.as_nanos(), Ordering::AcqRel);
@@ -157,23 +164,25 @@ impl SessionLock {
         }
     }
 
-    async fn query_proof(&self) -> Result<(), SessionLost> {
-        let (class, object, kind) = self.key.in_pg_locks();
-        let query = async {
-            let rows = self
-                .session
-                .client
-                .query_typed(PROOF, &[(&class, Type::OID), (&object, Type::OID), (&kind, Type::INT2)])
-                .await?;
-            let row =
-                rows.first().map(|row| Ok::<_, tokio_postgres::Error>((row.try_get(0)?, row.try_get(1)?)));
-            row.transpose()
-        };
-        let (backend, is_held): (i32, bool) = match query.await {
-            Ok(answer) => answer.unwrap_or_default(),
-            // The connection task knows the reason.
+    /// Runs [`PROOF`]. An answer without a row gives the default, which matches no session.
+    async fn query_proof(&self) -> Result<Proof, tokio_postgres::Error> {
+        let LockTag { classid, objid, objsubid } = self.key.in_pg_locks();
+        let rows = self
+            .session
+            .client
+            .query_typed(PROOF, &[(&classid, Type::OID), (&objid, Type::OID), (&objsubid, Type::INT2)])
+            .await?;
+        let Some(row) = rows.first() else { return Ok(Proof::default()) };
+        Ok(Proof { backend: row.try_get(0)?, is_held: row.try_get(1)? })
+    }
+
+    /// Checks that the original session answers, and that it still holds the lock.
+    async fn confirm_held(&self) -> Result<(), SessionLost> {
+        let Proof { backend, is_held } = match self.query_proof().await {
+            Ok(proof) => proof,
+            // This error does not say why the connection was closed, so get the reason from its task.
             Err(error) if error.is_closed() => {
-                let why = self.session.end().await;
+                let why = self.session.closed().await;
                 return Err(SessionLost::Ended { key: self.key.clone(), why });
             }
             Err(error) => return Err(SessionLost::Failed { key: self.key.clone(), error }),
@@ -190,7 +199,7 @@ impl SessionLock {
     pub async fn lost(&self) -> SessionLost {
         loop {
             tokio::select! {
-                why = self.session.end() => return SessionLost::Ended { key: self.key.clone(), why },
+                why = self.session.closed() => return SessionLost::Ended { key: self.key.clone(), why },
                 () = sleep(self.silence / 3) => {}
             }
             if let Err(lost) = self.prove().await {

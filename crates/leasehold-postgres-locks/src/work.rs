@@ -5,7 +5,7 @@
 //! statement has failed.
 
 pub use crate::commit::is_gone;
-use crate::commit::{CommitError, forget, not_committed};
+use crate::commit::{CommitError, classify_commit_error, forget};
 use std::pin::Pin;
 use tokio_postgres::Transaction;
 
@@ -24,11 +24,14 @@ pub const LIMIT_IDLE: &str = "pg_catalog.set_config('idle_in_transaction_session
 
 /// Sets the savepoint, in the same round trip as the first statement of `first`.
 pub async fn begin<T>(tx: &Transaction<'_>, first: Pin<&mut impl Future<Output = T>>) -> T {
-    // Statements are sent in the order in which they are first polled. If this one fails, so do all after it.
-    tokio::join!(tx.batch_execute(SAVEPOINT), first).1
+    // Statements are sent in the order in which they are first polled. The result of the savepoint can be
+    // ignored: if it fails, so do all statements after it.
+    let (_, output) = tokio::join!(tx.batch_execute(SAVEPOINT), first);
+    output
 }
 
-/// Commits work that has succeeded, and rolls back work that has failed, in one round trip.
+/// Commits work that has succeeded, and rolls back work that has failed, in one round trip. The inner result
+/// is `work_result`.
 ///
 /// # Errors
 /// [`CommitError`]. `Ended` replaces the work's own error, which would claim that everything was rolled back.
@@ -37,14 +40,19 @@ pub async fn finish<T, E>(
     work_result: Result<T, E>,
 ) -> Result<Result<T, E>, CommitError> {
     if work_result.is_err() {
-        return roll_back(tx).await.map(|()| work_result);
+        roll_back(tx).await?;
+        return Ok(work_result);
     }
-    match tx.batch_execute(&format!("{RELEASE}; COMMIT")).await.map_err(not_committed) {
+    match tx.batch_execute(&format!("{RELEASE}; COMMIT")).await.map_err(classify_commit_error) {
         Ok(()) => {
             forget(tx);
             Ok(work_result)
         }
-        Err(error @ (CommitError::Aborted | CommitError::Ended)) => roll_back(tx).await.and(Err(error)),
+        Err(error @ (CommitError::Aborted | CommitError::Ended)) => {
+            // The RELEASE has failed, so the COMMIT was skipped, and a transaction may still be open.
+            roll_back(tx).await?;
+            Err(error)
+        }
         Err(error) => Err(error),
     }
 }
@@ -55,6 +63,8 @@ async fn roll_back(tx: Transaction<'_>) -> Result<(), CommitError> {
         forget(tx);
         return Ok(());
     };
+    // The ROLLBACK was skipped, so send it alone. If the savepoint was missing, the work has ended our
+    // transaction.
     let _ = tx.rollback().await;
     if error.code().is_some_and(is_gone) { Err(CommitError::Ended) } else { Ok(()) }
 }

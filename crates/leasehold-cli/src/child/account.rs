@@ -21,7 +21,7 @@ pub struct Account {
 }
 
 impl Account {
-    /// Looks up a user by name. This may block on a directory service.
+    /// Looks up a user by name, and returns `None` if there is none. This may block on a directory service.
     ///
     /// # Errors
     /// If the user database cannot be read.
@@ -54,18 +54,21 @@ impl Account {
         #[cfg(target_os = "linux")]
         if geteuid().is_root() {
             use rustix::thread::{CapabilitySet, capabilities};
+            // Root may have been stripped of capabilities. If they cannot be read, assume that it has all.
             let held = capabilities(None).map_or_else(|_| CapabilitySet::all(), |sets| sets.effective);
-            // Without KILL, a job would outlast its time limit and its lease.
+            // Without CAP_KILL we could not end the job, which would outlast its time limit and its lease.
             let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
             let lacking: Vec<_> =
                 (needed - held).iter_names().map(|(name, _)| format!("CAP_{name}")).collect();
-            let remedy = || format!("give leasehold {}, or start it as that user", lacking.join(" and "));
-            return (!lacking.is_empty()).then(remedy);
+            if lacking.is_empty() {
+                return None;
+            }
+            return Some(format!("give leasehold {}, or start it as that user", lacking.join(" and ")));
         }
         Some("start leasehold as that user, or as root".to_owned())
     }
 
-    /// Lets the user open a pipe of ours again, as `>/dev/stderr` does.
+    /// Gives the user permission to reopen one of our pipes, which a script does with `>/dev/stderr`.
     pub(super) fn share(&self, pipe: impl AsFd) -> io::Result<()> {
         // Without CAP_CHOWN, fall back to chmod. That is safe: a pipe has no name, so only a process that may
         // inspect its holders can reach it.
@@ -80,7 +83,8 @@ impl Account {
         nix::unistd::setgroups(&self.groups)?;
         setgid(self.gid)?;
         setuid(self.uid)?;
-        // A change of user keeps the inheritable capabilities, and with some secure bits all of them.
+        // Clear the capabilities explicitly: setuid keeps the inheritable set, and with some securebits all
+        // sets.
         #[cfg(target_os = "linux")]
         {
             use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};

@@ -9,13 +9,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// How much of a script is read to find its `#!` line.
+const MAX_SHEBANG_BYTES: u64 = 256;
+
 /// Returns the file of a program, which is looked up in `PATH` unless it has a slash.
 pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(PathBuf::from(program)).filter(|path| path.exists());
     }
-    let path = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file())
+    let search_path = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    env::split_paths(&search_path).map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
 /// Returns the program as it may be shown: without the password of an address, or the value of a leading
@@ -30,11 +33,12 @@ pub(crate) fn display_program(program: &OsStr) -> String {
 }
 
 /// Describes the error of a failed spawn, with advice for the common causes.
-pub(super) fn cause(program: &OsStr, error: &io::Error) -> String {
+pub(super) fn explain_spawn_error(program: &OsStr, error: &io::Error) -> String {
     let advice = match (Errno::from_io_error(error), locate(program)) {
         (Some(Errno::NOENT), Some(file)) => {
+            // The program exists, so the missing file is its interpreter or its loader.
             let mut head = Vec::new();
-            File::open(file).and_then(|file| file.take(256).read_to_end(&mut head)).ok();
+            File::open(file).and_then(|file| file.take(MAX_SHEBANG_BYTES).read_to_end(&mut head)).ok();
             return explain_not_found(&String::from_utf8_lossy(&head));
         }
         (Some(Errno::NOENT), None) if program.to_string_lossy().contains([' ', '|', ';', '=']) => {

@@ -9,6 +9,12 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+// The process states in `/proc/PID/stat`; see proc(5).
+const UNINTERRUPTIBLE_SLEEP: char = 'D';
+const STOPPED: char = 'T';
+const ZOMBIE: char = 'Z';
+const DEAD: char = 'X';
+
 /// The group of a child.
 ///
 /// Once it was found empty it is never signalled again, because its id may be reused.
@@ -60,16 +66,18 @@ impl Group {
     /// Returns whether the leader seems to wait for a member that was stopped between vfork and exec: the
     /// leader is in uninterruptible sleep, and another member is stopped.
     pub(super) fn waits_in_vfork(&self) -> bool {
-        let leader = fs::read_to_string(format!("/proc/{}/stat", self.id.as_raw_pid()));
-        leader.ok().and_then(|stat| parse_state_and_group(&stat)).is_some_and(|(state, _)| state == 'D')
-            && self.member_states().any(|state| state == 'T')
+        let Ok(stat) = fs::read_to_string(format!("/proc/{}/stat", self.id.as_raw_pid())) else {
+            return false;
+        };
+        let Some((leader_state, _)) = parse_state_and_group(&stat) else { return false };
+        leader_state == UNINTERRUPTIBLE_SLEEP && self.member_states().any(|state| state == STOPPED)
     }
 
     /// Returns whether only zombies are left. They do no work, and their parents outside of the group may
     /// never reap them. This reads all of `/proc`, so it is slow. Without `/proc` it returns false.
-    pub(super) fn is_dead(&self) -> bool {
+    pub(super) fn has_only_zombies(&self) -> bool {
         let mut members = self.member_states().peekable();
-        members.peek().is_some() && members.all(|state| matches!(state, 'Z' | 'X'))
+        members.peek().is_some() && members.all(|state| matches!(state, ZOMBIE | DEAD))
     }
 
     /// Returns the state letter of each member. Empty without `/proc`.
@@ -88,7 +96,9 @@ impl Group {
 fn parse_state_and_group(stat: &str) -> Option<(char, i32)> {
     let mut fields = stat[stat.rfind(')')? + 1..].split_ascii_whitespace();
     let state = fields.next()?.chars().next()?;
-    Some((state, fields.nth(1)?.parse().ok()?))
+    let _parent = fields.next()?;
+    let group = fields.next()?.parse().ok()?;
+    Some((state, group))
 }
 
 #[cfg(test)]

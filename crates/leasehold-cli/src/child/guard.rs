@@ -9,8 +9,8 @@
 //! | line | means |
 //! |---|---|
 //! | `until N` | the group may work until the boot clock shows N nanoseconds; the last such line counts |
-//! | `group N` | the group to be guarded; the command itself says so, before its program begins |
-//! | empty | the group is gone: the guard may leave |
+//! | `group N` | the group to be guarded; the child sends this line itself, between fork and exec |
+//! | empty | the group is gone: the guard may exit |
 //!
 //! The guard kills the group when the latest deadline has passed, or when the pipe closes without the empty
 //! line. In the second case it also removes the directory in its arguments, if there is one. Without an
@@ -61,6 +61,9 @@ const ARGUMENT: &str = "__guard";
 /// reused.
 const MAX_UNREAD: u64 = 1024;
 
+/// Enough for the longest line: `until`, a space, the 20 digits of a `u64` and a newline.
+const MAX_LINE_BYTES: usize = 32;
+
 impl Guard {
     /// Prepares to start a guard; the pipe's other end becomes its standard input.
     /// If this process is killed, the guard also removes `scratch`.
@@ -98,20 +101,22 @@ impl Guard {
 
     /// Returns whether the guard has exited or was killed.
     pub(super) fn is_gone(&self) -> bool {
+        // The write end of a pipe reports POLLERR once its reader has closed it.
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
         let mut input = [PollFd::new(&*self.input, PollFlags::empty())];
         poll(&mut input, Some(&at_once)).is_ok() && input[0].revents().contains(PollFlags::ERR)
     }
 
-    /// Writes a line atomically. If the guard is gone, this fails, and the parent-death signal still applies.
+    /// Writes a line atomically, and returns whether that succeeded. If the guard is gone, this fails, and
+    /// the parent-death signal still applies.
     fn send(&self, line: std::fmt::Arguments<'_>) -> bool {
         // The buffer is on the stack, because a forked child must not allocate.
-        let mut buffer = [0; 32];
+        let mut buffer = [0; MAX_LINE_BYTES];
         let mut rest = &mut buffer[..];
         if rest.write_fmt(line).is_err() {
             return false;
         }
-        let length = 32 - rest.len();
+        let length = MAX_LINE_BYTES - rest.len();
         write(&*self.input, &buffer[..length]) == Ok(length)
     }
 
@@ -123,7 +128,9 @@ impl Guard {
 
     /// Runs this process as a guard.
     pub(crate) fn run() {
-        watchdog::run(std::env::args_os().nth(2).map(PathBuf::from));
+        // `prepare` passes the directory after the program name and `ARGUMENT`.
+        let scratch = std::env::args_os().nth(2).map(PathBuf::from);
+        watchdog::run(scratch);
     }
 }
 

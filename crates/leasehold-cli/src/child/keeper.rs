@@ -16,7 +16,8 @@ use tokio::sync::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs blocking jobs in order. Its thread is given back when all clones are dropped and all jobs are done.
+/// Runs blocking jobs in order. Its thread returns to tokio's blocking pool when all clones are dropped and
+/// all jobs are done.
 #[derive(Debug, Clone)]
 pub struct Keeper {
     jobs: mpsc::Sender<Job>,
@@ -29,7 +30,7 @@ impl Keeper {
     #[must_use]
     pub fn of_term(term: &Term, reaper: &Reaper) -> Self {
         let (keeper, work) = Self::new(reaper);
-        // The first poll starts the call, and the term waits for it.
+        // One poll is enough to start the thread. The term then waits for it, even without the future.
         term.spawn_blocking(|_| work()).now_or_never();
         keeper
     }
@@ -42,11 +43,14 @@ impl Keeper {
         keeper
     }
 
+    /// Returns a keeper and its job loop, which the caller must run on a blocking thread.
     fn new(reaper: &Reaper) -> (Self, impl FnOnce() + Send + use<>) {
         let (jobs, jobs_rx) = mpsc::channel::<Job>();
         let registration = reaper.register_keeper();
         let work = move || {
-            jobs_rx.into_iter().for_each(|job| job());
+            for job in jobs_rx {
+                job();
+            }
             drop(registration);
         };
         (Self { jobs, reaper: reaper.clone() }, work)
@@ -68,7 +72,8 @@ impl Keeper {
         });
         match result_rx.await {
             Ok(result) => result.unwrap_or_else(|panic| resume_unwind(panic)),
-            // The term is over, and drops the caller.
+            // The job loop never ran, because the term is over. The end of the term also cancels the caller,
+            // so wait for that.
             Err(_) => std::future::pending().await,
         }
     }

@@ -32,7 +32,7 @@ pub struct Order {
     shared: Option<Variables>,
     /// The text that the command reads instead of our standard input.
     input: Option<Arc<str>>,
-    /// Whether variables of an outer lease stay.
+    /// Whether the command inherits our `LEASEHOLD_…` variables, which describe an outer lease.
     inherits: bool,
     /// Whether the command's standard input and output are the null device.
     apart: bool,
@@ -131,17 +131,14 @@ impl Order {
     pub(crate) fn digest(&self) -> String {
         let words = std::iter::once(&self.program).chain(&self.arguments);
         let words: Vec<_> = words.map(|word| word.as_encoded_bytes()).collect();
-        let variables = self.shared.iter().flat_map(|shared| shared.iter());
-        let variables: Vec<_> = variables
-            .map(|(name, value)| (&**name, &**value))
-            .filter(|(name, _)| *name != "CRON_TZ")
-            .collect();
+        let variables: Vec<_> = self.shared_variables().filter(|(name, _)| *name != "CRON_TZ").collect();
         let input = self.input.as_deref();
         let user = self.user.as_ref().map(|user| &user.name);
         let text = serde_json::json!([words, variables, input, user]).to_string();
         Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
+    /// Returns the buffer with the end of the command's standard error, if that is captured.
     pub(crate) const fn stderr_tail(&self) -> Option<&Tail> {
         self.capture.tail.as_ref()
     }
@@ -151,7 +148,7 @@ impl Order {
         self.user.as_ref().filter(|user| !user.is_current())
     }
 
-    /// Returns the directory of a command that has a user.
+    /// Returns the user's home directory, which the crontab's `HOME` overrides. `None` if no user is set.
     pub(super) fn home(&self) -> Option<&Path> {
         let user = self.user.as_ref()?;
         let home_override = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
@@ -161,6 +158,7 @@ impl Order {
     /// Gives `command` its own input, and pipes for its output, if it needs them.
     pub(super) fn connect_streams(&self, command: &mut Command) -> io::Result<Option<Relay>> {
         match self.input.as_deref() {
+            // Our standard input is inherited, but never by another user.
             None if self.other_user().is_none() => {}
             None | Some("") => _ = command.stdin(Stdio::null()),
             Some(input) => {
@@ -208,6 +206,7 @@ impl Order {
         self.scratch.as_deref()
     }
 
+    /// Returns whether [`apart`](Self::apart) has detached the command from our standard input and output.
     pub(super) const fn is_apart(&self) -> bool {
         self.apart
     }
@@ -223,40 +222,60 @@ impl Order {
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
-        for name in &self.unset {
-            command.env_remove(name);
-        }
         if self.output_to_stderr {
             command.stdout(io::stderr());
         }
         if self.apart {
             command.stdin(Stdio::null()).stdout(Stdio::null());
         }
+        if let Some(user) = &self.user
+            && let Some(home) = self.home()
+        {
+            // Another user enters its home after the fork, with its own rights.
+            command.current_dir(if user.is_current() && home.is_dir() { home } else { Path::new("/") });
+        }
+        self.filter_inherited_variables(&mut command);
+        self.set_variables(&mut command);
+        command
+    }
 
-        // Later steps take precedence: the inherited environment, then the crontab's, the user's identity,
-        // and last the variables that leasehold sets.
+    /// Removes the variables of this process that the command must not inherit.
+    fn filter_inherited_variables(&self, command: &mut Command) {
+        for name in &self.unset {
+            command.env_remove(name);
+        }
         for (name, _) in env::vars_os() {
             if !self.inherits && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
                 command.env_remove(name);
             }
         }
-        systemd::hide_reserved_socket(&mut command);
+        systemd::hide_reserved_socket(command);
         if self.other_user().is_some() {
-            // Our environment may have credentials.
+            // Our environment may contain credentials, so another user gets only these variables.
             command.env_clear();
-            command
-                .envs(["PATH", "LANG", "TZ"].into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
+            for name in ["PATH", "LANG", "TZ"] {
+                if let Some(value) = env::var_os(name) {
+                    command.env(name, value);
+                }
+            }
         }
-        command.envs(
-            self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value)),
-        );
-        if let Some((user, home)) = self.user.as_ref().zip(self.home()) {
+    }
+
+    /// Sets the variables of the crontab, of the user and of leasehold. The later ones take precedence.
+    fn set_variables(&self, command: &mut Command) {
+        command.envs(self.shared_variables());
+        if let Some(user) = &self.user
+            && let Some(home) = self.home()
+        {
             command.env("HOME", home).env("LOGNAME", &user.name).env("USER", &user.name);
-            // Another user enters its home later, with its own rights.
-            command.current_dir(if user.is_current() && home.is_dir() { home } else { Path::new("/") });
         }
-        command.envs(self.own.iter().map(|(name, value)| (name, value)));
-        command
+        for (name, value) in &self.own {
+            command.env(name, value);
+        }
+    }
+
+    fn shared_variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
     }
 }
 

@@ -28,6 +28,8 @@ use tokio::sync::oneshot;
 
 /// The longest labelled line, in bytes. A longer one is split.
 const MAX_LINE: usize = 16 * 1024;
+/// The most bytes that follow the first byte of a character in UTF-8.
+const MAX_CONTINUATION_BYTES: usize = 3;
 /// The most bytes of standard error that are reported.
 const MAX_TAIL: usize = 1024;
 /// The raw bytes that are kept for that report, which removes colour codes.
@@ -51,6 +53,7 @@ static STDERR: Sink = Sink::new(stdio::stderr(), "standard error");
 pub(crate) struct Capture {
     /// The beginning of each line of both streams.
     pub(crate) label: Option<String>,
+    /// Receives the end of standard error.
     pub(crate) tail: Option<Tail>,
 }
 
@@ -78,13 +81,7 @@ impl Tail {
     /// none.
     pub(crate) fn text(&self, lines: usize) -> Option<String> {
         let raw: Vec<u8> = lock(&self.0).iter().copied().collect();
-        // The first word may be the rest of an address, whose password can no longer be recognised.
-        let cut = if raw.len() == RAW_TAIL {
-            raw.iter().take(MAX_TAIL).position(u8::is_ascii_whitespace)
-        } else {
-            None
-        };
-        let text = strip_control_codes(&String::from_utf8_lossy(&raw[cut.unwrap_or(0)..]));
+        let text = strip_control_codes(&String::from_utf8_lossy(skip_truncated_word(&raw)));
         // A progress bar overwrites its line after each carriage return.
         let visible_lines = text.lines().filter_map(|line| line.trim_end().rsplit('\r').next());
         let visible_lines: Vec<_> = visible_lines.filter(|line| !line.is_empty()).map(masked_line).collect();
@@ -95,6 +92,16 @@ impl Tail {
     }
 }
 
+/// Skips the first word of a full tail buffer. That word may be the rest of a URL, whose password could no
+/// longer be recognised and masked.
+fn skip_truncated_word(raw: &[u8]) -> &[u8] {
+    if raw.len() != RAW_TAIL {
+        return raw;
+    }
+    let word_end = raw.iter().take(MAX_TAIL).position(u8::is_ascii_whitespace).unwrap_or(0);
+    &raw[word_end..]
+}
+
 /// Removes colour codes, and replaces control characters other than line ends.
 fn strip_control_codes(text: &str) -> String {
     let mut plain = String::new();
@@ -102,6 +109,7 @@ fn strip_control_codes(text: &str) -> String {
     while let Some(c) = chars.next() {
         match c {
             '\x1b' if chars.next_if_eq(&'[').is_some() => {
+                // Skip an ANSI control sequence: its parameter and intermediate bytes, then its final byte.
                 while chars.next_if(|c| matches!(c, ' '..='?')).is_some() {}
                 chars.next_if(|c| matches!(c, '@'..='~'));
             }
@@ -117,15 +125,17 @@ fn strip_control_codes(text: &str) -> String {
 /// The handle of the thread that reads the pipes of one command.
 #[derive(Debug)]
 pub(super) struct Relay {
+    /// Set when the command has ended, after which the thread no longer waits for a full queue.
     has_ended: Arc<AtomicBool>,
     /// Closing it wakes the thread.
     wake: PipeWriter,
+    /// Closed by the thread when it has emptied the pipes after being woken.
     drained: oneshot::Receiver<()>,
 }
 
 impl Relay {
     /// Connects the streams of `command` that need it to pipes, and starts to read them. `None` if none does.
-    /// Another `user` gets none of ours: it could read from a terminal, or overwrite a log.
+    /// Another `user` never inherits our streams, because it could read from a terminal, or overwrite a log.
     pub(super) fn start(
         capture: &Capture,
         stdout: Destination,
@@ -163,7 +173,9 @@ impl Relay {
         let (drained_tx, drained) = oneshot::channel();
         thread::Builder::new().name("leasehold-relay".into()).spawn(move || {
             relay(&mut streams, Some(&wake_rx));
-            streams.iter_mut().for_each(Stream::drain);
+            for stream in &mut streams {
+                stream.drain();
+            }
             drop((wake_rx, drained_tx));
             // A daemon that has left the command's group may still write.
             relay(&mut streams, None);
@@ -180,21 +192,25 @@ impl Relay {
     }
 }
 
-/// Passes output on until all pipes are closed, or `until` is.
-fn relay(streams: &mut Vec<Stream>, until: Option<&PipeReader>) {
+/// Passes output on until all streams are closed, or the other end of `wake` is closed.
+fn relay(streams: &mut Vec<Stream>, wake: Option<&PipeReader>) {
     while !streams.is_empty() {
-        let pipes = streams.iter().map(|stream| &stream.pipe).chain(until);
+        let pipes = streams.iter().map(|stream| &stream.pipe).chain(wake);
         let mut poll_fds: Vec<_> = pipes.map(|pipe| PollFd::new(pipe, PollFlags::IN)).collect();
         if poll(&mut poll_fds, None).is_err() {
             thread::sleep(WAIT_STEP);
         }
 
         let ready: Vec<_> = poll_fds.iter().map(|pipe| !pipe.revents().is_empty()).collect();
-        let mut ready = ready.into_iter();
-        streams.retain_mut(|stream| ready.next() != Some(true) || stream.read(MAX_LINE));
+        let (streams_ready, wake_ready) = ready.split_at(streams.len());
+        let mut streams_ready = streams_ready.iter();
+        // Read from the streams that are ready, and remove those that were closed.
+        streams.retain_mut(|stream| {
+            let is_ready = streams_ready.next() == Some(&true);
+            !is_ready || stream.read(MAX_LINE)
+        });
 
-        // The entry after those of the streams belongs to `until`.
-        if ready.next() == Some(true) {
+        if wake_ready.contains(&true) {
             return;
         }
     }
@@ -236,6 +252,7 @@ impl Stream {
         self.end_line();
     }
 
+    /// Queues the incomplete last line, if there is one.
     fn end_line(&mut self) {
         if !self.line.is_empty() {
             self.label_lines(b"\n");
@@ -252,12 +269,14 @@ impl Stream {
         }
     }
 
+    /// Queues each complete line with the label in front, and buffers the rest.
     fn label_lines(&mut self, bytes: &[u8]) {
         let label = self.label.as_deref().unwrap_or_default();
         let mut lines = Vec::new();
         for &byte in bytes {
-            // A character of UTF-8 stays whole: it has at most three bytes after its first.
-            let limit = if byte & 0xc0 == 0x80 { MAX_LINE + 3 } else { MAX_LINE };
+            // A line may exceed the limit slightly, so that it is not split inside a UTF-8 character.
+            let is_continuation_byte = byte & 0xc0 == 0x80;
+            let limit = if is_continuation_byte { MAX_LINE + MAX_CONTINUATION_BYTES } else { MAX_LINE };
             if byte == b'\n' || self.line.len() >= limit {
                 lines.extend_from_slice(label.as_bytes());
                 lines.append(&mut self.line);
@@ -285,11 +304,13 @@ struct Sink {
 struct Queue {
     /// The queued output, including the bytes that are being written.
     bytes: VecDeque<u8>,
+    /// Whether the writer thread was started.
     has_writer: bool,
     /// The number of bytes that have left the queue.
     written: u64,
     /// Whether the reader has stopped reading. The next completed write clears it.
     is_stalled: bool,
+    /// The number of bytes dropped since the last warning.
     dropped: usize,
 }
 
@@ -300,6 +321,7 @@ impl Sink {
         Self { fd, name, queue: Mutex::new(queue), changed: Condvar::new() }
     }
 
+    /// Starts the writer thread, unless it is running.
     fn start(&'static self) -> io::Result<()> {
         let mut queue = lock(&self.queue);
         if !queue.has_writer {
@@ -334,7 +356,7 @@ impl Sink {
         while condition(&queue) && !queue.is_stalled {
             let before = queue.written;
             let waited = self.changed.wait_timeout_while(queue, WAIT_STEP, |queue| queue.written == before);
-            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            (queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
             idle_steps = if queue.written == before { idle_steps + 1 } else { 0 };
             queue.is_stalled |= idle_steps >= STALL_STEPS;
         }
@@ -356,7 +378,7 @@ impl Sink {
                     poll(&mut [PollFd::new(&self.fd, PollFlags::OUT)], None).ok();
                     continue;
                 }
-                // The reader is gone, or the disk is full. That is no reason for a job to fail.
+                // The reader is gone, or the disk is full. Discard the output, so that the job can go on.
                 Err(_) => whole_lines,
             };
 

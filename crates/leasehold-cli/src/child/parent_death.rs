@@ -61,23 +61,31 @@ fn start_session_of(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     {
         // The descriptors close only at exec, because the guard's pipe and the pipe that reports a failed
         // exec are still needed.
-        close_fds::set_fds_cloexec(3, &[]);
-        // Whoever has root's session keyring may read its keys. Containers forbid the call, for the job too.
+        const FIRST_FD_AFTER_STDERR: i32 = 3;
+        close_fds::set_fds_cloexec(FIRST_FD_AFTER_STDERR, &[]);
+        // Leave root's session keyring, or the job could read its keys. A failure is ignored: a container
+        // that forbids this call forbids it to the job too.
         keyutils::Keyring::join_anonymous_session().ok();
     }
-    // Ignored signals outlast an exec. The call fails for those that cannot be ignored.
-    NixSignal::iterator().for_each(|each| _ = set_ignored(each, false));
+    // Reset all signals, because ignored ones stay ignored after exec. This fails harmlessly for KILL and
+    // STOP.
+    for which in NixSignal::iterator() {
+        set_disposition(which, Disposition::Default).ok();
+    }
     setsid()?;
     user.switch_to()?;
-    // A stricter mask stays, because it may protect what the job writes.
-    let usual = Mode::WGRP | Mode::WOTH;
-    umask(umask(usual) | usual);
+    // Add 022 to the inherited umask instead of replacing it, because a stricter mask may protect what the
+    // job writes. The mask can only be read by setting it, hence the two calls.
+    let minimum_mask = Mode::WGRP | Mode::WOTH;
+    let inherited_mask = umask(minimum_mask);
+    umask(inherited_mask | minimum_mask);
     if let Some(home) = home {
         chdir(home).ok();
     }
     Ok(())
 }
 
+/// Asks the kernel for KILL when the parent dies. Fails if it has died already.
 fn die_with(parent: Pid) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
@@ -88,16 +96,27 @@ fn die_with(parent: Pid) -> io::Result<()> {
 /// Sends the child's group to the guard. PIPE is ignored meanwhile: the standard library has reset it to its
 /// default, so a write to a dead guard would kill the child.
 fn register_with(guard: &Guard) {
-    if let Ok(was_ignored) = set_ignored(NixSignal::SIGPIPE, true) {
+    if let Ok(previous) = set_disposition(NixSignal::SIGPIPE, Disposition::Ignore) {
         guard.set_group(getpid());
-        set_ignored(NixSignal::SIGPIPE, was_ignored).ok();
+        set_disposition(NixSignal::SIGPIPE, previous).ok();
     }
 }
 
-/// Ignores a signal, or gives it its default. Returns whether it was ignored before.
+/// The ways to treat a signal that need no handler.
+#[derive(Clone, Copy)]
+enum Disposition {
+    Default,
+    Ignore,
+}
+
+/// Sets the disposition of a signal, and returns the previous one. A handler is reported as `Default`.
 #[allow(unsafe_code, reason = "signal(2) is async-signal-safe; no handler of ours is installed")]
-fn set_ignored(which: NixSignal, is_ignored: bool) -> nix::Result<bool> {
-    let handler = if is_ignored { SigHandler::SigIgn } else { SigHandler::SigDfl };
-    // SAFETY: neither runs any code, and the former handler is not called.
-    unsafe { signal(which, handler) }.map(|before| matches!(before, SigHandler::SigIgn))
+fn set_disposition(which: NixSignal, disposition: Disposition) -> nix::Result<Disposition> {
+    let handler = match disposition {
+        Disposition::Default => SigHandler::SigDfl,
+        Disposition::Ignore => SigHandler::SigIgn,
+    };
+    // SAFETY: neither disposition runs any code, and the previous handler is not called.
+    let previous = unsafe { signal(which, handler) }?;
+    Ok(if matches!(previous, SigHandler::SigIgn) { Disposition::Ignore } else { Disposition::Default })
 }

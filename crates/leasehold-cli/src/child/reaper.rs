@@ -5,6 +5,9 @@
 //! child would take the status of every child, so only the main thread does that, to which Linux gives the
 //! orphans. Commands are waited for by their ids. Other children of other threads, such as credential
 //! plugins, are left alone.
+//!
+//! Each command has a [`Keeper`], the thread that runs its blocking calls, and a [`Guard`], the process that
+//! kills its group if this process dies.
 
 use super::{ChildStatus, Guard, Keeper, group::Group, output};
 use leasehold::store::{BootClock, Clock, sync::lock};
@@ -28,8 +31,13 @@ use tokio::{
 
 /// The longest time for which the start of one command delays the next.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the end of the program waits for keepers. The guards do the rest of their work.
+/// How long the end of the program waits for keepers. After that, the guards kill any group that is left.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first pause between two checks of whether a group is empty.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The longest such pause.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Makes a wait report exits, stops and continuations, without blocking.
 const CHANGES: WaitOptions = WaitOptions::NOHANG.union(WaitOptions::UNTRACED).union(WaitOptions::CONTINUED);
 
 /// What is known of a process that we started.
@@ -67,6 +75,27 @@ struct Registry {
     states: HashMap<Pid, watch::Sender<ProcessState>>,
     /// The groups that may still have members.
     groups: Vec<Arc<Group>>,
+}
+
+impl Registry {
+    /// Publishes the exit of a process that we started. Adopted orphans have no entry, and are ignored.
+    fn record_exit(&mut self, pid: Pid, status: ChildStatus) {
+        let Some(sender) = self.states.remove(&pid) else { return };
+        sender.send_modify(|state| {
+            state.ended = Some(status);
+            state.stopped = None;
+        });
+    }
+
+    fn record_stop_or_continue(&self, pid: Pid, status: WaitStatus) {
+        let Some(sender) = self.states.get(&pid) else { return };
+        sender.send_modify(|state| {
+            state.stopped = status.stopping_signal();
+            if state.stopped.is_some() {
+                state.stops += 1;
+            }
+        });
+    }
 }
 
 impl Reaper {
@@ -144,7 +173,7 @@ impl Reaper {
     }
 
     /// Kills and reaps whatever is left of all groups, so that nothing that ran under a lease outlives this
-    /// process. For the end, when no lease is renewed any more.
+    /// process. Call it at exit, when no lease is renewed any more.
     pub async fn settle(&self) {
         let groups = std::mem::take(&mut lock(&self.shared.registry).groups);
         for group in groups {
@@ -158,7 +187,7 @@ impl Reaper {
     pub(super) fn reap_killed(&self, group: &Group, at_most: Duration) {
         let until = BootClock.now().after(at_most);
         while !self.reap(group) && BootClock.now() < until {
-            std::thread::sleep(Duration::from_millis(1));
+            std::thread::sleep(MIN_POLL_INTERVAL);
         }
     }
 
@@ -170,34 +199,42 @@ impl Reaper {
         group.is_gone()
     }
 
-    /// Checks after each reaping, and also periodically: we get no CHLD for a member whose parent is outside
-    /// of the group.
+    /// Waits until the group is empty or has only zombies. It checks after each reaping, and also
+    /// periodically: we get no CHLD for a member whose parent is outside of the group.
     async fn poll_until_gone(
         &self,
         group: &Arc<Group>,
         keeper: Option<&Keeper>,
         mut before_check: impl FnMut(),
     ) {
-        let is_dead = |group: Arc<Group>| async move {
-            match keeper {
-                _ if lock(&self.shared.registry).states.contains_key(&group.id()) => false,
-                Some(keeper) => keeper.call(move || group.is_dead()).await,
-                None => group.is_dead(),
-            }
-        };
-        let mut pause = Duration::from_millis(1);
+        let mut pause = MIN_POLL_INTERVAL;
         loop {
             let reaped = self.shared.reaped.notified();
             before_check();
-            if self.reap(group) || (pause >= Self::MAX_POLL_INTERVAL && is_dead(group.clone()).await) {
+            if self.reap(group) {
+                return;
+            }
+            // The search for zombies reads all of `/proc`, so it is only done for a group that lingers.
+            if pause >= MAX_POLL_INTERVAL && self.has_only_zombies(group.clone(), keeper).await {
                 return;
             }
             timeout(pause, reaped).await.ok();
-            pause = (pause * 2).min(Self::MAX_POLL_INTERVAL);
+            pause = (pause * 2).min(MAX_POLL_INTERVAL);
         }
     }
 
-    const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+    /// Returns whether the leader was reaped, and all other members are zombies. Blocks if there is no
+    /// keeper.
+    async fn has_only_zombies(&self, group: Arc<Group>, keeper: Option<&Keeper>) -> bool {
+        let is_leader_unreaped = lock(&self.shared.registry).states.contains_key(&group.id());
+        if is_leader_unreaped {
+            return false;
+        }
+        match keeper {
+            Some(keeper) => keeper.call(move || group.has_only_zombies()).await,
+            None => group.has_only_zombies(),
+        }
+    }
 }
 
 /// The right to start a command.
@@ -238,22 +275,13 @@ impl Shared {
         let mut has_reaped = false;
         loop {
             match wait() {
-                Ok(Some((pid, status))) => {
-                    if let Some(status) = ChildStatus::of(status) {
+                Ok(Some((pid, wait_status))) => match ChildStatus::of(wait_status) {
+                    Some(exit_status) => {
                         has_reaped = true;
-                        if let Some(state) = registry.states.remove(&pid) {
-                            state.send_modify(|state| {
-                                state.ended = Some(status);
-                                state.stopped = None;
-                            });
-                        }
-                    } else if let Some(state) = registry.states.get(&pid) {
-                        state.send_modify(|state| {
-                            state.stopped = status.stopping_signal();
-                            state.stops += u64::from(state.stopped.is_some());
-                        });
+                        registry.record_exit(pid, exit_status);
                     }
-                }
+                    None => registry.record_stop_or_continue(pid, wait_status),
+                },
                 Err(Errno::INTR) => {}
                 // No child has changed, or none is left.
                 Ok(None) | Err(_) => break,

@@ -2,7 +2,12 @@
 
 use nix::sys::signal::Signal;
 use rustix::process::WaitStatus;
-use std::fmt;
+use std::{fmt, ops::RangeInclusive};
+
+/// A shell reports a death by signal n as this number plus n.
+const SIGNAL_BASE: u8 = 128;
+/// The statuses by which a shell reports the standard signals, 1 to 31.
+const SIGNAL_STATUSES: RangeInclusive<u8> = 129..=159;
 
 /// How the command itself ended, whatever happened to the rest of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,12 +22,9 @@ impl fmt::Display for ChildStatus {
     /// Writes `status 7` or `signal KILL`, and explains a status that may stand for a signal.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Exited(code @ 129..=159) => {
-                write!(
-                    f,
-                    "status {code}, which is how a shell reports {}",
-                    Self::Signalled(i32::from(code) - 128)
-                )
+            Self::Exited(code) if SIGNAL_STATUSES.contains(&code) => {
+                let signal = Self::Signalled(i32::from(code - SIGNAL_BASE));
+                write!(f, "status {code}, which is how a shell reports {signal}")
             }
             Self::Exited(code) => write!(f, "status {code}"),
             Self::Signalled(number) => match Signal::try_from(number) {
@@ -39,8 +41,8 @@ impl ChildStatus {
     pub const fn code(self) -> u8 {
         match self {
             Self::Exited(code) => code,
-            // Signals are 1 to 64, so that the sum fits.
-            Self::Signalled(signal) => 128u8.wrapping_add(signal as u8),
+            // Signals are 1 to 64, so the sum fits.
+            Self::Signalled(signal) => SIGNAL_BASE.wrapping_add(signal as u8),
         }
     }
 

@@ -69,11 +69,11 @@ pub fn ttl(text: &str) -> Result<Duration, DurationError> {
 /// # Errors
 /// [`DurationError`] names the bound.
 pub fn span(text: &str) -> Result<Duration, DurationError> {
-    let span = parse_in_range(text, Duration::from_millis(1), MAX_SPAN)?;
+    let duration = parse_in_range(text, Duration::from_millis(1), MAX_SPAN)?;
     if text.contains('M') {
         crate::say::note(format_args!("in {text}, M means months; write m for minutes"));
     }
-    Ok(span)
+    Ok(duration)
 }
 
 /// Parses a [`span`] that times a job. It refuses `M`, because months are hardly ever meant.
@@ -84,14 +84,15 @@ pub fn of_job(text: &str) -> Result<Duration, DurationError> {
     if text.contains('M') {
         return Err(DurationError::Months);
     }
-    let span = span(text)?;
-    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.starts_with("mo") || unit.starts_with('y')) {
+    let duration = span(text)?;
+    let has_months_or_years = units(text).any(|unit| unit.starts_with("mo") || unit.starts_with('y'));
+    if has_months_or_years {
         crate::say::note(format_args!(
             "{text} is a fixed {} seconds; the expressions @monthly and @yearly follow the calendar",
-            span.as_secs()
+            duration.as_secs()
         ));
     }
-    Ok(span)
+    Ok(duration)
 }
 
 /// Like [`of_job`], but accepts zero, for options where it cannot mean "no limit".
@@ -116,14 +117,21 @@ pub fn drain(text: &str) -> Result<Duration, DurationError> {
 /// [`DurationError`] names the bound. The unit `m` is refused, because minutes in place of months would
 /// delete a history.
 pub fn retention(text: &str) -> Result<Duration, DurationError> {
-    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "m") {
+    if units(text).any(|unit| unit == "m") {
         return Err(DurationError::MinutesOrMonths);
     }
     parse_in_range(text, Duration::from_secs(1), MAX_RETENTION)
 }
 
+/// Returns the units in a duration, such as `h` and `m` in `1h30m`, mixed with empty strings.
+fn units(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphabetic())
+}
+
+/// Parses a duration from `least` to `most`, inclusive.
 fn parse_in_range(text: &str, least: Duration, most: Duration) -> Result<Duration, DurationError> {
     let text = text.trim();
+    // The second character is U+2212, the Unicode minus sign.
     if text.starts_with(['-', '−']) {
         return Err(DurationError::Negative);
     }

@@ -1,4 +1,8 @@
 //! The arguments of `leasehold entity`, whose subcommands inspect and repair entities and checkpoints.
+//!
+//! An *entity* is a virtual actor whose state is a row in the database, and a *kind* is all entities of one
+//! type. A *checkpoint* is a value that the holder of a lease saves there. The doc comments of the arguments
+//! are the text of `--help`.
 
 use super::{
     duration,
@@ -8,6 +12,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use leasehold::LeaseName;
 use std::time::Duration;
 
+/// The part of `--help` on exit statuses.
 pub(super) const STATUSES: &str = "\
 Exit status:
     0  done

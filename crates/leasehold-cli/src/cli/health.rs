@@ -33,8 +33,14 @@ impl HealthOptions {
     /// may set them for all its jobs.
     #[must_use]
     pub fn unused(&self) -> Option<&'static str> {
-        let has_times = self.health_interval.or(self.health_timeout).or(self.health_start_period).is_some();
-        (self.health_cmd.is_none() && (has_times || self.health_retries.is_some()))
-            .then_some("the options --health-… have no effect without --health-cmd")
+        let has_settings = self.health_interval.is_some()
+            || self.health_timeout.is_some()
+            || self.health_start_period.is_some()
+            || self.health_retries.is_some();
+        if has_settings && self.health_cmd.is_none() {
+            Some("the options --health-… have no effect without --health-cmd")
+        } else {
+            None
+        }
     }
 }

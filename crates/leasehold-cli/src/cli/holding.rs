@@ -7,6 +7,9 @@ use leasehold::{
 };
 use std::time::Duration;
 
+/// The default of `--grace`, unless the ttl is too short for it.
+const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(2);
+
 /// How a lease is held and given up.
 #[derive(Debug, clap::Args)]
 pub struct Holding {
@@ -37,10 +40,11 @@ pub struct Holding {
 }
 
 impl Holding {
-    /// Returns the given grace, else 2 s but at most ttl/5, so that a short ttl needs no other option.
+    /// Returns the time between TERM and KILL. The default is capped at a fifth of the ttl, so that a short
+    /// `--ttl` is valid without `--grace`.
     #[must_use]
     pub fn grace(&self) -> Duration {
-        self.grace.unwrap_or_else(|| Duration::from_secs(2).min(self.ttl / 5))
+        self.grace.unwrap_or_else(|| MAX_DEFAULT_GRACE.min(self.ttl / 5))
     }
 
     /// Returns the durations, checked against each other.

@@ -1,4 +1,7 @@
 //! The arguments of `leasehold schedule` and its subcommands.
+//!
+//! A *slot* is one time at which a schedule is due, and the *ledger* is the store's record of which slots
+//! were run. The doc comments in this file are the text of `--help`.
 
 use super::{Holding, Losing, Output, duration};
 use crate::exit;

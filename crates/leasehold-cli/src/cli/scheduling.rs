@@ -1,10 +1,15 @@
 //! The options that set when a scheduled command runs, and how often it is attempted.
+//!
+//! A *slot* is one time at which a schedule is due. The *promise* is the execution guarantee for each slot.
 
 use super::duration;
 use leasehold::schedule::{AtLeastOnce, Missed, Overlap};
 use std::time::Duration;
 
-const WEEK: Duration = Duration::from_hours(7 * 24);
+/// The default of `--catch-up-max`.
+const DEFAULT_CATCH_UP_MAX: u32 = 100;
+/// The default of `--catch-up-window`.
+const DEFAULT_CATCH_UP_WINDOW: Duration = Duration::from_hours(7 * 24);
 
 /// How often a slot is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,15 +56,22 @@ impl Promised {
     /// Returns the promise with its attempts, if it is at-least-once.
     #[must_use]
     pub fn repeated(&self) -> Option<AtLeastOnce> {
-        (self.promise == Promise::AtLeastOnce)
-            .then(|| self.attempts.map(AtLeastOnce::attempts).unwrap_or_default())
+        match self.promise {
+            Promise::AtLeastOnce => Some(self.attempts.map(AtLeastOnce::attempts).unwrap_or_default()),
+            Promise::AtMostOnce => None,
+        }
     }
 
     /// Returns a warning if options were given that have no effect.
     #[must_use]
     pub fn unused(&self) -> Option<&'static str> {
-        (self.promise == Promise::AtMostOnce && (self.attempts > Some(1) || self.retry_pause.is_some()))
-            .then_some("--attempts and --retry-pause have no effect with --promise at-most-once")
+        let asks_for_retries =
+            self.attempts.is_some_and(|attempts| attempts > 1) || self.retry_pause.is_some();
+        if asks_for_retries && self.promise == Promise::AtMostOnce {
+            Some("--attempts and --retry-pause have no effect with --promise at-most-once")
+        } else {
+            None
+        }
     }
 }
 
@@ -160,8 +172,11 @@ impl When {
     #[must_use]
     pub fn unused(&self) -> Option<&'static str> {
         let has_limits = self.catch_up_max.is_some() || self.catch_up_window.is_some();
-        (has_limits && !matches!(self.missed, MissedWord::CatchUp))
-            .then_some("--catch-up-max and --catch-up-window have no effect without --missed catch-up")
+        if has_limits && !matches!(self.missed, MissedWord::CatchUp) {
+            Some("--catch-up-max and --catch-up-window have no effect without --missed catch-up")
+        } else {
+            None
+        }
     }
 
     /// Returns the time zone of the expression.
@@ -177,8 +192,8 @@ impl When {
             MissedWord::Skip => Missed::Skip,
             MissedWord::RunLatest => Missed::RunLatest,
             MissedWord::CatchUp => Missed::CatchUp {
-                max: self.catch_up_max.unwrap_or(100),
-                window: self.catch_up_window.unwrap_or(WEEK),
+                max: self.catch_up_max.unwrap_or(DEFAULT_CATCH_UP_MAX),
+                window: self.catch_up_window.unwrap_or(DEFAULT_CATCH_UP_WINDOW),
             },
         }
     }

@@ -1,12 +1,18 @@
 //! The options by which the commands below `entity` select work.
+//!
+//! *Work* is what is stored for an entity to handle: its messages, timers, tasks and alarm. A *kind* is all
+//! entities of one type.
 
 use super::duration;
 use clap::Args;
 use std::time::Duration;
 
-/// The options of a [`Filter`].
+/// The clap ids of all fields of [`Filter`], for the rules on conflicting arguments in [`Repair`].
 const FILTERS: [&str; 9] =
     ["key", "prefix", "trigger", "variant", "name", "error", "older_than", "newer_than", "group"];
+
+/// The number of hexadecimal digits in the id of a group of failures.
+const GROUP_ID_LEN: usize = 8;
 
 /// Work is selected if all given options hold for it.
 #[derive(Debug, Args)]
@@ -66,7 +72,7 @@ fn parse_non_empty(text: &str) -> Result<String, &'static str> {
 }
 
 fn parse_group_id(text: &str) -> Result<String, &'static str> {
-    if text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+    if text.len() == GROUP_ID_LEN && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         Ok(text.to_ascii_lowercase())
     } else {
         Err("a group has the eight hexadecimal digits that `leasehold entity failures` prints")

@@ -32,6 +32,7 @@ impl Sharing {
         self.and.iter().chain(&self.and_shared).cloned().collect()
     }
 
+    /// Configures `lease` with `--shared`, `--and` and `--and-shared`.
     pub(crate) fn apply(&self, lease: Lease) -> Lease {
         let lease = if self.shared { lease.shared() } else { lease };
         let lease = self.and.iter().fold(lease, Lease::and);

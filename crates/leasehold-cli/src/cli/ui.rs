@@ -1,10 +1,11 @@
-//! The options of the console.
+//! The options of `leasehold ui`, the read-only web console.
 
 use super::{Database, duration};
 use clap::Args;
 use std::{net::SocketAddr, str::FromStr, time::Duration};
 use url::Url;
 
+/// The part of `--help` on exit statuses.
 pub(super) const STATUSES: &str = "\
 Exit status:
     0  ended by INT or TERM
@@ -47,10 +48,10 @@ impl TraceUrl {
     /// Returns the URL of a trace. Returns `None` unless the id is hexadecimal, so that stored text cannot
     /// redirect the link.
     pub(crate) fn of(&self, trace_id: &str) -> Option<String> {
-        trace_id
-            .bytes()
-            .all(|byte| byte.is_ascii_hexdigit())
-            .then(|| self.0.replace(Self::PLACEHOLDER, trace_id))
+        if !trace_id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return None;
+        }
+        Some(self.0.replace(Self::PLACEHOLDER, trace_id))
     }
 }
 
@@ -58,17 +59,17 @@ impl FromStr for TraceUrl {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match Url::parse(text) {
-            Ok(url) if text.starts_with("http://") || text.starts_with("https://") => {
-                if !url.username().is_empty() || url.password().is_some() {
-                    Err("every page would show its user and password: leave them out")
-                } else if !text.contains(Self::PLACEHOLDER) {
-                    Err("write {trace_id} where the id of the trace belongs")
-                } else {
-                    Ok(Self(text.to_owned()))
-                }
-            }
-            _ => Err("write a URL that begins with http:// or https://"),
+        let is_http = text.starts_with("http://") || text.starts_with("https://");
+        let url = match Url::parse(text) {
+            Ok(url) if is_http => url,
+            _ => return Err("write a URL that begins with http:// or https://"),
+        };
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err("every page would show its user and password: leave them out");
         }
+        if !text.contains(Self::PLACEHOLDER) {
+            return Err("write {trace_id} where the id of the trace belongs");
+        }
+        Ok(Self(text.to_owned()))
     }
 }

@@ -1,4 +1,8 @@
 //! The subcommands, which this crate calls *verbs*, and their arguments.
+//!
+//! The doc comments of the variants and arguments are the text of `--help`. There, a *term* is the time for
+//! which one replica holds a lease, a *note* is what one term leaves for the next, and a *slot* is one time
+//! at which a schedule is due.
 
 use super::{
     Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Sharing, Ui,
@@ -462,11 +466,15 @@ fn long_help_for_slots(statuses: &str) -> String {
     format!("{ENVIRONMENT}\n{ENVIRONMENT_OF_SLOTS}\n\n{statuses}")
 }
 
+/// The longest `--reason` of `pause` and `release`.
+const MAX_REASON_BYTES: usize = 1000;
+
+/// Checks the length of a reason, and masks any password in it, because the reason is stored.
 fn parse_reason(text: &str) -> Result<String, String> {
     match text.len() {
         0 => Err("give a reason: the next holder is told".into()),
-        1..=1000 => Ok(masked(text).into()),
-        bytes => Err(format!("it has {bytes} bytes; at most 1000 are allowed")),
+        1..=MAX_REASON_BYTES => Ok(masked(text).into()),
+        bytes => Err(format!("it has {bytes} bytes; at most {MAX_REASON_BYTES} are allowed")),
     }
 }
 

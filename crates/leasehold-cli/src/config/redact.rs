@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// Parameters of a URL's query whose values are secrets, by a part of their names.
+/// A query parameter is secret if its name contains one of these words.
 const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 
 /// Returns a URL without its password and without secret parameters.
@@ -12,59 +12,62 @@ const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 /// that has a slash or an `@`.
 #[must_use]
 pub fn redacted(url: &str) -> Cow<'_, str> {
-    let text = without_secrets(url);
-    // Also apply the rules for passwords in names.
+    let text = mask_keyword_password(mask_secret_parameters(mask_userinfo_password(url)));
+    // If these rules found nothing, try those by which the library masks passwords in lease names.
     if text == url { leasehold::store::name::masked(url) } else { text }
 }
 
-fn without_secrets(url: &str) -> Cow<'_, str> {
-    let text = without_parameters(url);
-    // Outside of a URL, each client has its own rules for where a password ends.
-    let lower = text.to_ascii_lowercase();
-    let names = ["password=", "password =", "pwd="].into_iter().flat_map(|name| lower.match_indices(name));
-    let values = names.map(|(at, name)| at + name.len());
-    match values.filter(|at| !text[*at..].starts_with("***")).min() {
-        Some(at) => format!("{}***{}", &text[..at], &text[text.trim_end().len()..]).into(),
-        None => text,
-    }
-}
-
-fn without_parameters(url: &str) -> Cow<'_, str> {
-    let text = without_password(url);
-    match text.split_once('?') {
-        Some((head, query)) if query.split(['&', '#']).any(is_secret) => {
-            let query: Vec<_> = query
-                .split('&')
-                .map(|pair| match pair.split_once('=') {
-                    Some((name, _)) if is_secret(pair) => format!("{name}=***").into(),
-                    _ => Cow::Borrowed(pair),
-                })
-                .collect();
-            format!("{head}?{}", query.join("&")).into()
-        }
-        _ => text,
-    }
-}
-
-fn without_password(url: &str) -> Cow<'_, str> {
-    let Some(start) = url.find("://").map(|at| at + 3) else { return url.into() };
-    let Some(end) = url.rfind('@').filter(|end| *end >= start) else { return url.into() };
-    match url[start..end].find(':') {
-        Some(colon) if start + colon + 1 < end => {
-            format!("{}***{}", &url[..=start + colon], &url[end..]).into()
-        }
-        // To Redis, a single word is the password.
-        None if start < end
-            && ["redis", "valkey", "unix"]
-                .iter()
-                .any(|name| url[..start].to_ascii_lowercase().contains(name)) =>
-        {
-            format!("{}***{}", &url[..start], &url[end..]).into()
+/// Masks the password in `scheme://user:password@host`.
+fn mask_userinfo_password(url: &str) -> Cow<'_, str> {
+    let Some((scheme, rest)) = url.split_once("://") else { return url.into() };
+    let Some((userinfo, location)) = rest.rsplit_once('@') else { return url.into() };
+    match userinfo.split_once(':') {
+        Some((user, password)) if !password.is_empty() => format!("{scheme}://{user}:***@{location}").into(),
+        // Redis takes a single word before the `@` as the password, not as the user.
+        None if !userinfo.is_empty() && is_redis_scheme(scheme) => {
+            format!("{scheme}://***@{location}").into()
         }
         _ => url.into(),
     }
 }
 
+fn is_redis_scheme(scheme: &str) -> bool {
+    let scheme = scheme.to_ascii_lowercase();
+    ["redis", "valkey", "unix"].iter().any(|name| scheme.contains(name))
+}
+
+/// Masks the values of the secret parameters in the query.
+fn mask_secret_parameters(text: Cow<'_, str>) -> Cow<'_, str> {
+    let Some((head, query)) = text.split_once('?') else { return text };
+    if !query.split(['&', '#']).any(is_secret) {
+        return text;
+    }
+    let pairs: Vec<_> = query
+        .split('&')
+        .map(|pair| match pair.split_once('=') {
+            Some((name, _)) if is_secret(pair) => format!("{name}=***").into(),
+            _ => Cow::Borrowed(pair),
+        })
+        .collect();
+    format!("{head}?{}", pairs.join("&")).into()
+}
+
+/// Masks the password in a connection string such as `host=db password=secret`. Each client has its own rules
+/// for where that password ends, so the whole rest of the text is masked, except for trailing whitespace.
+fn mask_keyword_password(text: Cow<'_, str>) -> Cow<'_, str> {
+    let lowercase = text.to_ascii_lowercase();
+    let first_unmasked = ["password=", "password =", "pwd="]
+        .into_iter()
+        .flat_map(|keyword| lowercase.match_indices(keyword))
+        .map(|(at, keyword)| at + keyword.len())
+        .filter(|value_start| !text[*value_start..].starts_with("***"))
+        .min();
+    let Some(value_start) = first_unmasked else { return text };
+    let trailing_whitespace = &text[text.trim_end().len()..];
+    format!("{}***{trailing_whitespace}", &text[..value_start]).into()
+}
+
+/// Returns whether a `name=value` pair has a secret name, and a value to hide.
 fn is_secret(pair: &str) -> bool {
     pair.split_once('=').is_some_and(|(name, value)| {
         let name = name.to_ascii_lowercase();

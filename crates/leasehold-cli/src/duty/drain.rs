@@ -1,7 +1,10 @@
 //! `elect --drain`: the time that commands get to finish after TERM, when their term ends on purpose.
 //!
 //! A drain comes before the usual end, which is TERM, the grace and KILL. The lease is renewed meanwhile. The
-//! guard knows nothing of a drain, and still kills the command at the lease's deadline.
+//! guard process knows nothing of a drain, and still kills the command at the lease's deadline.
+//!
+//! `leasehold handoff` runs in another process, and must allow for the leader's drain. So each replica
+//! announces the length of its drain in a *roster*, a list in the store whose entries expire.
 
 use crate::{say, session::Session, signals::Signals, systemd};
 use leasehold::{
@@ -21,6 +24,8 @@ const ANNOUNCEMENT_TTL: Duration = Duration::from_mins(1);
 /// The pause after a first announcement that failed. It is short, because a handoff may be asked for at any
 /// time.
 const ANNOUNCEMENT_RETRY: Duration = Duration::from_secs(1);
+/// How many bytes of the hash of a replica's id are in the name of its roster.
+const ROSTER_HASH_BYTES: usize = 16;
 
 /// The stages of this process's shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,8 +66,8 @@ impl Drain {
         CommandDrain { limit: self.limit, stage: self.stage.subscribe() }
     }
 
-    /// Keeps an entry in the roster of this replica's drain. Its priority is the drain and the grace, in
-    /// seconds.
+    /// Publishes how long this replica's commands may take to end. The field `priority` of the roster entry
+    /// carries that time: the drain plus the grace, in seconds.
     pub(crate) fn announce(&self, session: &Session, node: &Node, grace: Duration) -> Announcement {
         let entry = Candidacy {
             name: roster_name(node.replica()),
@@ -76,6 +81,7 @@ impl Drain {
         task.spawn(async move {
             loop {
                 match RosterEntry::announce(&node, entry.clone(), ttl).await {
+                    // Keep the entry alive until the task is aborted.
                     Ok(_entry) => std::future::pending().await,
                     Err(error) => tracing::debug!(%error, "the drain could not be announced"),
                 }
@@ -100,7 +106,8 @@ impl Drain {
     /// the drain's time.
     pub(crate) async fn run(&self, node: &Node, stop_time: Duration, signals: &mut Signals) {
         self.stage.send_replace(Stage::Searching);
-        if !self.stage.is_closed() {
+        let has_running_commands = !self.stage.is_closed();
+        if has_running_commands {
             let within = SUCCESSOR_SEARCH_TIMEOUT + self.limit + stop_time;
             say::to_a_person(
                 "draining: running commands get TERM and may finish; another TERM or INT ends them",
@@ -111,14 +118,16 @@ impl Drain {
                 self.stage.send_replace(Stage::Draining);
                 sleep(self.limit + stop_time).await;
             };
+            // A command runs for as long as this waits, so only INT and TERM are meant for this process.
+            let is_command_running = || true;
             tokio::select! {
                 biased;
-                // The shutdown goes on in the background. It gets twice the time, because it promises the
-                // commands only half.
+                // The shutdown goes on in the background if another branch wins. Its limit is doubled,
+                // because the library may spend half of it on the search for successors.
                 _ = node.shutdown(within * 2) => {}
                 () = drain_timer => {}
                 () = self.stage.closed() => {}
-                _ = signals.next_end_beside(|| true) => {}
+                _ = signals.next_end_beside(is_command_running) => {}
             }
         }
         self.stage.send_replace(Stage::Over);
@@ -150,8 +159,10 @@ impl CommandDrain {
 /// Returns the roster `drain~HASH` of a replica. This is a stored format. The id is hashed, because it may be
 /// as long as a name.
 fn roster_name(replica: &ReplicaId) -> LeaseName {
-    let hash: String =
-        Sha256::digest(replica.as_str())[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash: String = Sha256::digest(replica.as_str())[..ROSTER_HASH_BYTES]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
     LeaseName::new(format!("drain~{hash}")).expect("a short name")
 }
 

@@ -22,6 +22,7 @@ pub(crate) struct HealthCheck {
     timeout: Duration,
     /// The number of consecutive failures that end the command.
     retries: u32,
+    /// The time after the command's start in which failures do not count, until a check has succeeded.
     start_period: Duration,
 }
 
@@ -96,12 +97,15 @@ fn health_order(script: &str) -> Result<Order, Exit> {
     let needs_shell = script.contains(['|', '&', ';', '<', '>', '(', '$', '`', '*', '\n']);
     let words = if needs_shell { None } else { shlex::split(script) };
     let order = words.and_then(|words| Order::of_words(words.into_iter().map(Into::into)));
-    order.filter(|order| locate(order.program()).is_some()).map(Order::apart).ok_or_else(|| {
-        say::note(format_args!(
-            "there is no {SHELL} here, so --health-cmd must be a program that exists, with plain arguments"
-        ));
-        Exit::Usage
-    })
+    if let Some(order) = order
+        && locate(order.program()).is_some()
+    {
+        return Ok(order.apart());
+    }
+    say::note(format_args!(
+        "there is no {SHELL} here, so --health-cmd must be a program that exists, with plain arguments"
+    ));
+    Err(Exit::Usage)
 }
 
 impl CommandRunner {
@@ -149,28 +153,31 @@ struct Checker<'a> {
     order: Order,
     timeout: Duration,
     term: &'a Term,
-    /// A keeper of its own, so that a check whose start hangs does not delay the end of the command.
+    /// A separate thread for blocking calls, so that a check whose start hangs does not delay the end of the
+    /// command.
     keeper: Keeper,
-    /// Whether background processes were reported. Each check would leave them again.
+    /// Whether the warning about background processes was logged, which each check would otherwise repeat.
     has_warned: bool,
 }
 
 impl Checker<'_> {
+    /// Runs the health command once, and kills whatever is left of its process group.
     async fn check(&mut self) -> Result<(), HealthFailure> {
         let grant = self.term.grant();
         let start = Child::spawn(&self.keeper, self.order.clone(), None, || grant.trusted_until());
         let spawn_result =
             timeout(self.timeout, start).await.map_err(|_| HealthFailure::Hung(self.timeout))?;
-        let Some(mut check) = spawn_result.map_err(HealthFailure::NotStarted)? else {
+        let Some(mut child) = spawn_result.map_err(HealthFailure::NotStarted)? else {
+            // The lease's deadline has passed, which is not a failure of the check.
             return super::wait_to_be_dropped().await;
         };
 
-        let exit = timeout(self.timeout, wait_for_exit(&mut check)).await;
-        if exit.is_ok() && !self.has_warned && !check.is_gone() {
+        let exit = timeout(self.timeout, wait_for_exit(&mut child)).await;
+        if exit.is_ok() && !self.has_warned && !child.is_gone() {
             self.has_warned = true;
             tracing::warn!(lease = %self.term.name(), "the health command left processes in the background, which were killed");
         }
-        check.kill().await;
+        child.kill().await;
         match exit {
             Ok(ChildStatus::Exited(0)) => Ok(()),
             Ok(status) => Err(HealthFailure::Failed(status)),
@@ -179,10 +186,10 @@ impl Checker<'_> {
     }
 }
 
-/// Waits for the exit. A stop does not count.
-async fn wait_for_exit(check: &mut Child) -> ChildStatus {
+/// Waits until the process exits, even if a signal stops it in the meantime.
+async fn wait_for_exit(child: &mut Child) -> ChildStatus {
     loop {
-        if let ChildEvent::Exited(status) = check.event().await {
+        if let ChildEvent::Exited(status) = child.event().await {
             return status;
         }
     }

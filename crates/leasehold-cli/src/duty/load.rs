@@ -1,4 +1,8 @@
 //! The load of a shard, which its command writes to a file.
+//!
+//! With `--balance-by-load`, shards are spread over the replicas by this number. The command finds the path
+//! in `LEASEHOLD_LOAD_OUT`, and the first word of the last line counts. The file is in the term's temporary
+//! directory, which [`Notes`] owns.
 
 use super::CommandRunner;
 use crate::notes::Notes;
@@ -51,9 +55,9 @@ impl CommandRunner {
         let mut has_warned_of_error = false;
         loop {
             sleep(READ_EVERY).await;
-            let path = path(notes);
+            let load_file = path(notes);
             // The file is not read on the keeper's thread, which must stay free to end the command.
-            match spawn_blocking(move || read(&path)).await {
+            match spawn_blocking(move || read(&load_file)).await {
                 Ok(Ok(Some(Report { load, warning }))) => {
                     term.set_load(load);
                     if let Some(why) = warning
@@ -100,7 +104,14 @@ fn read(path: &Path) -> io::Result<Option<Report>> {
     let load = parse(line).ok_or_else(invalid)?;
 
     let written_at = metadata.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let warning = if line.split_whitespace().nth(1).is_some_and(has_si_prefix) {
+    Ok(Some(Report { load, warning: misreading_warning(line, load, written_at) }))
+}
+
+/// Returns a warning if `load` is probably not the number that `line` was meant to report. `written_at` is
+/// the file's modification time, since the Unix epoch.
+fn misreading_warning(line: &str, load: f64, written_at: Option<Duration>) -> Option<&'static str> {
+    let unit = line.split_whitespace().nth(1);
+    if unit.is_some_and(has_si_prefix) {
         Some(
             "its unit has a prefix such as k or M, which is ignored; write all loads in one unit, and leave it out",
         )
@@ -108,15 +119,16 @@ fn read(path: &Path) -> io::Result<Option<Report>> {
         Some("its last line seems to begin with the time; write the load first")
     } else {
         None
-    };
-    Ok(Some(Report { load, warning }))
+    }
 }
 
 /// Detects UTF-16 by its byte order mark, or by a zero byte beside each character.
 fn is_utf16(bytes: &[u8]) -> bool {
-    let has_only_at = |at: usize| bytes.chunks_exact(2).all(|pair| pair[at] != 0 && pair[1 - at] == 0);
-    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
-        || bytes.len() >= 4 && (has_only_at(0) || has_only_at(1))
+    let has_byte_order_mark = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    let has_two_characters = bytes.len() >= 4;
+    let is_little_endian = bytes.chunks_exact(2).all(|pair| matches!(pair, [1..=0xff, 0]));
+    let is_big_endian = bytes.chunks_exact(2).all(|pair| matches!(pair, [0, 1..=0xff]));
+    has_byte_order_mark || (has_two_characters && (is_little_endian || is_big_endian))
 }
 
 /// Returns whether a word is like `k`, `MB/s` or `Gibit`. Tools change such a prefix with the size of the
@@ -145,13 +157,19 @@ fn last_line(text: &str) -> Option<&str> {
 /// Reads the first word, so that the output of `wc -l FILE` works. It refuses what may be a separator of
 /// thousands.
 fn parse(line: &str) -> Option<f64> {
-    let is_group = |text: &str| text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_three_digits = |text: &str| text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut words = line.split_whitespace();
     let word = words.next()?.trim_matches(['\u{feff}', '"', '%']);
-    let has_group = word.split_once(',').is_some_and(|(whole, rest)| whole != "0" && is_group(rest));
-    if has_group || words.next().and_then(|next| next.split([',', '.']).next()).is_some_and(is_group) {
+    // As in `1,234`, but not in `0,125`.
+    let has_comma_separator =
+        word.split_once(',').is_some_and(|(whole, rest)| whole != "0" && is_three_digits(rest));
+    // As in `1 234` or `1 234,5`.
+    let has_space_separator =
+        words.next().and_then(|next| next.split([',', '.']).next()).is_some_and(is_three_digits);
+    if has_comma_separator || has_space_separator {
         return None;
     }
+    // Any other comma is a decimal comma.
     word.replace(',', ".").parse().ok().filter(|load: &f64| load.is_finite() && *load >= 0.0)
 }
 

@@ -1,4 +1,7 @@
 //! Ends a command within the time that its term allows, and reports if it had to be killed.
+//!
+//! A *term* is the time for which this replica holds the lease. If it ends on purpose, the command first gets
+//! TERM and the time of `--drain` to finish. Then comes the *grace*: the time between another TERM and KILL.
 
 use super::{CommandRunner, drain::CommandDrain};
 use crate::{
@@ -32,6 +35,7 @@ struct Grace {
     advice: &'static str,
 }
 
+// The advice that is appended to the message about a killed command.
 const RAISE_GRACE: &str = "a longer --grace gives it more time";
 const RAISE_DRAIN: &str = "a longer --drain gives it more time";
 const RAISE_WITHIN: &str = "the handoff allowed no more: a longer `handoff --within` gives it more time";
@@ -70,16 +74,18 @@ impl CommandRunner {
         term: &Term,
         signals: &mut Signals,
     ) -> Grace {
-        let last_grace = || Grace { length: usable_time(within.min(term.remaining())), advice: LEASE_ENDS };
+        // If the lease is about to expire, there is no drain, and the grace is whatever time is left.
+        let grace_until_expiry =
+            || Grace { length: usable_time(within.min(term.remaining())), advice: LEASE_ENDS };
         if term.remaining() <= self.grace {
-            return last_grace();
+            return grace_until_expiry();
         }
 
         // The grace has priority. The drain gets the time that remains.
         let length = self.grace.min(usable_time(within));
-        let limit = drain.map_or(Duration::ZERO, |drain| drain.limit);
-        let drain_time = limit.min(usable_time(within) - length);
-        let advice = if drain_time < limit || length < self.grace {
+        let drain_limit = drain.map_or(Duration::ZERO, |drain| drain.limit);
+        let drain_time = drain_limit.min(usable_time(within) - length);
+        let advice = if drain_time < drain_limit || length < self.grace {
             RAISE_WITHIN
         } else if self.offers_drain {
             RAISE_DRAIN
@@ -95,8 +101,9 @@ impl CommandRunner {
         let drain_end = async {
             tokio::select! {
                 biased;
-                // The library does not warn a worker of expiry if it has already asked it to finish.
-                () = wait_until_remaining(self.grace, term) => last_grace(),
+                // Watch the deadline here, because the library does not warn of expiry once it has asked the
+                // work to finish.
+                () = wait_until_remaining(self.grace, term) => grace_until_expiry(),
                 () = sleep(drain_time) => grace,
                 () = drain.wait_for_end() => Grace { length, advice: SECOND_SIGNAL },
             }
@@ -124,22 +131,25 @@ fn usable_time(within: Duration) -> Duration {
 }
 
 /// Reports that a command was killed because its run was dropped, as when the lease is lost.
-pub(super) struct KillReport<'a>(Option<&'a Term>);
+pub(super) struct KillReport<'a> {
+    /// `None` once the report is cancelled.
+    term: Option<&'a Term>,
+}
 
 impl<'a> KillReport<'a> {
     pub(super) const fn new(term: &'a Term) -> Self {
-        Self(Some(term))
+        Self { term: Some(term) }
     }
 
     /// Cancels the report, because the command has ended in another way.
     pub(super) fn cancel(mut self) {
-        self.0 = None;
+        self.term = None;
     }
 }
 
 impl Drop for KillReport<'_> {
     fn drop(&mut self) {
-        let Some(term) = self.0 else { return };
+        let Some(term) = self.term else { return };
         let (name, why) = match term.check() {
             Err(lost) if !lost.cause.is_voluntary() => (lost.name, "the lease was lost"),
             _ => (term.name().clone(), "its time to stop was over"),

@@ -1,4 +1,7 @@
 //! The events that the program writes. Their names and fields are stable.
+//!
+//! A *term* is the time for which one replica holds a lease, and a *claim* is the store's record of that. A
+//! *slot* is one time at which a schedule is due.
 
 use leasehold::{Predecessor, observe::Happening, schedule::SlotOutcome, store::handoff::request::News};
 use serde::Serialize;
@@ -15,10 +18,10 @@ pub enum Event {
     Acquired {
         /// How the term before ended.
         predecessor: Past,
-        /// From the beginning of the campaign to the grant; only the holder knows.
+        /// From the beginning of the campaign to the grant. Only the holder reports it.
         #[serde(skip_serializing_if = "Option::is_none")]
         waited_ms: Option<u64>,
-        /// How long the claim may be trusted without a renewal; only the holder knows.
+        /// How long the claim may be trusted without a renewal. Only the holder reports it.
         #[serde(skip_serializing_if = "Option::is_none")]
         trusted_ms: Option<u64>,
     },
@@ -108,7 +111,7 @@ pub enum Event {
         changes: usize,
         /// The length of the window.
         within_ms: u64,
-        /// How most of the terms before them had ended, in the words of `fate`.
+        /// How most of the terms before them had ended, as a value of [`Past::fate`].
         cause: &'static str,
     },
     /// More than a thousand slots were due at once. These are the older ones, which have no events of their

@@ -24,15 +24,20 @@ impl Session {
         let masked_name = masked(name.as_str());
         let prefix = masked_name.split("***").next().unwrap_or_default();
         let leases = self.ask(Verb::List, self.store.list(prefix)).await?;
+        // Each schedule has a ledger, the record of its runs, so this lists the schedules.
         let ledgers = self.ask(Verb::List, self.store.ledgers(prefix)).await?;
         let leases = leases.into_iter().flatten().map(|record| record.name);
         let stored_names: BTreeSet<_> = leases.chain(ledgers.into_iter().map(|(name, _)| name)).collect();
 
-        // It may be the name of a group, or a prefix.
+        // The name was typed with its password. A prefix is enough, because it may name a group of leases.
         if stored_names.iter().any(|other| other.as_str().starts_with(name.as_str())) {
             return Ok(name.clone());
         }
-        match Vec::from_iter(stored_names.iter().filter(|other| other.to_string() == name.as_str()))[..] {
+
+        // Otherwise it may have been typed masked, which is how `Display` writes a name.
+        let masked_matches: Vec<_> =
+            stored_names.iter().filter(|stored| stored.to_string() == name.as_str()).collect();
+        match masked_matches[..] {
             [only] => return Ok(only.clone()),
             [] => say::note(format_args!(
                 "there is no lease or schedule {name}; if this is the store, write --store before it"

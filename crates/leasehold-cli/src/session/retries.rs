@@ -4,10 +4,12 @@ use leasehold::store::{StoreErrorKind, backoff::Backoff, driver::link::backoff};
 use std::{array, time::Duration};
 use tokio::time::Instant;
 
-/// The first and the longest pause between two attempts to reach a store that is not there yet.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
-/// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its
-/// run.
+/// The first pause between two attempts to reach a store that is not up yet.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// The longest such pause.
+const MAX_PAUSE: Duration = Duration::from_secs(3);
+/// The pauses before the quick retries of a caller that has no time to wait, so that one throttled request or
+/// dropped connection does not fail its run.
 const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
 /// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its
 /// log.
@@ -17,29 +19,37 @@ const SLOW_ANSWER: Duration = Duration::from_secs(1);
 /// How long such a database is waited for by a caller that does not wait otherwise.
 const WAKE_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Whether a store is a local file or a server, which decides what failures are transient.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StoreKind {
+    File,
+    Server,
+}
+
 /// The retry policy for opening one store.
 pub(super) struct Retries {
     started_at: Instant,
     /// How long the caller waits. `None`: as long as it takes.
     at_most: Option<Duration>,
-    is_file: bool,
+    store_kind: StoreKind,
     pauses: Backoff,
     short_pauses: array::IntoIter<Duration, 2>,
+    /// When an attempt last found the server unavailable.
     last_down_at: Option<Instant>,
 }
 
 /// The decision to try again.
 pub(super) struct Retry {
     pub(super) pause: Duration,
-    /// Whether the caller begins to wait, and should say why.
+    /// Whether this retry waits for a store that is down, which the caller should tell the user.
     pub(super) is_waiting: bool,
 }
 
 impl Retries {
-    pub(super) fn new(at_most: Option<Duration>, is_file: bool) -> Self {
-        let pauses = backoff(PAUSES.0, PAUSES.1);
+    pub(super) fn new(at_most: Option<Duration>, store_kind: StoreKind) -> Self {
+        let pauses = backoff(MIN_PAUSE, MAX_PAUSE);
         let short_pauses = SHORT_PAUSES.into_iter();
-        Self { started_at: Instant::now(), at_most, is_file, pauses, short_pauses, last_down_at: None }
+        Self { started_at: Instant::now(), at_most, store_kind, pauses, short_pauses, last_down_at: None }
     }
 
     /// Decides whether to retry after an attempt that failed with `failure` and lasted for `took`.
@@ -48,10 +58,10 @@ impl Retries {
             return None;
         }
 
-        let remaining =
-            self.at_most.map_or(Some(Duration::MAX), |limit| limit.checked_sub(self.started_at.elapsed()));
-        let remaining = remaining.filter(|remaining| !remaining.is_zero());
-        let is_waking = !self.is_file && took >= SLOW_ANSWER && self.started_at.elapsed() < WAKE_UP_TIMEOUT;
+        let remaining = self.remaining_wait();
+        let is_waking = self.store_kind == StoreKind::Server
+            && took >= SLOW_ANSWER
+            && self.started_at.elapsed() < WAKE_UP_TIMEOUT;
         if is_waking || remaining.is_some() {
             let pause = self.pauses.next_delay().min(remaining.unwrap_or(Duration::MAX));
             return Some(Retry { pause, is_waiting: !is_waking });
@@ -59,17 +69,26 @@ impl Retries {
 
         // The caller has no time left to wait. Only a server that failed quickly gets a few more attempts.
         let pause = self.short_pauses.next()?;
-        if self.is_file || took >= SLOW_ANSWER {
+        if self.store_kind == StoreKind::File || took >= SLOW_ANSWER {
             return None;
         }
         Some(Retry { pause, is_waiting: false })
     }
 
+    /// Returns how much longer the caller waits, or `None` if its time is up.
+    fn remaining_wait(&self) -> Option<Duration> {
+        let Some(limit) = self.at_most else { return Some(Duration::MAX) };
+        let remaining = limit.saturating_sub(self.started_at.elapsed());
+        if remaining.is_zero() { None } else { Some(remaining) }
+    }
+
+    /// Returns whether a retry may help. It records the time of an outage, because a denial is transient only
+    /// within [`AUTH_WARM_UP`] of one.
     fn is_transient(&mut self, failure: &StoreErrorKind) -> bool {
         use StoreErrorKind::{Denied, Locked, NotWriting, ReadOnly, TimedOut, Unreachable};
         match failure {
             // Only a lock on a file is temporary. A server may start, be promoted, or find its peers.
-            _ if self.is_file => matches!(failure, Locked(_)),
+            _ if self.store_kind == StoreKind::File => matches!(failure, Locked(_)),
             Locked(_) | Unreachable | TimedOut(_) | ReadOnly | NotWriting(_) => {
                 self.last_down_at = Some(Instant::now());
                 true
@@ -87,7 +106,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_refusal_is_repeated_only_soon_after_an_outage() {
-        let mut retries = Retries::new(None, false);
+        let mut retries = Retries::new(None, StoreKind::Server);
         assert!(retries.after(&Denied, Duration::ZERO).is_none());
         assert!(retries.after(&Unreachable, Duration::ZERO).unwrap().is_waiting);
         assert!(retries.after(&Denied, Duration::ZERO).is_some());
@@ -97,8 +116,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_without_time_tries_a_server_three_times_and_a_file_once() {
-        for (is_file, expected) in [(false, 2), (true, 0)] {
-            let mut retries = Retries::new(Some(Duration::ZERO), is_file);
+        for (store_kind, expected) in [(StoreKind::Server, 2), (StoreKind::File, 0)] {
+            let mut retries = Retries::new(Some(Duration::ZERO), store_kind);
             assert_eq!(std::iter::from_fn(|| retries.after(&Unreachable, Duration::ZERO)).count(), expected);
         }
     }

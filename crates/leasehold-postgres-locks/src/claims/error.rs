@@ -50,6 +50,7 @@ impl ClaimError {
     }
 }
 
+/// Describes what a failed statement has done to the rows, for the error message.
 fn outcome(error: &tokio_postgres::Error) -> &'static str {
     if is_refusal(error) { "nothing was changed" } else { "it is unknown whether rows were changed" }
 }

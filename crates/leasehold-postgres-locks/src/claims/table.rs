@@ -25,15 +25,20 @@ use std::{fmt, marker::PhantomData};
 pub struct ClaimTable<K> {
     table: TableName,
     key: Identifier,
+    /// The `WHERE` condition for the rows that need work.
     ready: &'static str,
+    /// The `ORDER BY` list for claiming.
     order: Option<&'static str>,
+    /// The `SET` list for a finished row, or `None` to delete it.
     done: Option<&'static str>,
     statements: Statements,
     keys: PhantomData<fn() -> K>,
 }
 
+/// The SQL for a table, which is rebuilt whenever a setting changes.
 #[derive(Clone, Default)]
 struct Statements {
+    /// The quoted name of the table, for errors.
     table: String,
     claim: String,
     renew: String,
@@ -160,6 +165,7 @@ impl<K> ClaimTable<K> {
         &self.statements.give_back
     }
 
+    /// Returns the statement that reads the current fencing token of the row `$1`.
     pub(super) fn select_sql(&self) -> &str {
         &self.statements.select
     }

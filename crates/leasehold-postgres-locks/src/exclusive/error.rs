@@ -68,6 +68,7 @@ fn describe_wait(waited: Duration) -> String {
 }
 
 impl LockError<Infallible> {
+    /// Converts an error from before the work was started to the error type of that work.
     pub(super) fn into_any<E>(self) -> LockError<E> {
         match self {
             Self::Work(never) => match never {},

@@ -44,21 +44,24 @@ impl fmt::Debug for Interrupt {
 }
 
 /// Sends the cancel request when it is dropped, unless the work is done.
-pub(super) struct InterruptGuard(Option<(Interrupt, CancelToken)>);
+pub(super) struct InterruptGuard {
+    /// `None` if the guard is disarmed, or if no [`Interrupt`] is configured.
+    request: Option<(Interrupt, CancelToken)>,
+}
 
 impl InterruptGuard {
-    pub(super) fn begin(interrupt: Option<&Interrupt>, client: &Client) -> Self {
-        Self(interrupt.map(|interrupt| (interrupt.clone(), client.cancel_token())))
+    pub(super) fn arm(interrupt: Option<&Interrupt>, client: &Client) -> Self {
+        Self { request: interrupt.map(|interrupt| (interrupt.clone(), client.cancel_token())) }
     }
 
     pub(super) fn disarm(&mut self) {
-        self.0 = None;
+        self.request = None;
     }
 }
 
 impl Drop for InterruptGuard {
     fn drop(&mut self) {
-        let Some((Interrupt(cancel), token)) = self.0.take() else { return };
+        let Some((Interrupt(cancel), token)) = self.request.take() else { return };
         // During a panic no statement is running, so the request could only cancel a later one.
         if std::thread::panicking() {
             return;

@@ -17,7 +17,7 @@ impl TransactionLock {
     #[doc(hidden)]
     #[must_use]
     pub fn try_sql(&self) -> String {
-        format!("SELECT pg_try_{}", self.call())
+        format!("SELECT pg_try_{}", self.lock_call())
     }
 
     /// Returns the statements that wait for the lock, and their timeout, or `None` if the lock is only tried.
@@ -27,7 +27,7 @@ impl TransactionLock {
     #[must_use]
     pub fn wait_sql(&self) -> Option<(String, Duration)> {
         let wait = self.wait?;
-        let call = self.call();
+        let call = self.lock_call();
         let sql = format!(
             "SELECT set_config('leasehold.lock_timeout', current_setting('lock_timeout'), true);
              SET LOCAL lock_timeout = {};
@@ -39,15 +39,14 @@ impl TransactionLock {
     }
 
     /// Returns the call of the lock function, without its prefix `pg_` or `pg_try_`.
-    fn call(&self) -> String {
+    fn lock_call(&self) -> String {
         format!("advisory_xact_lock{}({})", if self.shared { "_shared" } else { "" }, self.key.args())
     }
 
-    pub(super) async fn take(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
+    /// Acquires the lock for `tx`. It tries once, and then waits if that is configured.
+    pub(super) async fn acquire(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
         // A simple query takes only one round trip.
-        let messages = tx.simple_query(&self.try_sql()).await;
-        let messages = messages.map_err(LockError::Postgres)?;
-        let is_granted = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
+        let messages = tx.simple_query(&self.try_sql()).await.map_err(LockError::Postgres)?;
         if messages.iter().any(is_granted) {
             return Ok(());
         }
@@ -64,7 +63,12 @@ impl TransactionLock {
     }
 }
 
+/// Returns whether `message` is a row with the value `true`, which a simple query returns as the text `t`.
+fn is_granted(message: &SimpleQueryMessage) -> bool {
+    matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))
+}
+
 /// Returns the first column of the first row.
-pub(super) fn first<T: FromSqlOwned>(rows: &[Row]) -> Result<Option<T>, Error> {
+pub(super) fn first_value<T: FromSqlOwned>(rows: &[Row]) -> Result<Option<T>, Error> {
     rows.first().map(|row| row.try_get(0)).transpose()
 }

@@ -1,4 +1,7 @@
 //! The errors of session locks.
+//!
+//! The *silence* of a lock is how long the server waits for an unreachable holder before it ends the session.
+//! A *proof* is the periodic query by which the holder confirms that it still has the lock.
 
 use crate::{error_text::said, key::Key};
 use std::{sync::Arc, time::Duration};

@@ -19,11 +19,14 @@ pub(super) struct OpenSession {
     pub(super) client: Client,
     /// The id of the server's process.
     pub(super) backend: i32,
+    /// Why the connection has ended, or `None` while it is open.
     end_reason_rx: watch::Receiver<Option<Arc<str>>>,
+    /// Set by the driver task when the server warns that a commit has not reached its synchronous standby.
     is_unreplicated: Arc<AtomicBool>,
 }
 
 impl OpenSession {
+    /// Connects, spawns the task that drives the connection, and asks for the id of the server's process.
     pub(super) async fn open<M>(config: &Config, tls: M) -> Result<Self, Error>
     where
         M: MakeTlsConnect<Socket>,
@@ -47,6 +50,7 @@ impl OpenSession {
             end_reason_tx.send_replace(Some(why.into()));
         });
 
+        // The session is built before the query, so that a failure or cancellation aborts the driver task.
         let mut session = Self { _driver: driver.into(), client, backend: 0, end_reason_rx, is_unreplicated };
         session.backend = pooler::backend(&session.client).await?;
         Ok(session)
@@ -69,13 +73,14 @@ impl OpenSession {
     }
 
     /// Waits until the connection has ended, and returns the reason.
-    pub(super) async fn end(&self) -> Arc<str> {
+    pub(super) async fn closed(&self) -> Arc<str> {
         let mut end_reason_rx = self.end_reason_rx.clone();
         let why = end_reason_rx.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
         why.unwrap_or_else(|| "its connection task has ended".into())
     }
 
-    /// Makes the server keep this session, but only while its host is reachable.
+    /// Makes the server keep this session while it is idle, but end it when this host has been unreachable
+    /// for `silence`.
     pub(super) async fn configure(&self, silence: Duration) -> Result<(), Error> {
         // Keepalives count in seconds. They are rounded up, because the lock must not be free before its
         // holder stops trusting it.
@@ -101,7 +106,7 @@ impl OpenSession {
             .await?;
 
         // A session that waits for the lock does not notice on its own that its client is gone. Not every
-        // system supports this check.
+        // system supports this check, so a failure is ignored.
         let _ = self.client.batch_execute("SET client_connection_check_interval = 1000").await;
         Ok(())
     }

@@ -1,27 +1,35 @@
 //! The settings of a session lock, and how it is acquired.
 
-use super::{NotLocked, SessionLock, open::OpenSession, trust_deadline};
+use super::{NotLocked, SessionLock, SessionLost, open::OpenSession, trust_deadline};
 use crate::{Connector, key::Key, pooler::is_one_session};
 use leasehold_core::{BootClock, Clock, Fence};
 use std::{sync::atomic::AtomicU64, time::Duration};
 use tokio::time::timeout;
 use tokio_postgres::{Config, Socket, error::SqlState, tls::MakeTlsConnect};
 
-/// The shortest [`silence`](WantedLock::silence). Systems count it in seconds.
+/// The shortest [`silence`](WantedLock::silence). It is enforced by TCP keepalives, which count in whole
+/// seconds.
 pub const MIN_SILENCE: Duration = Duration::from_secs(4);
 
 /// The longest [`silence`](WantedLock::silence).
 pub const MAX_SILENCE: Duration = Duration::from_secs(60 * 60);
 
+const DEFAULT_SILENCE: Duration = Duration::from_secs(10);
+
 /// The timeout of each step to the lock, except the wait for the lock itself. A longer `connect_timeout`
 /// applies to logins.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The timeout of each wait inside the pooler check. It is a fraction of a step, so that the check can repeat
+/// a wait and still report the pooler before its caller times out.
+const POOLER_PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// A builder for a [`SessionLock`], whose documentation has an example.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is locked before `take`"]
 pub struct WantedLock {
     key: Key,
+    /// How long to wait for the lock, or `None` to try it once.
     wait: Option<Duration>,
     silence: Duration,
 }
@@ -30,7 +38,7 @@ impl WantedLock {
     /// Creates the settings for the exclusive lock of `key`. By default, it waits for
     /// [`DEFAULT_WAIT`](crate::DEFAULT_WAIT), and has a [silence](Self::silence) of 10 s.
     pub fn new(key: impl Into<Key>) -> Self {
-        Self { key: key.into(), wait: Some(crate::DEFAULT_WAIT), silence: Duration::from_secs(10) }
+        Self { key: key.into(), wait: Some(crate::DEFAULT_WAIT), silence: DEFAULT_SILENCE }
     }
 
     /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`](crate::MAX_WAIT); other values
@@ -47,7 +55,7 @@ impl WantedLock {
     }
 
     /// Sets how long the server waits for an unreachable host before it releases the lock: [`MIN_SILENCE`] to
-    /// [`MAX_SILENCE`]. A proof is requested every third of this time.
+    /// [`MAX_SILENCE`]. The holder confirms the lock with a query every third of this time.
     pub const fn silence(mut self, silence: Duration) -> Self {
         self.silence = silence;
         self
@@ -81,17 +89,18 @@ impl WantedLock {
 
         let login_timeout = STEP_TIMEOUT.max(config.get_connect_timeout().copied().unwrap_or_default());
         let session = self.with_timeout(login_timeout, self.connect_to_primary(config, tls.clone())).await?;
-        // A second connection that is slow says nothing about a pooler.
+        // The second connection is opened before the pooler check, so that a slow login is not taken for a
+        // pooler.
         let other = self
             .with_timeout(login_timeout, async {
-                OpenSession::open(config, tls).await.map_err(self.error_mapper())
+                OpenSession::open(config, tls).await.map_err(|error| self.postgres_error(error))
             })
             .await?;
         self.with_timeout(2 * STEP_TIMEOUT, self.configure(&session, other)).await?;
 
         self.lock(&session).await?;
         let sent_at = BootClock.now();
-        let fence = self.with_timeout(STEP_TIMEOUT, self.fence(&session)).await?;
+        let fence = self.with_timeout(STEP_TIMEOUT, self.issue_fence(&session)).await?;
         let lock = SessionLock {
             session,
             key: self.key.clone(),
@@ -100,16 +109,9 @@ impl WantedLock {
             trusted_until: AtomicU64::new(trust_deadline(sent_at, self.silence).as_nanos()),
         };
 
-        // The first proof shows that the session still holds the lock.
-        match lock.prove().await {
-            Ok(_) => Ok(lock),
-            Err(super::SessionLost::Failed { key, error }) => Err(NotLocked::Postgres { key, error }),
-            Err(super::SessionLost::Silent { key, silence }) => {
-                Err(NotLocked::TimedOut { key, within: silence })
-            }
-            Err(ended @ super::SessionLost::Ended { .. }) => Err(NotLocked::Lost(ended)),
-            Err(_) => Err(NotLocked::Pooled { key: self.key.clone() }),
-        }
+        // Confirm that the session still holds the lock before the caller relies on it.
+        lock.prove().await.map_err(not_locked)?;
+        Ok(lock)
     }
 
     async fn with_timeout<T>(
@@ -122,8 +124,8 @@ impl WantedLock {
             .unwrap_or_else(|_| Err(NotLocked::TimedOut { key: self.key.clone(), within }))
     }
 
-    fn error_mapper(&self) -> impl Fn(tokio_postgres::Error) -> NotLocked + '_ {
-        |error| NotLocked::Postgres { key: self.key.clone(), error }
+    fn postgres_error(&self, error: tokio_postgres::Error) -> NotLocked {
+        NotLocked::Postgres { key: self.key.clone(), error }
     }
 
     async fn connect_to_primary<M>(&self, config: &Config, tls: M) -> Result<OpenSession, NotLocked>
@@ -131,8 +133,12 @@ impl WantedLock {
         M: MakeTlsConnect<Socket>,
         M::Stream: Send + 'static,
     {
-        let session = OpenSession::open(config, tls).await.map_err(self.error_mapper())?;
-        if session.query_value::<bool>("SELECT pg_is_in_recovery()").await.map_err(self.error_mapper())? {
+        let session = OpenSession::open(config, tls).await.map_err(|error| self.postgres_error(error))?;
+        let is_standby: bool = session
+            .query_value("SELECT pg_is_in_recovery()")
+            .await
+            .map_err(|error| self.postgres_error(error))?;
+        if is_standby {
             return Err(NotLocked::Standby { key: self.key.clone() });
         }
         Ok(session)
@@ -140,22 +146,24 @@ impl WantedLock {
 
     /// Makes sure that the connection has a session of its own, and sets that up.
     async fn configure(&self, session: &OpenSession, other: OpenSession) -> Result<(), NotLocked> {
-        if !is_one_session(&session.client, session.backend, &other.client, STEP_TIMEOUT / 4)
-            .await
-            .map_err(self.error_mapper())?
-        {
+        let is_dedicated =
+            is_one_session(&session.client, session.backend, &other.client, POOLER_PROBE_TIMEOUT)
+                .await
+                .map_err(|error| self.postgres_error(error))?;
+        if !is_dedicated {
             return Err(NotLocked::Pooled { key: self.key.clone() });
         }
-        session.configure(self.silence).await.map_err(self.error_mapper())
+        session.configure(self.silence).await.map_err(|error| self.postgres_error(error))
     }
 
+    /// Tries the lock once, and then waits for it in the server's queue if that is configured.
     async fn lock(&self, session: &OpenSession) -> Result<(), NotLocked> {
         let args = self.key.args();
         let try_lock = self.with_timeout(STEP_TIMEOUT, async {
             session
                 .query_value::<bool>(&format!("SELECT pg_try_advisory_lock({args})"))
                 .await
-                .map_err(self.error_mapper())
+                .map_err(|error| self.postgres_error(error))
         });
         if try_lock.await? {
             return Ok(());
@@ -164,27 +172,38 @@ impl WantedLock {
         let busy = |waited| NotLocked::Busy { key: self.key.clone(), waited };
         let Some(wait) = self.wait else { return Err(busy(Duration::ZERO)) };
         let statement = format!("SET lock_timeout = {}; SELECT pg_advisory_lock({args})", wait.as_millis());
-        let waited = self.with_timeout(wait.saturating_add(STEP_TIMEOUT), async {
+        let wait_for_lock = self.with_timeout(wait.saturating_add(STEP_TIMEOUT), async {
             session.client.batch_execute(&statement).await.map_err(|error| match error.code() {
                 Some(code) if *code == SqlState::LOCK_NOT_AVAILABLE => busy(wait),
-                _ => self.error_mapper()(error),
+                _ => self.postgres_error(error),
             })
         });
-        waited.await
+        wait_for_lock.await
     }
 
     /// Issues a fencing token, which is the id of a new transaction. Later ids are higher even after a
     /// restart, because the transaction writes a record to disk.
-    async fn fence(&self, session: &OpenSession) -> Result<Fence, NotLocked> {
+    async fn issue_fence(&self, session: &OpenSession) -> Result<Fence, NotLocked> {
         let number: i64 = session
             .query_value(
                 "SELECT pg_current_xact_id()::text::bigint, pg_logical_emit_message(true, 'leasehold', '')",
             )
             .await
-            .map_err(self.error_mapper())?;
+            .map_err(|error| self.postgres_error(error))?;
         if session.is_unreplicated() {
             return Err(NotLocked::Unreplicated { key: self.key.clone() });
         }
         Fence::new(number.unsigned_abs()).map_err(NotLocked::Fence)
+    }
+}
+
+/// Converts the failure of a new lock's first confirmation to an error of the acquisition.
+fn not_locked(lost: SessionLost) -> NotLocked {
+    match lost {
+        SessionLost::Failed { key, error } => NotLocked::Postgres { key, error },
+        SessionLost::Silent { key, silence } => NotLocked::TimedOut { key, within: silence },
+        SessionLost::Ended { .. } => NotLocked::Lost(lost),
+        // We have not unlocked it, so a missing lock also means that the session is shared.
+        SessionLost::Pooled { key } | SessionLost::Unlocked { key } => NotLocked::Pooled { key },
     }
 }

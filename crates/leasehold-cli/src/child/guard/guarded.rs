@@ -1,4 +1,7 @@
 //! Tracks the guard process of a command, and replaces it if it is killed.
+//!
+//! The [`Guard`] is a second process that kills the command's group if this process dies or is paused past
+//! the lease's deadline.
 
 use super::{
     super::{Reaper, group::Group},
@@ -13,34 +16,41 @@ use std::{
 /// A shared handle to the current guard of a command. It is empty if no guard could be started yet, or none
 /// is needed.
 #[derive(Debug, Clone)]
-pub(in super::super) struct GuardHandle {
+pub(in crate::child) struct GuardHandle {
     // A std mutex, because it is only held for writes that do not block.
     guard: Arc<Mutex<Option<Guard>>>,
+    /// The temporary directory that each guard removes if this process is killed.
     scratch: Option<PathBuf>,
 }
 
 impl GuardHandle {
-    pub(in super::super) fn new(guard: Option<Guard>, scratch: Option<&Path>) -> Self {
+    pub(in crate::child) fn new(guard: Option<Guard>, scratch: Option<&Path>) -> Self {
         Self { guard: Arc::new(Mutex::new(guard)), scratch: scratch.map(Path::to_owned) }
     }
 
     /// Sends a deadline, and returns whether that succeeded.
-    pub(in super::super) fn set_deadline(&self, until: Moment) -> bool {
+    pub(in crate::child) fn set_deadline(&self, until: Moment) -> bool {
         lock(&self.guard).as_ref().is_some_and(|guard| guard.set_deadline(until))
     }
 
     /// Returns whether the group needs another guard, because its own was killed or could not be started.
-    pub(in super::super) fn is_missing(&self, group: &Group) -> bool {
-        !group.is_gone()
-            && lock(&self.guard).as_ref().is_none_or(|guard| guard.is_gone() && !guard.has_killed())
+    pub(in crate::child) fn is_missing(&self, group: &Group) -> bool {
+        if group.is_gone() {
+            return false;
+        }
+        match lock(&self.guard).as_ref() {
+            // A guard that exited after killing the group has done its job, and is not replaced.
+            Some(guard) => guard.is_gone() && !guard.has_killed(),
+            None => true,
+        }
     }
 
     /// Tries to start another guard, which has no deadline yet. Blocks.
-    pub(in super::super) fn replace(&self, reaper: &Reaper, group: &Group) {
+    pub(in crate::child) fn replace(&self, reaper: &Reaper, group: &Group) {
         let result = reaper.start_guard(self.scratch.as_deref());
         let mut guard = lock(&self.guard);
         if guard.is_some() {
-            // Logged once, however often the start fails.
+            // A failed start leaves `None` behind, so the retries do not repeat this warning.
             let error = result.as_ref().err().map(tracing::field::display);
             tracing::warn!(
                 error,
@@ -54,12 +64,12 @@ impl GuardHandle {
     }
 
     /// Returns whether the guard has killed the group.
-    pub(in super::super) fn has_killed(&self) -> bool {
+    pub(in crate::child) fn has_killed(&self) -> bool {
         lock(&self.guard).as_ref().is_some_and(Guard::has_killed)
     }
 
     /// Lets the guard exit, because the group is gone.
-    pub(in super::super) fn dismiss(&self) {
+    pub(in crate::child) fn dismiss(&self) {
         if let Some(guard) = lock(&self.guard).take() {
             guard.dismiss();
         }

@@ -1,4 +1,7 @@
 //! The guard process: it reads deadlines, and kills the group when the latest has passed.
+//!
+//! Its parent holds a lease for a command, and sends the command's process group and each new deadline on
+//! standard input. The group is also killed if the parent dies. The [parent module](super) has the protocol.
 
 use super::super::group::Group;
 use leasehold::store::{BootClock, Clock, Moment};
@@ -11,8 +14,9 @@ use rustix::{
 };
 use std::{path::PathBuf, thread::sleep, time::Duration};
 
-/// The pause between two checks of a killed group, and the number of checks before the guard gives up.
+/// The pause between two checks of a killed group.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// The number of checks before the guard gives up on a group that does not die.
 const MAX_CHECKS: u32 = 2_000;
 
 /// The longest wait without reading the clock. The timeout of `poll` does not count the time of a suspend.
@@ -38,12 +42,13 @@ enum End {
     ParentGone,
 }
 
-/// Guards the group that is named on standard input.
+/// Guards the group that is named on standard input. Removes the directory `scratch` if the parent dies.
 pub(super) fn run(scratch: Option<PathBuf>) {
     // The guard must outlive its parent, so it ignores the signals that end the parent.
     SigSet::all().thread_block().ok();
     let mut watchdog = Watchdog::default();
     if let Some(group) = watchdog.watch() {
+        // Report the kill first, so that the parent does not take it for the command's own exit.
         write(stdout(), b"!").ok();
         kill(&Group::new(group));
     }
@@ -55,10 +60,11 @@ pub(super) fn run(scratch: Option<PathBuf>) {
     }
 }
 
+/// Sends KILL until no member runs any more, because a member may fork in the meantime.
 fn kill(group: &Group) {
     for _ in 0..MAX_CHECKS {
         group.signal(Signal::KILL);
-        if group.is_gone() || group.is_dead() {
+        if group.is_gone() || group.has_only_zombies() {
             break;
         }
         sleep(CHECK_INTERVAL);
@@ -66,7 +72,7 @@ fn kill(group: &Group) {
 }
 
 impl Watchdog {
-    /// Waits until there is a group to be killed, or none to be guarded.
+    /// Blocks until the group must be killed, and returns its id. Returns `None` if there is nothing to kill.
     fn watch(&mut self) -> Option<Pid> {
         loop {
             let wait = self.poll_timeout(BootClock.now());
@@ -90,7 +96,7 @@ impl Watchdog {
         Some(self.until?.since(now).min(MAX_WAIT))
     }
 
-    /// Waits at most `poll_timeout` for input, and reads it. Returns whether there was any.
+    /// Waits at most `wait` for input, and reads it. Returns whether there was any.
     fn poll_input(&mut self, wait: Option<Duration>) -> bool {
         // The conversion cannot fail, because the wait is at most a second.
         let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
@@ -105,14 +111,15 @@ impl Watchdog {
         }
         let mut buffer = [0; 4096];
         match read(stdin(), &mut buffer) {
-            Ok(length) if length > 0 => self.read(&buffer[..length]),
+            Ok(length) if length > 0 => self.feed(&buffer[..length]),
             Err(Errno::INTR | Errno::AGAIN) => {}
             Ok(_) | Err(_) => self.end = Some(End::ParentGone),
         }
         true
     }
 
-    fn read(&mut self, bytes: &[u8]) {
+    /// Buffers input, and applies each line that it completes.
+    fn feed(&mut self, bytes: &[u8]) {
         for byte in bytes {
             if *byte == b'\n' {
                 let line = std::mem::take(&mut self.partial_line);
@@ -130,11 +137,16 @@ impl Watchdog {
             None if line.is_empty() => self.end = Some(End::Dismissed),
             Some(("group", id)) => {
                 // Group 1 would mean all processes; see kill(2).
-                let group = id.parse().ok().filter(|id| *id > 1).and_then(Pid::from_raw);
-                self.group = group.or(self.group);
+                if let Ok(id) = id.parse::<i32>()
+                    && id > 1
+                {
+                    self.group = Pid::from_raw(id);
+                }
             }
             Some(("until", nanos)) => {
-                self.until = nanos.parse().ok().map(Moment::from_nanos).or(self.until);
+                if let Ok(nanos) = nanos.parse() {
+                    self.until = Some(Moment::from_nanos(nanos));
+                }
             }
             _ => {}
         }
@@ -147,7 +159,7 @@ mod tests {
 
     fn after(words: &[&str]) -> Watchdog {
         let mut watchdog = Watchdog::default();
-        words.iter().for_each(|word| watchdog.read(word.as_bytes()));
+        words.iter().for_each(|word| watchdog.feed(word.as_bytes()));
         watchdog
     }
 
@@ -183,7 +195,7 @@ mod tests {
         ]);
         assert_eq!(watchdog.group, Pid::from_raw(71));
         assert_eq!((watchdog.poll_timeout(NOW), watchdog.end), (Some(Duration::from_millis(100)), None));
-        watchdog.read(b"\xff\xfe\n");
+        watchdog.feed(b"\xff\xfe\n");
         assert_eq!(watchdog.group, Pid::from_raw(71), "half a number, and then no text");
     }
 
