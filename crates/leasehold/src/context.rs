@@ -43,9 +43,9 @@ pub(crate) struct Shared {
     pub(crate) probe: Probe,
     pub(crate) traces: Traces,
     /// The runtime of the workers: the one on which the node was started.
-    pub(crate) app: Handle,
-    /// The runtime of leasehold's own actors. This is `app`, unless the node was built with `renew_on`.
-    pub(crate) own: Handle,
+    pub(crate) worker_runtime: Handle,
+    /// The runtime of leasehold's own actors. This is `worker_runtime`, unless the node was built with `renew_on`.
+    pub(crate) internal_runtime: Handle,
     /// The highest fencing token seen for each lease. Acquire requests ask for a higher one.
     pub(crate) floors: Floors,
     /// Counts the actors that the node visits when it scans the workers' supervision trees.
@@ -136,7 +136,7 @@ impl Context {
 
     /// Replaces the deadline of `alarm`.
     pub(crate) fn set_alarm(&self, alarm: &mut Alarm, at: Moment) {
-        alarm.set_on(&self.own, at, self.until(at));
+        alarm.set_on(&self.internal_runtime, at, self.until(at));
     }
 }
 

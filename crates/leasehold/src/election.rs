@@ -381,7 +381,7 @@ impl ElectionState {
         let now = Instant::now();
         match self.lifecycle.advance(self.involvement(), now) {
             Next::Continue => {}
-            Next::WakeAt(at) => self.lifecycle_alarm.set_by(at, at - now),
+            Next::WakeAt(at) => self.lifecycle_alarm.set_if_earlier(at, at - now),
             Next::Stop => {
                 self.succession.on(SuccessionMsg::Unwilling(why.into()));
                 self.phase = Phase::Resting;
@@ -408,7 +408,7 @@ impl ElectionState {
         if matches!(successors, Some(Successors::Candidates)) && !self.succession.is_requested() {
             let until_last_candidate = self.succession.until_last_candidate();
             let me = me.clone();
-            let runtime = &self.args.ctx.own;
+            let runtime = &self.args.ctx.internal_runtime;
             let check = spawn_on(runtime, async move {
                 until_last_candidate.await;
                 let _ = me.cast(ElectionMsg::Withdraw { unless: Involvement::Leading, why: SHUTTING_DOWN });
@@ -578,12 +578,12 @@ impl ElectionState {
         let on_started =
             Callback::new(move |()| drop(election.cast(ElectionMsg::Term(TermEvent::Started(fence)))));
         let health = self.args.health.clone();
-        let on_need = Callback::new(move |check| health.need(check));
+        let on_need = Callback::new(move |check| health.add_dependency(check));
         let leadership = Leadership::new(on_need, warmth, takeover_trace, on_started);
 
         let ctx = &self.args.ctx;
         let worker = ElectedWorker::new(ctx.root.get_id());
-        let work = WorkState::elected(ctx.clock.clone(), ctx.app.clone(), worker, leadership);
+        let work = WorkState::elected(ctx.clock.clone(), ctx.worker_runtime.clone(), worker, leadership);
         Term::new(claim, Arc::new(work))
     }
 

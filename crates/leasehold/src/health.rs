@@ -111,7 +111,7 @@ impl Health {
         other: watch::Receiver<Option<Unfit>>,
     ) -> (Self, impl Future<Output = ()> + Send + use<>) {
         let health = self.fork();
-        health.need(other);
+        health.add_dependency(other);
         (health, async {})
     }
 
@@ -125,7 +125,7 @@ impl Health {
     }
 
     /// Adds a dependency: from now on, this replica is also unfit while `check` says so.
-    pub(crate) fn need(&self, check: Check) {
+    pub(crate) fn add_dependency(&self, check: Check) {
         self.0.dependencies.send_if_modified(|dependencies| {
             dependencies.retain(is_open);
             let is_new = !dependencies.iter().any(|known| known.same_channel(&check));
@@ -137,21 +137,21 @@ impl Health {
     }
 
     /// Returns why this replica is unfit, if it is.
-    pub(crate) fn refusal(&self) -> Option<Arc<str>> {
+    pub(crate) fn unfit_reason(&self) -> Option<Arc<str>> {
         self.0
             .network
             .as_ref()
             .and_then(|network| failure_of(&network.reachability))
-            .or_else(|| self.unmet_need())
+            .or_else(|| self.dependency_failure())
     }
 
     /// Returns why a dependency of the workers is unusable, if one is.
-    pub(crate) fn unmet_need(&self) -> Option<Arc<str>> {
+    pub(crate) fn dependency_failure(&self) -> Option<Arc<str>> {
         self.0.dependencies.borrow().iter().find_map(failure_of)
     }
 
     pub(crate) fn is_fit(&self) -> bool {
-        self.refusal().is_none()
+        self.unfit_reason().is_none()
     }
 
     pub(crate) fn witnesses(&self) -> Option<&Witnesses> {
@@ -216,7 +216,7 @@ impl Health {
 
     /// Returns why this replica should hand over, or `None` if it is fit or no other replica could take over.
     fn handoff_reason(&self) -> Option<Arc<str>> {
-        let reason = self.refusal()?;
+        let reason = self.unfit_reason()?;
         if self.has_successor() { Some(reason) } else { None }
     }
 
@@ -302,6 +302,6 @@ fn failure_of(check: &Check) -> Option<Arc<str>> {
 
 impl fmt::Debug for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Health({:?})", self.refusal())
+        write!(f, "Health({:?})", self.unfit_reason())
     }
 }

@@ -157,7 +157,7 @@ impl Node {
     where
         A: Actor,
     {
-        let worker_runtime = &self.inner.ctx.app;
+        let worker_runtime = &self.inner.ctx.worker_runtime;
         self.spawn_under_root(worker_runtime, actor, args, |_, reservation| drop(reservation)).await
     }
 
@@ -172,7 +172,7 @@ impl Node {
     where
         A: Actor,
     {
-        let internal_runtime = &self.inner.ctx.own;
+        let internal_runtime = &self.inner.ctx.internal_runtime;
         self.spawn_under_root(internal_runtime, actor, args, |actor: &ActorRef<A::Msg>, reservation| {
             let cell = actor.get_cell();
             let actor = actor.clone();
@@ -316,7 +316,7 @@ impl Node {
         let ctx = &self.inner.ctx;
         let parts = self.inner.begin_shutdown();
         ctx.is_draining.send_replace(parts.is_first && server.is_some());
-        let internal_runtime = &ctx.own;
+        let internal_runtime = &ctx.internal_runtime;
         let shutdown_task = internal_runtime.spawn(stop::stop(parts, within));
         if let Some(server) = server {
             let _drain = EndDrainOnDrop(ctx);
@@ -377,7 +377,7 @@ impl Inner {
             let parts = self.begin_shutdown();
             if parts.is_first {
                 self.ctx.set_shutdown_trigger(trigger);
-                let internal_runtime = &self.ctx.own;
+                let internal_runtime = &self.ctx.internal_runtime;
                 drop(internal_runtime.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
             }
         }

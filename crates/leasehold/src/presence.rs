@@ -269,7 +269,7 @@ impl RosterEntry {
         let store = ctx.store.clone();
         let root = ctx.root.clone();
 
-        let runtime = &ctx.own;
+        let runtime = &ctx.internal_runtime;
         let task = spawn_on(runtime, async move {
             loop {
                 tokio::select! {

@@ -124,8 +124,8 @@ where
 {
     async move {
         let fence = lock.fence();
-        let app = Handle::current();
-        let term = new_term(&lock, &app);
+        let worker_runtime = Handle::current();
+        let term = new_term(&lock, &worker_runtime);
 
         // The closure is called inside `catch_unwind`, because it may panic before it returns a future.
         let guarded_work = |term| {
@@ -145,7 +145,7 @@ where
             lock,
             term,
             factory,
-            app,
+            worker_runtime,
             report: report_tx,
             child_failure: child_failure.clone(),
         };

@@ -1,6 +1,6 @@
 //! Remembers the *floor* of each lease: the highest fencing token that this node has seen.
 
-use crate::observe::origins::REMEMBERED;
+use crate::observe::origins::MAX_REMEMBERED_LEASES;
 use leasehold_core::{Fence, LeaseName, sync::lock};
 use std::{
     collections::HashMap,
@@ -21,7 +21,7 @@ impl Floors {
     pub(crate) fn raise(&self, name: &LeaseName, fence: Option<Fence>) {
         let Some(fence) = fence else { return };
         let mut floors = lock(&self.0);
-        if floors.len() >= REMEMBERED && !floors.contains_key(name) {
+        if floors.len() >= MAX_REMEMBERED_LEASES && !floors.contains_key(name) {
             floors.clear();
         }
         let floor = floors.entry(name.clone()).or_insert(fence);

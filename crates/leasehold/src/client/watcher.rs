@@ -41,12 +41,12 @@ pub(crate) enum WatcherMsg {
     Inspected(LeaseRecord),
     /// Notify the holder of this claim when a record contradicts the claim. The callback gets `None` if the
     /// lease was granted to this process again.
-    Hold {
+    WatchClaim {
         claim: Claim,
         holder: Callback<Option<LeaseRecord>>,
     },
-    /// Cancel the notifications that `Hold` has asked for.
-    LetGo {
+    /// Cancel the notifications that `WatchClaim` has asked for.
+    UnwatchClaim {
         name: LeaseName,
         attempt: AttemptId,
     },
@@ -132,8 +132,8 @@ impl Actor for Watcher {
                 }
             }
             WatcherMsg::Inspected(record) => state.on_inspected(record),
-            WatcherMsg::Hold { claim, holder } => state.holdings.add(claim, holder, &state.store, &me),
-            WatcherMsg::LetGo { name, attempt } => state.holdings.remove(&name, attempt),
+            WatcherMsg::WatchClaim { claim, holder } => state.holdings.add(claim, holder, &state.store, &me),
+            WatcherMsg::UnwatchClaim { name, attempt } => state.holdings.remove(&name, attempt),
             WatcherMsg::ObservedHeld(record) => state.holdings.on_record(&record),
             WatcherMsg::Close { done } => {
                 state.clear();

@@ -268,7 +268,7 @@ impl Candidate {
             is_standing_by: self.is_standing_by(),
         };
         let wait = head_start.wait_until_over(ctx.clone(), options.name.clone());
-        let runtime = &ctx.own;
+        let runtime = &ctx.internal_runtime;
         alarm.ring_after(runtime, async move {
             wait.await;
             // An unfit replica waits longer, so that a cold one, which can do the work, goes first.

@@ -50,7 +50,7 @@ impl Node {
 
         // Keep the watch alive until the last receiver is dropped or the node stops.
         let node_stopped = self.stopped();
-        let runtime = &ctx.own;
+        let runtime = &ctx.internal_runtime;
         spawn_on(runtime, async move {
             tokio::select! {
                 () = leader_tx.closed() => {}

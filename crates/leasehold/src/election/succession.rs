@@ -298,7 +298,7 @@ impl Succession {
         // of a proposal that the state machine ignores.
         self.trace = trace;
         self.is_acquiring = false;
-        if let Some(why) = self.health.refusal() {
+        if let Some(why) = self.health.unfit_reason() {
             return self.machine.step(self.ctx.now(), Event::Unfit { handoff, why });
         }
 

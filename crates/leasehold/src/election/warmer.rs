@@ -197,7 +197,7 @@ impl Warmer {
                 let pause = if self.has_failed { self.retry_backoff.next_delay() } else { Duration::ZERO };
                 let pool = pool.clone();
                 let me = self.me.clone();
-                let runtime = &self.ctx.own;
+                let runtime = &self.ctx.internal_runtime;
                 let task = spawn_on(runtime, async move {
                     sleep(pause).await;
                     me.call(WarmerMsg::Permit(pool.acquire().await));
@@ -279,7 +279,7 @@ impl Warmer {
         }
         let me = self.me.clone();
         let run_id = self.run_id;
-        let runtime = &self.ctx.own;
+        let runtime = &self.ctx.internal_runtime;
         let timer = spawn_on(runtime, async move {
             sleep(time_left).await;
             me.call(WarmerMsg::Overdue(run_id));
@@ -320,7 +320,7 @@ impl Warmer {
         };
 
         let started_at = Instant::now();
-        let task = spawn_on(&self.ctx.app, work.instrument(span.clone()));
+        let task = spawn_on(&self.ctx.worker_runtime, work.instrument(span.clone()));
         self.state = State::Running(Box::new(Run {
             started_at,
             span,
@@ -408,7 +408,7 @@ impl Warmer {
 
     /// Drops `value` in a task of its own, because the user's destructor may be slow or panic.
     fn drop_value(&self, value: WarmUpOutput) {
-        spawn_on(&self.ctx.app, async move { drop(value) });
+        spawn_on(&self.ctx.worker_runtime, async move { drop(value) });
     }
 
     fn update_cold_gauge(&mut self, is_cold: bool) {

@@ -158,7 +158,7 @@ impl Renewer {
     fn spawn_worker(&self, me: ActorCell, args: &RenewerArgs) -> Option<Callback<Notice>> {
         let RenewerArgs { ctx, term, holder, .. } = args;
         let holder = holder.clone();
-        match self.factory.spawn_worker(term.clone(), me, &ctx.app) {
+        match self.factory.spawn_worker(term.clone(), me, &ctx.worker_runtime) {
             Ok(SpawnedWorker { cell, join, notify }) => {
                 self.guard.fill(cell);
                 if let Some(note) = &term.claim.inherited {
@@ -167,7 +167,7 @@ impl Renewer {
                 let term = term.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if
                 // the tree is killed.
-                let runtime = &ctx.own;
+                let runtime = &ctx.internal_runtime;
                 spawn_on(runtime, async move {
                     let not_started = join_actor(join).await;
                     if not_started.is_some() {

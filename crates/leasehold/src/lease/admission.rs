@@ -69,7 +69,7 @@ impl BackloggedHold {
         let ctx = hold.node.context().clone();
         // Enter the node's runtime, because observers may need one and the caller may run on another
         // executor.
-        let runtime_guard = ctx.own.enter();
+        let runtime_guard = ctx.internal_runtime.enter();
         let access = hold.demand.access;
         hold.telemetry = Some(HoldTelemetry::begin(&ctx, &hold.choice, access, &mut hold.options));
         drop(runtime_guard);
@@ -93,7 +93,7 @@ impl BackloggedHold {
                 handle_tx.send(handle).is_ok()
             }
         });
-        let entry = ctx.store.admission().enqueue(&ctx.own, queue, on_admission);
+        let entry = ctx.store.admission().enqueue(&ctx.internal_runtime, queue, on_admission);
         Self { entry, pending, handle_rx, ctx, shutdown, limits, is_exclusive: !access.is_shared() }
     }
 
@@ -102,7 +102,7 @@ impl BackloggedHold {
     async fn wait(mut self) -> Result<HoldHandle, HoldError> {
         let end = {
             // The timers belong to the node's runtime, because the caller may run on another executor.
-            let runtime = self.ctx.own.clone();
+            let runtime = self.ctx.internal_runtime.clone();
             let mut waiting = pin!(self.wait_for_admission());
             poll_fn(|context| {
                 let _entered = runtime.enter();

@@ -148,7 +148,7 @@ impl Drop for LeaseGuard {
         let Some(scoped_term) = self.scoped_term.take() else { return };
         // Ending the actors of the term needs a runtime, so enter the node's if this thread has none.
         let lacks_runtime = Handle::try_current().is_err_and(|error| error.is_missing_context());
-        let _runtime = lacks_runtime.then(|| self.node.context().own.enter());
+        let _runtime = lacks_runtime.then(|| self.node.context().internal_runtime.enter());
         if std::thread::panicking() {
             scoped_term.end(WorkerOutcome::Failed("the owner of the guard panicked".into()));
         } else {

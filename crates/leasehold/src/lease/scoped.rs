@@ -74,7 +74,7 @@ struct ScopedClaim {
 impl ScopedTerm {
     fn new(args: &RenewerArgs, cell: Arc<WorkerCell>) -> Self {
         // Register work that has no actor, so that the release waits for its end.
-        cell.fill_with_none();
+        cell.mark_started_without_actor();
         // Count the work as blocked until its first poll. Otherwise a caller that has stopped polling would
         // keep a lease that it knows nothing about.
         args.term.work.liveness.expect_poll();
@@ -185,7 +185,7 @@ impl Drop for ScopedTerm {
         });
         // Most work starts no tasks, so the join usually completes without a spawn.
         if join_work.as_mut().now_or_never().is_none() {
-            spawn_on(&self.ctx.own, join_work);
+            spawn_on(&self.ctx.internal_runtime, join_work);
         }
     }
 }

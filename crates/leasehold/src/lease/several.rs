@@ -109,7 +109,7 @@ impl MultiHold {
     ) -> Result<Finished<ErasedOutput>, HoldError> {
         let name = self.primary_name.clone();
         let ctx = self.lease.node.context();
-        let node_runtime = ctx.own.clone();
+        let node_runtime = ctx.internal_runtime.clone();
         let trace_origin = ctx.traces.caller();
         let hold = Box::pin(self.hold(work)).in_current_span();
         let task = spawn_owned(&node_runtime, async move { trace_origin.poll(hold).await });
@@ -134,7 +134,7 @@ impl MultiHold {
         work_state.liveness.expect_poll();
         let work_future = combined_term.run(run_work, WorkError::describe);
         let work_task = ElectedWorker::scope(self.lease.owner.worker.clone(), work_future);
-        let task_result = spawn_owned(&self.lease.node.context().app, work_task).await.flatten();
+        let task_result = spawn_owned(&self.lease.node.context().worker_runtime, work_task).await.flatten();
         let hold_result = self.join().await;
 
         // A panic's payload can be discarded, because `hold_result` has its message.
@@ -192,8 +192,11 @@ impl MultiHold {
     /// leases acquired so far.
     async fn try_round(&mut self) -> Result<ScopedTerm, RoundError> {
         let ctx = self.lease.node.context();
-        let work_state =
-            Arc::new(WorkState::new(ctx.clock.clone(), ctx.app.clone(), self.lease.owner.worker.clone()));
+        let work_state = Arc::new(WorkState::new(
+            ctx.clock.clone(),
+            ctx.worker_runtime.clone(),
+            self.lease.owner.worker.clone(),
+        ));
         let mut combined_term = ScopedTerm::without_claims(ctx.clone(), work_state.clone());
         for (name, access) in &self.names {
             let lease = self.single_lease(name, *access);

@@ -124,7 +124,7 @@ impl HoldTask {
         let new_work = || {
             Arc::new(WorkState::new(
                 ctx.clock.clone(),
-                ctx.app.clone(),
+                ctx.worker_runtime.clone(),
                 self.inbox.shutdown.owner.worker.clone(),
             ))
         };

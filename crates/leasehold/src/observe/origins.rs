@@ -14,7 +14,7 @@ use std::{
 ///
 /// The node's cache of the highest fencing tokens has the same limit. That cache is only a second safeguard,
 /// because a store that can lose its counter issues no token below its clock.
-pub(crate) const REMEMBERED: usize = 1 << 14;
+pub(crate) const MAX_REMEMBERED_LEASES: usize = 1 << 14;
 
 /// The traces of the latest terms of each lease, as far as this process knows them. A stale write is linked
 /// to the trace of its term. Empty without a propagator.
@@ -45,7 +45,7 @@ impl Origins {
             return;
         }
         let mut terms_by_lease = lock(&self.terms);
-        if terms_by_lease.len() >= REMEMBERED && !terms_by_lease.contains_key(name) {
+        if terms_by_lease.len() >= MAX_REMEMBERED_LEASES && !terms_by_lease.contains_key(name) {
             terms_by_lease.clear();
         }
         let terms = terms_by_lease.entry(name.clone()).or_default();
@@ -68,7 +68,7 @@ impl Origins {
     /// Records a loss, so that this node's next takeover of the lease can link to it.
     pub(crate) fn remember_loss(&self, name: &LeaseName, loss: Loss) {
         let mut losses = lock(&self.losses);
-        if losses.len() >= REMEMBERED {
+        if losses.len() >= MAX_REMEMBERED_LEASES {
             losses.clear();
         }
         losses.insert(name.clone(), loss);

@@ -90,7 +90,7 @@ pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &Store
 }
 
 /// Logs that a background retry of a release has failed too.
-pub(crate) fn release_open(claim: &Claim, error: &StoreError) {
+pub(crate) fn release_unconfirmed(claim: &Claim, error: &StoreError) {
     debug!(lease = %claim.name, fence = claim.fence.get(), %error, "the release was retried, and is still not confirmed");
 }
 

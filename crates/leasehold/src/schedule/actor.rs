@@ -289,7 +289,7 @@ impl ScheduleState {
             if until > LONGEST_SLEEP { LONGEST_SLEEP } else { until + self.pauses.jitter(self.args.jitter) };
         let ctx = &self.args.settings.ctx;
         self.alarm.clear();
-        self.alarm.set_by(ctx.now().after(pause), pause);
+        self.alarm.set_if_earlier(ctx.now().after(pause), pause);
     }
 
     /// Drains, and asks the running jobs to end `within` this time. Only the first request counts.

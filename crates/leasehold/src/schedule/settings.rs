@@ -142,7 +142,7 @@ impl Settings {
 
     pub(super) fn report_failure(&self, failure: Failure) {
         if let Some(hook) = &self.on_failure {
-            hook.call(&self.name, failure, &self.ctx.app);
+            hook.call(&self.name, failure, &self.ctx.worker_runtime);
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) struct LockHolderArgs {
     pub(super) term: Term,
     pub(super) factory: Box<dyn WorkerFactory>,
     /// The runtime on which the user's work runs.
-    pub(super) app: Handle,
+    pub(super) worker_runtime: Handle,
     pub(super) report: oneshot::Sender<Report>,
     /// Receives the cause if a task or an actor that the work started fails.
     pub(super) child_failure: Arc<OnceLock<Arc<str>>>,
@@ -116,11 +116,12 @@ impl Actor for LockHolder {
         me: ActorRef<LockHolderMsg>,
         state: &mut LockHolderState,
     ) -> Result<(), ActorProcessingErr> {
-        let Some(LockHolderArgs { lock, term, factory, app, report, .. }) = state.args.take() else {
+        let Some(LockHolderArgs { lock, term, factory, worker_runtime, report, .. }) = state.args.take()
+        else {
             return Ok(());
         };
         let SpawnedWorker { cell, join, notify: _ } =
-            match factory.spawn_worker(term.clone(), me.get_cell(), &app) {
+            match factory.spawn_worker(term.clone(), me.get_cell(), &worker_runtime) {
                 Ok(spawned_worker) => spawned_worker,
                 Err(error) => {
                     // Tell the guard that there is no worker to kill.
@@ -131,10 +132,10 @@ impl Actor for LockHolder {
         self.kill_on_drop.fill(cell);
 
         let (joined_tx, joined_rx) = watch::channel(false);
-        let monitor = app.spawn(monitor_session(lock, term.clone(), me.clone(), joined_rx));
+        let monitor = worker_runtime.spawn(monitor_session(lock, term.clone(), me.clone(), joined_rx));
         // The joiner runs outside of the supervision tree, so that it still waits for the worker and releases
         // the lock if the tree is killed.
-        app.spawn(async move {
+        worker_runtime.spawn(async move {
             // `join` resolves when the worker has started, and yields the handle of its task.
             if let Ok(Ok(worker)) = join.await {
                 let _ = worker.await;

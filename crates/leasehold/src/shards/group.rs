@@ -521,7 +521,7 @@ impl Group {
 
     /// Schedules a reconciliation for no later than `at`.
     fn reconcile_at(&mut self, at: Instant) {
-        self.alarm.set_by(at, at - Instant::now());
+        self.alarm.set_if_earlier(at, at - Instant::now());
     }
 
     /// Updates the view and the plan, and then starts, stops and moves what the plan requires.
@@ -628,7 +628,7 @@ impl Group {
         let Settings { health, needs_connection_until, weight, .. } = &self.settings;
         let conditions = Conditions {
             weight: if self.leaving.is_some() || !self.may_lead() { 0 } else { *weight },
-            unfit: health.refusal(),
+            unfit: health.unfit_reason(),
             is_unproven: now < *needs_connection_until && health.is_unproven(),
             peers: (!self.view.members.is_empty()).then(|| self.view.peers()),
         };
@@ -665,7 +665,7 @@ impl Group {
             quarantined: self.member_health.is_quarantined(now),
             crashes: self.crash_history.as_ref().map_or(0, CrashHistory::crashes),
             fails_warm_ups: self.member_health.fails_warm_ups(),
-            lacks_database: health.unmet_need().is_some(),
+            lacks_database: health.dependency_failure().is_some(),
             load: self.view.load_of(node.replica()),
             paused: &self.paused,
         });

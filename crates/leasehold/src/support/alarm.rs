@@ -39,7 +39,7 @@ impl<T: Copy + Ord> Alarm<T> {
     }
 
     /// Sets the deadline to `at`, which is `wait` from now, unless an earlier deadline is set.
-    pub(crate) fn set_by(&mut self, at: T, wait: Duration) {
+    pub(crate) fn set_if_earlier(&mut self, at: T, wait: Duration) {
         if self.at.is_none_or(|current| at < current) {
             self.set_on(&Handle::current(), at, wait);
         }

@@ -42,7 +42,7 @@ use tokio::{
 /// lease is released (I6).
 pub(crate) struct Children {
     /// The user's runtime, on which all children run.
-    app: Handle,
+    worker_runtime: Handle,
     registry: Arc<Registry>,
     /// The actor that renews the lease. It is the parent of the actors whose failure ends the term, so they
     /// end whenever renewal ends (I5).
@@ -90,9 +90,9 @@ struct ChildSet {
 pub(super) type BlockingResult<T> = Result<T, Box<dyn Any + Send>>;
 
 impl Children {
-    pub(super) fn new(app: Handle, elected_worker: Option<ElectedWorker>) -> Self {
+    pub(super) fn new(worker_runtime: Handle, elected_worker: Option<ElectedWorker>) -> Self {
         Self {
-            app,
+            worker_runtime,
             registry: Arc::default(),
             renewer: OnceLock::new(),
             origin: OnceLock::new(),
@@ -147,7 +147,7 @@ impl Children {
         };
 
         if let Some(mut running) = self.lock_if_open() {
-            running.tasks.spawn_on(guarded_task, &self.app);
+            running.tasks.spawn_on(guarded_task, &self.worker_runtime);
         }
     }
 
@@ -179,7 +179,7 @@ impl Children {
         let calls = running.blocking_calls.get_or_insert_default();
         // Reap finished calls, so that the set does not grow during a long term.
         while calls.try_join_next().is_some() {}
-        calls.spawn_blocking_on(Box::new(job) as Box<dyn FnOnce() + Send>, &self.app);
+        calls.spawn_blocking_on(Box::new(job) as Box<dyn FnOnce() + Send>, &self.worker_runtime);
         Some(result_rx)
     }
 
@@ -193,7 +193,7 @@ impl Children {
         let Some(mut running) = self.lock_if_open() else {
             return Err(SpawnErr::StartupFailed(Box::new(TermIsOver)));
         };
-        let _runtime_guard = self.app.enter();
+        let _runtime_guard = self.worker_runtime.enter();
         let registry = Arc::downgrade(&self.registry);
         let parent = match self.renewer.get() {
             Some(renewer) if on_end.is_none() => renewer.clone(),
@@ -238,7 +238,7 @@ impl Children {
     fn root_in(&self, running: &mut ChildSet, role: Role) -> Root {
         let new_forest = || {
             let budget = running.walk_budget.clone().unwrap_or_default();
-            Forest::new(self.app.clone(), self.renewer.get().cloned(), budget, running.is_closed)
+            Forest::new(self.worker_runtime.clone(), self.renewer.get().cloned(), budget, running.is_closed)
         };
         Root::new(running.forest.get_or_insert_with(new_forest).clone(), role)
     }

@@ -36,7 +36,7 @@ const STOPPING_WALK_INTERVAL: Duration = Duration::from_millis(10);
 /// All supervision trees of one term. Created when the term starts its first actor.
 pub(super) struct Forest {
     /// The user's runtime, on which the walks and timers run.
-    app: Handle,
+    worker_runtime: Handle,
     /// The actor that renews the lease, and to which roots are initially linked, if the term has one.
     renewer: Option<ActorCell>,
     /// Mirrors `state.killed.is_some()`, so that a root can check it on every poll without the lock.
@@ -82,7 +82,7 @@ struct EarlyDeadline {
 
 impl Forest {
     pub(super) fn new(
-        app: Handle,
+        worker_runtime: Handle,
         renewer: Option<ActorCell>,
         budget: WalkBudget,
         is_over: bool,
@@ -92,7 +92,12 @@ impl Forest {
             budget: BudgetShare::new(budget),
             ..State::default()
         };
-        Arc::new(Self { app, renewer, is_over: AtomicBool::new(is_over), state: Mutex::new(state) })
+        Arc::new(Self {
+            worker_runtime,
+            renewer,
+            is_over: AtomicBool::new(is_over),
+            state: Mutex::new(state),
+        })
     }
 
     /// Records whether the worker is stopping or asked to stop, and restarts the walks at the matching
@@ -130,7 +135,7 @@ impl Forest {
         let timer = if times.is_empty() {
             None
         } else {
-            Some(spawn_on(&self.app, kill_overdue_at(Arc::downgrade(self), times)).into())
+            Some(spawn_on(&self.worker_runtime, kill_overdue_at(Arc::downgrade(self), times)).into())
         };
         state.stop = Some(Stop { early_deadlines, _timer: timer });
     }
@@ -138,7 +143,8 @@ impl Forest {
     /// Starts the periodic walks, unless they already run, the term is over, or there is no tree.
     fn ensure_walker(self: &Arc<Self>, state: &mut State) {
         if state.walker.is_none() && state.killed.is_none() && !state.trees.is_empty() {
-            state.walker = Some(spawn_on(&self.app, walk_at_intervals(Arc::downgrade(self))).into());
+            state.walker =
+                Some(spawn_on(&self.worker_runtime, walk_at_intervals(Arc::downgrade(self))).into());
         }
     }
 

@@ -34,10 +34,10 @@ pub(crate) struct WorkState {
 
 impl WorkState {
     /// Creates the state for a hold. `worker` is the elected worker that takes the hold, if any. Children run
-    /// on `app`.
-    pub(crate) fn new(clock: Arc<dyn Clock>, app: Handle, worker: Option<ElectedWorker>) -> Self {
+    /// on `worker_runtime`.
+    pub(crate) fn new(clock: Arc<dyn Clock>, worker_runtime: Handle, worker: Option<ElectedWorker>) -> Self {
         Self {
-            children: Children::new(app, worker),
+            children: Children::new(worker_runtime, worker),
             liveness: Liveness::new(clock),
             quiesce: Quiesce::default(),
             leadership: None,
@@ -49,11 +49,11 @@ impl WorkState {
     /// Creates the state for a term of an election.
     pub(crate) fn elected(
         clock: Arc<dyn Clock>,
-        app: Handle,
+        worker_runtime: Handle,
         worker: ElectedWorker,
         leadership: Leadership,
     ) -> Self {
-        let work = Self::new(clock, app, Some(worker));
+        let work = Self::new(clock, worker_runtime, Some(worker));
         Self { leadership: Some(Box::new(leadership)), ..work }
     }
 

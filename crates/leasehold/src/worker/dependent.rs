@@ -16,11 +16,16 @@ pub(crate) struct DependentFactory {
 }
 
 impl WorkerFactory for DependentFactory {
-    fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+    fn spawn_worker(
+        &self,
+        term: Term,
+        renewer: ActorCell,
+        worker_runtime: &Handle,
+    ) -> Result<SpawnedWorker, SpawnErr> {
         self.parent.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
         // The parent's release waits for this guard, which is kept until the new worker has been joined.
         let release_guard = self.parent.work.children.add_dependent()?;
-        let worker = self.inner.spawn_worker(term.limited_by(&self.parent), renewer, app)?;
+        let worker = self.inner.spawn_worker(term.limited_by(&self.parent), renewer, worker_runtime)?;
         term.work.children.keep_until_joined(release_guard);
         Ok(worker)
     }

@@ -1,7 +1,7 @@
 //! Starts workers without exposing their types to the rest of the crate.
 //!
 //! The caller is the *renewer*, the actor that keeps the lease alive and supervises the worker. It must never
-//! be blocked, so a factory calls the user's closures on the user's runtime, `app`.
+//! be blocked, so a factory calls the user's closures on the user's runtime, `worker_runtime`.
 
 use super::{
     BeforeWork, LocalWorker, Notice, Worker,
@@ -18,9 +18,14 @@ use tokio::runtime::Handle;
 
 /// Starts a worker for each term.
 pub(crate) trait WorkerFactory: Send + Sync + 'static {
-    /// Starts a worker as the renewer's child on the `app` runtime. Returns before the worker's `pre_start`
+    /// Starts a worker as the renewer's child on the `worker_runtime` runtime. Returns before the worker's `pre_start`
     /// has run, so that a slow start does not delay renewals.
-    fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr>;
+    fn spawn_worker(
+        &self,
+        term: Term,
+        renewer: ActorCell,
+        worker_runtime: &Handle,
+    ) -> Result<SpawnedWorker, SpawnErr>;
 
     /// Returns whether the worker has a startup phase that can take time or fail, as an actor does.
     fn has_start(&self) -> bool {
@@ -44,14 +49,14 @@ pub(crate) struct SpawnedWorker {
     pub(crate) notify: Callback<Notice>,
 }
 
-/// Starts an actor on `app`, whichever runtime the caller is on.
+/// Starts an actor on `worker_runtime`, whichever runtime the caller is on.
 pub(super) fn spawn_linked_on<A: Actor>(
     actor: A,
     args: A::Arguments,
     renewer: ActorCell,
-    app: &Handle,
+    worker_runtime: &Handle,
 ) -> Result<(ActorRef<A::Msg>, StartTask), SpawnErr> {
-    let _runtime_guard = app.enter();
+    let _runtime_guard = worker_runtime.enter();
     ActorRuntime::spawn_linked_instant(None, actor, args, renewer)
 }
 
@@ -71,7 +76,12 @@ impl<W: Worker> ActorFactory<W> {
 }
 
 impl<W: Worker> WorkerFactory for ActorFactory<W> {
-    fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+    fn spawn_worker(
+        &self,
+        term: Term,
+        renewer: ActorCell,
+        worker_runtime: &Handle,
+    ) -> Result<SpawnedWorker, SpawnErr> {
         let startup = Startup::new(&term, self.local.clone());
         let worker = supervised_worker(&term, startup.clone(), term.work.children.root(Role::Worker));
         let make = self.make.clone();
@@ -83,7 +93,7 @@ impl<W: Worker> WorkerFactory for ActorFactory<W> {
         });
         let args =
             Start::<W> { before: self.before.clone(), make: Box::new(move || make(worker_term)), on_notice };
-        let (actor, join) = spawn_linked_on(worker, args, renewer, app)?;
+        let (actor, join) = spawn_linked_on(worker, args, renewer, worker_runtime)?;
         let cell = Some(actor.get_cell());
         let notify = move |notice| startup.notify(&term, notice);
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })

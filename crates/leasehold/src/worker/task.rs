@@ -32,7 +32,12 @@ impl TaskFactory {
 }
 
 impl WorkerFactory for TaskFactory {
-    fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+    fn spawn_worker(
+        &self,
+        term: Term,
+        renewer: ActorCell,
+        worker_runtime: &Handle,
+    ) -> Result<SpawnedWorker, SpawnErr> {
         let worker_term = term.clone();
         let make_work = self.make_work.clone();
         let before_work = self.before_work.clone();
@@ -47,7 +52,8 @@ impl WorkerFactory for TaskFactory {
             make_work(worker_term).await
         }));
 
-        let (actor, join) = spawn_linked_on(TaskWorker, Job { work, term: term.clone() }, renewer, app)?;
+        let (actor, join) =
+            spawn_linked_on(TaskWorker, Job { work, term: term.clone() }, renewer, worker_runtime)?;
         // A future has no separate startup phase, so it counts as started at once.
         if let Some(leadership) = term.work.leadership() {
             leadership.on_started.call(());

@@ -129,7 +129,12 @@ impl<A: Actor> TreeFactory<A> {
 impl<A: Actor> WorkerFactory for TreeFactory<A> {
     /// Spawns the root from a separate task, because its name comes from the user's closure, which must not
     /// run in the renewer.
-    fn spawn_worker(&self, term: Term, _: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+    fn spawn_worker(
+        &self,
+        term: Term,
+        _: ActorCell,
+        worker_runtime: &Handle,
+    ) -> Result<SpawnedWorker, SpawnErr> {
         let startup = Startup::new(&term, self.local.clone());
         // The `Root` is created before the task, so that it sees a request to stop that arrives before the
         // start.
@@ -137,7 +142,7 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
         let start: BoxFuture<'static, _> =
             Box::pin(spawn_root(self.make.clone(), self.before.clone(), term.clone(), startup.clone(), root));
         let notify = Callback::new(move |notice| startup.notify(&term, notice));
-        Ok(SpawnedWorker { cell: None, join: app.spawn(start), notify })
+        Ok(SpawnedWorker { cell: None, join: worker_runtime.spawn(start), notify })
     }
 
     fn has_start(&self) -> bool {

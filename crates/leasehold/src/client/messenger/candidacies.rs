@@ -315,7 +315,7 @@ impl Candidacies {
 
     fn set_timer(&mut self) {
         if let Some((first, _)) = self.due.first().copied() {
-            self.refresh_alarm.set_by(first, first - Instant::now());
+            self.refresh_alarm.set_if_earlier(first, first - Instant::now());
         }
     }
 }

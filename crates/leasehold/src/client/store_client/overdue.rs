@@ -108,7 +108,7 @@ impl OverdueRelease {
             }
             Release::Refused(error) | Release::Unknown(error) => error,
         };
-        telemetry::release_open(&self.claim, &self.error);
+        telemetry::release_unconfirmed(&self.claim, &self.error);
         None
     }
 
@@ -120,7 +120,7 @@ impl OverdueRelease {
         match store.release(&self.claim, &options, self.floor, Duration::MAX).await {
             Release::Released | Release::NotHolder(_) => store.on_answer(),
             Release::Refused(error) | Release::Unknown(error) => {
-                telemetry::release_open(&self.claim, &error);
+                telemetry::release_unconfirmed(&self.claim, &error);
                 if error.retry() == Retry::Soon {
                     return ControlFlow::Continue(());
                 }

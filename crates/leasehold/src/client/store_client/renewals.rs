@@ -267,7 +267,7 @@ impl Renewals {
     fn set_timer(&mut self, now: Moment) {
         let Some((first, _)) = self.agenda.wakes.first_key_value() else { return self.alarm.clear() };
         let at = first.at.min(now.after(MAX_SLEEP));
-        self.alarm.set_by(at, at.since(now));
+        self.alarm.set_if_earlier(at, at.since(now));
     }
 }
 

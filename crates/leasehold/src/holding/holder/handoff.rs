@@ -51,7 +51,7 @@ impl HeldTerm {
             return;
         }
 
-        let is_stuck = self.health.as_ref().and_then(Health::unmet_need).is_some();
+        let is_stuck = self.health.as_ref().and_then(Health::dependency_failure).is_some();
         let end_kind = if is_stuck { EndKind::HandoffOfStuckWorker } else { EndKind::Handoff };
         self.prepare_handoff(id, &mut ask, end_kind);
         self.observers.requesters.push(requester);
@@ -114,7 +114,7 @@ impl HeldTerm {
         let claim = self.term.claim.clone();
         let reserve = self.settings.trust_for_worker();
         let me = self.me.clone();
-        let runtime = &self.ctx.own;
+        let runtime = &self.ctx.internal_runtime;
         let check = spawn_on(runtime, async move {
             loop {
                 let trust = claim.grant.remaining();

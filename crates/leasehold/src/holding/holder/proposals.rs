@@ -178,7 +178,7 @@ impl Proposals {
                 .collect();
             replicas.retain(|replica| *replica != ctx.replica);
             let Some(probes) = probes else { return holder.call(HolderMsg::Candidates(Some(replicas))) };
-            spawn_on(&ctx.app, async move {
+            spawn_on(&ctx.worker_runtime, async move {
                 probes.choose(&mut replicas).await;
                 holder.call(HolderMsg::Candidates(Some(replicas)));
             });
@@ -225,7 +225,7 @@ impl Proposals {
         } else {
             None
         };
-        let runtime = &self.ctx.own;
+        let runtime = &self.ctx.internal_runtime;
         let task = spawn_on(runtime, check.run(inviter.cloned(), self.probes.clone()));
         self.open.insert(
             to.clone(),
@@ -252,7 +252,7 @@ impl Proposals {
         let pause = REMIND_AFTER.max(latency * REMIND_AFTER_ROUND_TRIPS).min(max_pause);
         let messenger = self.ctx.messenger.clone();
         let message = wire::encode(yours, &self.ctx.replica);
-        let runtime = &self.ctx.own;
+        let runtime = &self.ctx.internal_runtime;
         let task = spawn_on(runtime, async move {
             sleep(pause).await;
             let _ = messenger.cast(MessengerMsg::Send { to, message });
@@ -329,7 +329,7 @@ impl CandidateCheck {
         let Some(probes) = probes else { return Ok(()) };
         let candidate = self.candidate.clone();
         // The connection belongs to the runtime of the workers.
-        let dial_task = self.ctx.app.spawn(async move { probes.check(&candidate).await });
+        let dial_task = self.ctx.worker_runtime.spawn(async move { probes.check(&candidate).await });
         dial_task.await.unwrap_or_else(|_| Err("it could not be dialled".into()))
     }
 

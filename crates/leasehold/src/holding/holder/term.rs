@@ -140,7 +140,7 @@ impl HeldTerm {
         let holder = Callback::new(move |record: Option<LeaseRecord>| {
             me.call(HolderMsg::LeaseChanged(record.map(Box::new)));
         });
-        let _ = self.ctx.watcher.cast(WatcherMsg::Hold { claim: self.claim().clone(), holder });
+        let _ = self.ctx.watcher.cast(WatcherMsg::WatchClaim { claim: self.claim().clone(), holder });
         let _ = self.ctx.messenger.cast(MessengerMsg::Listen);
     }
 
@@ -491,7 +491,7 @@ impl HeldTerm {
             return self.me.call(HolderMsg::Resumed);
         };
         let me = self.me.clone();
-        let runtime = &self.ctx.own;
+        let runtime = &self.ctx.internal_runtime;
         spawn_on(runtime, async move {
             if resumed_rx.await.is_ok() {
                 me.call(HolderMsg::Resumed);
@@ -716,7 +716,7 @@ impl Drop for HeldTerm {
     fn drop(&mut self) {
         if self.is_watched {
             let Claim { name, attempt, .. } = self.claim().clone();
-            let _ = self.ctx.watcher.cast(WatcherMsg::LetGo { name, attempt });
+            let _ = self.ctx.watcher.cast(WatcherMsg::UnwatchClaim { name, attempt });
         }
 
         // The end is normally recorded by now. If the holder was killed or panicked instead, tell the

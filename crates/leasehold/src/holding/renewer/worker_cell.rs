@@ -39,7 +39,7 @@ impl WorkerCell {
     }
 
     /// Records that a worker that is not an actor has started, so that the holder waits for its end.
-    pub(crate) fn fill_with_none(&self) {
+    pub(crate) fn mark_started_without_actor(&self) {
         let _ = self.target.set(KillTarget::NoActor);
     }
 
