@@ -1,4 +1,5 @@
-//! Batches the database requests of one process. All its terms share one stream of commits, and one of reads.
+//! Batches the database requests of one process. All its terms (the periods in which it holds a lease) share
+//! one stream of commits, and one of reads.
 //!
 //! Each stream has one batch in flight. No timer collects a batch: the next one has what has arrived in the
 //! meantime.
@@ -32,24 +33,27 @@ use room::MemoryBudget;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The memory budget for all uncommitted changes: four full batches of 1,024 times 4 KiB. A single party gets
-/// half, so it can fill one batch while another is in flight.
+/// The memory budget for all uncommitted changes: four full batches of 1,024 times 4 KiB. A single
+/// [`room::Party`] may use half of it, so it can fill one batch while another is in flight.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
 
-/// The class of a key's work, for fair scheduling. Queues serve the classes in rotation, so that none waits
-/// for a backlog of another.
+/// The class of a key's work, for fair scheduling. Queues serve the classes in rotation, so that a backlog in
+/// one class does not delay the others.
+///
+/// Stored work is either announced by its sender, found by the periodic search of the database, or left over
+/// after a key has handled one page of its due rows.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum WorkClass {
     /// A caller waits for the work. What a term does for itself, and the save of a checkpoint, count as calls
     /// too.
     Call,
-    /// A commit or a hint has announced a row.
+    /// Work that a local commit or a notification from another replica has announced.
     Announced,
-    /// The search has found messages, or a page has left some.
+    /// Messages that the search has found, or that are left over.
     Mailbox,
-    /// The search has found a due timer.
+    /// A due timer that the search has found.
     Timer,
-    /// The search has found a due alarm, or a page has left it.
+    /// A due alarm that the search has found, or that is left over.
     Alarm,
 }
 
@@ -104,6 +108,8 @@ impl Backend {
     /// Uses up the budget of uncommitted changes, for the test cluster. Each party can then have only one
     /// small change uncommitted.
     pub(crate) fn fill_room(&self) -> room::Reservation {
-        self.uncommitted.charge(room::Party::new(0, WorkClass::Call, 0), UNCOMMITTED_BYTES)
+        // The numbers of real owners start at 1, so this is charged to none of them.
+        const NO_OWNER: u64 = 0;
+        self.uncommitted.charge(room::Party::new(NO_OWNER, WorkClass::Call, 0), UNCOMMITTED_BYTES)
     }
 }

@@ -4,6 +4,9 @@
 //! Each shard and each checkpoint has an *owner row*: the fencing token and the process of the term that has
 //! claimed it, and the sequence number of that term's last commit. A [`Part`] is written only if the row is
 //! as its term has left it.
+//!
+//! A *term* is an unbroken period of holding a lease. A *kind* is all entities of one type, and is served by
+//! one *group* of shards.
 
 pub(crate) mod admin;
 pub(crate) mod bulk;
@@ -56,7 +59,7 @@ pub(crate) const SLOTS: u32 = 4096;
 /// leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
-/// Reads the name and the shard count of the group that serves a kind.
+/// Returns `[name, shard_count]` of the group that serves a kind, or `None` if the kind has no group.
 pub(crate) async fn group_of(database: &dyn Database, kind: &str) -> Result<Option<[String; 2]>, Fault> {
     const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
     let rows = database.query(FIND, &[kind]).await?;
@@ -123,6 +126,12 @@ pub(crate) fn slot_of(key: &str) -> u32 {
     LAYOUT.shard_of(key)
 }
 
+/// A string that sorts after every key.
+fn beyond_all_keys() -> String {
+    // A key has at most 200 bytes, and 51 of these characters have 204.
+    char::MAX.to_string().repeat(51)
+}
+
 /// The pauses before a request that has failed is sent again.
 pub(crate) fn retry_pauses() -> Backoff {
     backoff(Duration::from_millis(10), Duration::from_millis(500))
@@ -138,8 +147,10 @@ pub(crate) enum Install {
     Never,
 }
 
+/// The future of a database request.
 pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Fault>>;
 
+/// A driver for the database that stores entities and checkpoints.
 pub(crate) trait Database: Send + Sync {
     /// The address of the database, without user and password.
     fn address(&self) -> &str;
@@ -162,21 +173,29 @@ pub(crate) trait Database: Send + Sync {
     /// Asks for the revision of the tables. A migration or a restore can change it at any time.
     fn revision(&self) -> Answer<'_, Revision>;
 
-    /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or
-    /// `bigint`s; NULL is returned as the empty text. `@` stands for what the names of the tables begin with,
-    /// `@instance` for a text that differs in a copy of the database, `@now` for the time, `@epoch` for the
-    /// beginning of 1970, and `@millis(column)` for a time in milliseconds since then. `@numbers($1)` selects
-    /// the numbers of a value that is a JSON array, as the column `value`. `@transaction` is equal for the
-    /// rows of the table `message` that one transaction has inserted.
+    /// Runs an infrequent statement that is written for both databases. Its parameters are strings, and its
+    /// columns must be `text` or `bigint`. NULL is returned as the empty string.
     ///
-    /// Two more keep SQLite from choosing by its statistics. `id = @each($2)` holds for each number of the
-    /// last value, which is such an array; SQLite runs the statement once for each. `@indexed_by(name)`
-    /// follows a table, and names the index that SQLite must use; `TABLE_pkey` is its primary key.
+    /// The driver expands these placeholders:
     ///
-    /// `postgres/sql/idioms.sql` explains the idioms that steer PostgreSQL. These statements have three more.
-    /// `kind || '' = $1` is a condition that no index can serve. `(task IS NULL) = (SELECT 1 = 1)` has a
-    /// subquery in place of a variable. `LIMIT (SELECT …)` hides the limit, or PostgreSQL may sort on the
-    /// tables of release 0.1.6, where it plans without the settings of the functions.
+    /// * `@name`: the table `name`, with the driver's prefix or schema.
+    /// * `@instance`: a string that differs in a copy of the database.
+    /// * `@now` and `@epoch`: the current time and the Unix epoch.
+    /// * `@millis(column)`: a time in milliseconds since the Unix epoch.
+    /// * `@numbers($1)`: selects the numbers of a JSON array, as the column `value`.
+    /// * `@transaction`: equal for the rows of `message` that one transaction has inserted.
+    /// * `id = @each($2)`: matches each number of the last parameter, which is a JSON array. SQLite runs the
+    ///   statement once for each number, so that its plan does not depend on statistics.
+    /// * `@indexed_by(name)`: follows a table, and names the index that SQLite must use. `TABLE_pkey` is the
+    ///   primary key.
+    ///
+    /// These idioms steer PostgreSQL's planner, in addition to those in `postgres/sql/idioms.sql`:
+    ///
+    /// * `kind || '' = $1` is a condition that no index can serve.
+    /// * `(task IS NULL) = (SELECT 1 = 1)` has a subquery, because a constant would be simplified, and the
+    ///   condition would no longer match the index.
+    /// * `LIMIT (SELECT …)` hides the limit. Otherwise PostgreSQL may sort on the tables of release 0.1.6,
+    ///   where the statement runs without the planner settings of the installed functions.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of
@@ -188,8 +207,8 @@ pub(crate) trait Database: Send + Sync {
         replacing: Option<&'a str>,
     ) -> Answer<'a, (String, i64)>;
 
-    /// Writes each part whose owner row allows it. Returns the indexes and owner rows of the others.
-    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>>;
+    /// Writes each part whose owner row allows it, and returns the others.
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>>;
 
     /// Returns one value for each read.
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>>;
@@ -287,6 +306,28 @@ impl Part {
     pub(crate) fn writes(&self) -> bool {
         self.previous != Some(self.sequence)
     }
+
+    /// Whether this is the first part of a term, which takes the owner row over.
+    pub(crate) const fn is_claim(&self) -> bool {
+        self.previous.is_none()
+    }
+
+    /// Whether the part changes any row besides its owner row.
+    pub(crate) const fn has_rows(&self) -> bool {
+        !self.states.is_empty()
+            || !self.alarms.is_empty()
+            || !self.receipts.is_empty()
+            || !self.mail.is_empty()
+            || !self.entries.is_empty()
+    }
+}
+
+/// A part that a commit has not written.
+pub(crate) struct UnwrittenPart {
+    /// The index of the part in its batch.
+    pub(crate) index: usize,
+    /// The part's owner row, or `None` if that does not exist.
+    pub(crate) owner_row: Option<OwnerRow>,
 }
 
 /// An owner row, as a commit has found it.
@@ -303,12 +344,14 @@ impl OwnerRow {
     }
 }
 
+/// The serialized state of an entity or checkpoint, with the version of its format.
 #[derive(Clone)]
 pub(crate) struct State {
     pub(crate) version: i64,
     pub(crate) json: Bytes,
 }
 
+/// The unnamed timer of an entity, as a commit sets it.
 #[derive(Clone, Copy)]
 pub(crate) struct Alarm {
     pub(crate) slot: u32,
@@ -322,6 +365,7 @@ pub(crate) struct Alarm {
 pub(crate) struct Receipt {
     pub(crate) id: Arc<str>,
     pub(crate) reply: Bytes,
+    /// How long the receipt is kept after its commit.
     pub(crate) keep: Duration,
 }
 
@@ -331,8 +375,8 @@ pub(crate) struct Read {
     pub(crate) kind: Arc<str>,
     pub(crate) key: Arc<str>,
     pub(crate) of: Table,
-    /// The bytes for which the reader has reserved memory. For a page, that is for its messages, its timers
-    /// and each type of its tasks.
+    /// The maximum number of bytes to return, for which the reader has reserved memory. In a page, it applies
+    /// separately to the messages, the timers and each type of task.
     pub(crate) allowance: usize,
 }
 
@@ -347,12 +391,14 @@ impl Read {
 #[derive(Clone)]
 pub(crate) enum Table {
     State,
+    /// The receipt of the call with this id.
     Receipt(Arc<str>),
     /// The receipt of a user's id with the mark of release 0.1.6. The answer can also be the packed receipt
     /// of another entity.
     MarkedReceipt(Arc<str>),
     /// The key's alarm, which is found only if it is due.
     Alarm,
+    /// A page of the key's due messages, timers and tasks.
     Page(PageRead),
     /// The head of the key's history.
     History,
@@ -378,7 +424,8 @@ pub(crate) enum Record {
     },
 }
 
-/// A row of the table `suspect`: work that has been under way at a crash, or will have been if one comes now.
+/// A row of the table `suspect`, which counts the crashes during one piece of work. It is written before the
+/// work runs, so that a crash leaves it behind.
 #[derive(Clone)]
 pub(crate) struct Mark {
     pub(crate) kind: Arc<str>,

@@ -8,8 +8,8 @@ pub mod relay;
 use crate::{
     Storage,
     database::{
-        AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Mark, OwnerRow, Part, Read, Record,
-        Revision, Swept, Table,
+        AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Mark, Part, Read, Record, Revision,
+        Swept, Table, UnwrittenPart,
         messages::{Backlog, Found, MessageSearch, TaskSearch, Update},
         retention::{Corrected, ExpiryStep},
     },
@@ -46,6 +46,7 @@ pub struct Carries {
     pub receipt: bool,
     /// Whether the commit has the result of a task.
     pub result: bool,
+    /// Whether the commit writes a checkpoint.
     pub checkpoint: bool,
     /// The key of the receiver of its first message.
     pub receiver: Option<Arc<str>>,
@@ -54,11 +55,15 @@ pub struct Carries {
 /// How a request fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
+    /// The database cannot be reached.
     Unavailable,
     /// The server's time limit has ended the request.
     Cancelled,
+    /// The database refuses a row.
     Rejected,
+    /// The disk is full.
     Full,
+    /// No answer arrives, so the sender does not know the outcome.
     Unknown,
 }
 
@@ -68,7 +73,9 @@ pub struct Fate {
     /// The delay until the request is carried out. `None` if it is never carried out. Only a commit can be
     /// carried out after its answer.
     pub runs_after: Option<Duration>,
+    /// The delay until the sender gets its answer or error.
     pub answers_after: Duration,
+    /// The error that replaces the answer, even if the request was carried out.
     pub failure: Option<Failure>,
 }
 
@@ -92,7 +99,7 @@ pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + S
     Storage::new(Arc::new(InterceptedDatabase { storage: storage.clone(), decide: Box::new(decide) }))
 }
 
-/// Takes all room for uncommitted changes until the result is dropped, as many busy shards would.
+/// Exhausts the memory budget for uncommitted changes until the result is dropped, as many busy shards would.
 #[must_use]
 pub fn fill_room(storage: &Storage) -> Box<dyn Send> {
     Box::new(storage.backend.fill_room())
@@ -108,25 +115,44 @@ impl InterceptedDatabase {
         self.storage.database()
     }
 
-    fn without_keys<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
+    /// Decides and applies the fate of a request that concerns no particular entity.
+    fn intercept_keyless<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
         let fate = (self.decide)(&Request { verb, keys: Vec::new(), bytes: 0, carries: Carries::default() });
         apply_fate(fate, request)
+    }
+}
+
+/// Summarizes a commit for the function that decides its fate.
+fn describe_commit(parts: &[Part]) -> Request {
+    let states = || parts.iter().filter(|part| &*part.kind != CHECKPOINT).flat_map(|part| &part.states);
+    let all_mail = || parts.iter().flat_map(|part| &part.mail).map(|(_, mail)| mail);
+    let first_message = all_mail().flat_map(|mail| &mail.sent).find(|row| row.is_message());
+    Request {
+        verb: Verb::Commit,
+        keys: states().map(|(key, _)| key.clone()).collect(),
+        bytes: states().flat_map(|(_, state)| state).map(|state| state.json.len()).sum(),
+        carries: Carries {
+            receipt: parts.iter().any(|part| !part.receipts.is_empty()),
+            result: all_mail().any(|mail| matches!(mail.update, Some(Update::Result { .. }))),
+            checkpoint: parts.iter().any(|part| &*part.kind == CHECKPOINT && !part.states.is_empty()),
+            receiver: first_message.map(|message| message.key.clone()),
+        },
     }
 }
 
 /// Runs a request, delays it or fails it, as its fate says.
 fn apply_fate<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a, T> {
     Box::pin(async move {
-        let mut left = fate.answers_after;
+        let mut remaining = fate.answers_after;
         let mut answer = None;
         if let Some(delay) = fate.runs_after
-            && delay <= left
+            && delay <= remaining
         {
             sleep(delay).await;
-            left -= delay;
+            remaining -= delay;
             answer = Some(request.await);
         }
-        sleep(left).await;
+        sleep(remaining).await;
         let (kind, why) = match (fate.failure, answer) {
             (None, Some(answer)) => return answer,
             (Some(Failure::Unavailable), _) => (FaultKind::Unavailable, "is not available"),
@@ -145,7 +171,7 @@ impl Database for InterceptedDatabase {
     }
 
     fn id(&self) -> Answer<'_, String> {
-        self.without_keys(Verb::Other, self.inner().id())
+        self.intercept_keyless(Verb::Other, self.inner().id())
     }
 
     fn table(&self, name: &str) -> String {
@@ -157,11 +183,11 @@ impl Database for InterceptedDatabase {
     }
 
     fn revision(&self) -> Answer<'_, Revision> {
-        self.without_keys(Verb::Other, self.inner().revision())
+        self.intercept_keyless(Verb::Other, self.inner().revision())
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
-        self.without_keys(Verb::Other, self.inner().query(sql, values))
+        self.intercept_keyless(Verb::Other, self.inner().query(sql, values))
     }
 
     fn assign<'a>(
@@ -170,28 +196,18 @@ impl Database for InterceptedDatabase {
         to: &'a Layout,
         replacing: Option<&'a str>,
     ) -> Answer<'a, (String, i64)> {
-        self.without_keys(Verb::Other, self.inner().assign(kind, to, replacing))
+        self.intercept_keyless(Verb::Other, self.inner().assign(kind, to, replacing))
     }
 
-    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
-        let states = parts.iter().filter(|part| &*part.kind != CHECKPOINT).flat_map(|part| &part.states);
-        let bytes = states.clone().flat_map(|(_, state)| state).map(|state| state.json.len()).sum();
-        let keys = states.map(|(key, _)| key.clone()).collect();
-        let mut mail = parts.iter().flat_map(|part| &part.mail);
-        let mut sent = mail.clone().flat_map(|(_, mail)| &mail.sent);
-        let carries = Carries {
-            receiver: sent.find(|new| new.name.is_none()).map(|new| new.key.clone()),
-            receipt: parts.iter().any(|part| !part.receipts.is_empty()),
-            result: mail.any(|(_, mail)| matches!(mail.update, Some(Update::Result { .. }))),
-            checkpoint: parts.iter().any(|part| &*part.kind == CHECKPOINT && !part.states.is_empty()),
-        };
-        let fate = (self.decide)(&Request { verb: Verb::Commit, keys, bytes, carries });
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>> {
+        let fate = (self.decide)(&describe_commit(&parts));
         let database = self.inner().clone();
         let commit = Box::pin(async move { database.commit(parts).await });
         let Some(delay) = fate.runs_after.filter(|delay| *delay > fate.answers_after) else {
             return apply_fate(fate, commit);
         };
-        // The commit arrives even if its sender has crashed by then.
+        // The commit is to run after its answer. Spawn it on the runtime of the underlying storage, so that
+        // it arrives even if its sender has crashed by then. `apply_fate` then only produces the error.
         self.storage.backend.health.runtime.spawn(async move {
             sleep(delay).await;
             commit.await
@@ -207,30 +223,30 @@ impl Database for InterceptedDatabase {
     }
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
-        self.without_keys(Verb::SearchAlarms, self.inner().due(search))
+        self.intercept_keyless(Verb::SearchAlarms, self.inner().due(search))
     }
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
-        self.without_keys(Verb::SearchAlarms, self.inner().search(search))
+        self.intercept_keyless(Verb::SearchAlarms, self.inner().search(search))
     }
 
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
-        self.without_keys(Verb::SearchAlarms, self.inner().due_tasks(search))
+        self.intercept_keyless(Verb::SearchAlarms, self.inner().due_tasks(search))
     }
 
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
-        self.without_keys(Verb::Other, self.inner().mark(marks))
+        self.intercept_keyless(Verb::Other, self.inner().mark(marks))
     }
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
-        self.without_keys(Verb::Other, self.inner().count(kind))
+        self.intercept_keyless(Verb::Other, self.inner().count(kind))
     }
 
     fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
-        self.without_keys(Verb::Other, self.inner().correct_expiries(step))
+        self.intercept_keyless(Verb::Other, self.inner().correct_expiries(step))
     }
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
-        self.without_keys(Verb::Other, self.inner().sweep(swept, limit))
+        self.intercept_keyless(Verb::Other, self.inner().sweep(swept, limit))
     }
 }

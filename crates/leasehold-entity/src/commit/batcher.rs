@@ -1,7 +1,9 @@
 //! Sends the batches of changes, one at a time, and finds out what became of those that failed.
 //!
-//! A batch has one *part* for each [`Owner`]. The database writes a part only if the owner row still has the
-//! part's previous sequence number, and then gives the row the part's own number.
+//! A batch has one *part* for each [`Owner`], which is the holder of one shard or checkpoint. Each owner has
+//! an *owner row* in the database with the sequence number of its last write. The database writes a part only
+//! if that row still has the part's previous sequence number, and then gives the row the part's own number.
+//! An owner's first part is its *claim*, which takes the row over.
 //!
 //! After an unknown outcome, a part is *in doubt*: it may have been written, or may still be. Its owner then
 //! sends nothing but an empty part with the same previous number, which *settles* the doubt:
@@ -11,7 +13,7 @@
 //!   after one more empty part.
 //!
 //! The [`Queue`] isolates the keys of a failed batch. This file decides when a change that keeps failing is
-//! rejected.
+//! rejected, together with its *lineage*: the later changes of the same key that build on it.
 
 use super::{
     Owner,
@@ -22,7 +24,7 @@ use super::{
 };
 use crate::{
     StorageError, TARGET,
-    database::{Database, Fault, FaultKind, OwnerRow, Part, retry_pauses},
+    database::{Database, Fault, FaultKind, Part, UnwrittenPart, retry_pauses},
 };
 use leasehold::{extension::Instruments, store::backoff::Backoff};
 use std::{
@@ -40,7 +42,7 @@ use tracing::{Instrument, field::Empty};
 const MAX_BATCH_CHANGES: usize = 1024;
 /// How long a shard that is being handed over waits for a change that fails. A longer wait would hold up a
 /// successor that may be able to commit.
-const LEAVE_AFTER: Duration = Duration::from_secs(2);
+const HANDOFF_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Unless the database has refused its row, a change is rejected only after it has failed alone this many
 /// times. Fewer may be chance.
 const REJECT_AFTER_FAILURES: u32 = 5;
@@ -76,9 +78,9 @@ struct Batcher<'a> {
     database: Arc<dyn Database>,
     queue: Queue<'a, Change>,
     /// The latest batch. Its senders are told while the database works on the next one.
-    written: Vec<Change>,
+    written_batch: Vec<Change>,
     /// The parts in doubt, in the order in which they are to be settled.
-    doubts: Vec<InDoubtPart>,
+    in_doubt_parts: Vec<InDoubtPart>,
     /// How many parts in doubt the next request settles. A failure halves this, because the row of one owner
     /// may be locked for long.
     settle_count: usize,
@@ -107,7 +109,7 @@ struct InDoubtPart {
     /// The sequence number of the part in doubt.
     sequence: i64,
     /// The sequence number of the empty part that settles it.
-    settling: i64,
+    settling_sequence: i64,
     /// Whether the owner row has shown that the part was written.
     is_written: bool,
     /// Whether the log has said that the outcome is still unknown.
@@ -119,8 +121,8 @@ impl<'a> Batcher<'a> {
         Self {
             database,
             queue,
-            written: Vec::new(),
-            doubts: Vec::new(),
+            written_batch: Vec::new(),
+            in_doubt_parts: Vec::new(),
             settle_count: 1,
             settle_at: Instant::now(),
             settle_pauses: retry_pauses(),
@@ -129,15 +131,17 @@ impl<'a> Batcher<'a> {
         }
     }
 
+    /// Commits batches until the channel of changes is closed.
     async fn run(mut self) {
         loop {
-            // The next steps can end changes, which must not overtake those that are written.
-            if !self.doubts.is_empty() || self.queue.has_isolated_items() {
+            // Settling and aborting can end changes. The changes of a key must end in order, so confirm the
+            // previous batch first.
+            if !self.in_doubt_parts.is_empty() || self.queue.has_isolated_items() {
                 self.confirm_written();
             }
 
-            self.doubts.retain(|doubt| doubt.owner.error().is_none());
-            if !self.doubts.is_empty() && self.settle_at <= Instant::now() {
+            self.in_doubt_parts.retain(|in_doubt| in_doubt.owner.error().is_none());
+            if !self.in_doubt_parts.is_empty() && self.settle_at <= Instant::now() {
                 let has_answered = self.settle().await;
                 if !has_answered {
                     self.await_database().await;
@@ -147,19 +151,19 @@ impl<'a> Batcher<'a> {
                 self.end_aborted(None);
             }
 
-            let changes = self.queue.next_beside(self.written.len());
+            let changes = self.queue.next_pipelined(self.written_batch.len());
             if !changes.is_empty() {
                 self.commit(changes).await;
-            } else if !self.written.is_empty() {
+            } else if !self.written_batch.is_empty() {
                 self.confirm_written();
             } else {
-                let until = if self.doubts.is_empty() { None } else { Some(self.settle_at) };
+                let until = if self.in_doubt_parts.is_empty() { None } else { Some(self.settle_at) };
                 let is_open = self.queue.wait(until).await;
                 if !is_open {
                     return;
                 }
-                // The first change of a burst must not take a commit for itself while the other turns are
-                // ready to run.
+                // Let the other ready tasks submit their changes, so that the first change of a burst does
+                // not get a batch to itself.
                 tokio::task::yield_now().await;
             }
         }
@@ -168,7 +172,9 @@ impl<'a> Batcher<'a> {
     /// Ends the changes of the latest batch. This must come before any other change ends, since those of one
     /// key end in their order.
     fn confirm_written(&mut self) {
-        self.written.drain(..).for_each(Change::confirm);
+        for change in self.written_batch.drain(..) {
+            change.confirm();
+        }
     }
 
     /// Sends `changes` as one batch, and confirms the previous batch while the database works on it.
@@ -188,12 +194,14 @@ impl<'a> Batcher<'a> {
         let parts: Arc<[Part]> = by_owner().map(|group| group[0].owner.part(group)).collect();
 
         let sent_at = Instant::now();
-        let previous_batch = std::mem::take(&mut self.written);
+        let previous_batch = std::mem::take(&mut self.written_batch);
         let confirm_previous = async {
             if !previous_batch.is_empty() {
-                // The task of the connection sends the new batch first.
+                // Yield, so that the connection's task sends the new batch before the callbacks run.
                 tokio::task::yield_now().await;
-                previous_batch.into_iter().for_each(Change::confirm);
+                for change in previous_batch {
+                    change.confirm();
+                }
             }
         };
         let (answer, ()) =
@@ -208,13 +216,13 @@ impl<'a> Batcher<'a> {
         };
 
         self.queue.succeeded(&changes, sent_at.elapsed());
-        for (index, row) in unwritten_parts {
-            owners[index].end_unless_written(&parts[index], row);
+        for UnwrittenPart { index, owner_row } in unwritten_parts {
+            owners[index].end_unless_written(&parts[index], owner_row);
         }
         for (owner, part) in owners.iter().zip(&*parts) {
             owner.last_sequence.store(part.sequence, SeqCst);
         }
-        self.written = changes;
+        self.written_batch = changes;
     }
 
     /// Gives up the changes of a sorted batch whose owner has ended, or whose lineage is rejected.
@@ -248,8 +256,8 @@ impl<'a> Batcher<'a> {
         parts: Arc<[Part]>,
         changes: &[Change],
         instruments: Option<&Instruments>,
-    ) -> Result<Vec<(usize, Option<OwnerRow>)>, Fault> {
-        let claims = parts.iter().filter(|part| part.previous.is_none()).count();
+    ) -> Result<Vec<UnwrittenPart>, Fault> {
+        let claims = parts.iter().filter(|part| part.is_claim()).count();
         let turns = changes.len() - claims;
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.commit",
@@ -292,15 +300,15 @@ impl<'a> Batcher<'a> {
             return self.reject_writes(changes, took, &why);
         }
 
-        let new_doubts = self.note_failure(&mut changes, parts, sent_at, fault);
-        self.settle_count = new_doubts.max(1);
-        let cause = self.find_cause(fault, new_doubts).await;
+        let newly_in_doubt = self.record_failed_attempt(&mut changes, parts, sent_at, fault);
+        self.settle_count = newly_in_doubt.max(1);
+        let cause = self.find_cause(fault, newly_in_doubt).await;
 
         let was_widespread = self.queue.is_widespread();
         if let Some(lone_key) = self.queue.failed(changes, took, cause, &why) {
             if cause == Cause::Outage {
                 // The time of an outage does not count against the change.
-                lone_key.first().fails_since = None;
+                lone_key.first().failing_since = None;
             }
             let keeps_failing = !was_widespread && has_failed_for_long(lone_key);
             if cause == Cause::Row || keeps_failing {
@@ -321,45 +329,44 @@ impl<'a> Batcher<'a> {
 
     /// Records a failure in its changes, and puts each part in doubt that may have been written. Returns the
     /// number of these parts, which go ahead of the older ones.
-    fn note_failure(
+    fn record_failed_attempt(
         &mut self,
         changes: &mut [Change],
         parts: &[Part],
         sent_at: Instant,
         fault: FaultKind,
     ) -> usize {
-        let mut doubts = Vec::new();
+        let mut in_doubt_parts = Vec::new();
         for (owner_changes, part) in changes.chunk_by_mut(Change::has_same_owner).zip(parts) {
             for change in &mut *owner_changes {
-                change.sent_as = part.sequence;
-                change.fails_since.get_or_insert(sent_at);
+                change.failed_sequence = Some(part.sequence);
+                change.failing_since.get_or_insert(sent_at);
             }
             // A claim is never in doubt: it has no rows, and the next claim voids it.
-            let is_claim = part.previous.is_none();
-            if fault == FaultKind::Unknown && part.writes() && !is_claim {
+            if fault == FaultKind::Unknown && part.writes() && !part.is_claim() {
                 let owner = owner_changes[0].owner.clone();
                 owner.is_in_doubt.store(true, SeqCst);
-                doubts.push(InDoubtPart {
+                in_doubt_parts.push(InDoubtPart {
                     owner,
                     sequence: part.sequence,
-                    settling: new_sequence(),
+                    settling_sequence: new_sequence(),
                     is_written: false,
                     is_logged: false,
                 });
             }
         }
-        let count = doubts.len();
-        self.doubts.splice(..0, doubts);
+        let count = in_doubt_parts.len();
+        self.in_doubt_parts.splice(..0, in_doubt_parts);
         count
     }
 
     /// Distinguishes an outage from trouble with the batch, by a request without rows. If the batch has left
     /// parts in doubt, that request settles them.
-    async fn find_cause(&mut self, fault: FaultKind, new_doubts: usize) -> Cause {
+    async fn find_cause(&mut self, fault: FaultKind, newly_in_doubt: usize) -> Cause {
         if matches!(fault, FaultKind::Rejected | FaultKind::Blocked) {
             return Cause::Row;
         }
-        if new_doubts > 0 {
+        if newly_in_doubt > 0 {
             let has_answered = self.settle().await;
             if has_answered {
                 return Cause::Unknown;
@@ -388,85 +395,106 @@ impl<'a> Batcher<'a> {
     /// Sends empty parts to settle the first `settle_count` parts in doubt. Returns whether the database has
     /// answered.
     async fn settle(&mut self) -> bool {
-        let count = self.settle_count.min(self.doubts.len());
-        let mut doubts: Vec<_> = self.doubts.drain(..count).collect();
-        doubts.sort_by(|a, b| a.owner.order().cmp(&b.owner.order()));
-        let empty_part = |doubt: &InDoubtPart| Part { sequence: doubt.settling, ..doubt.owner.part(&[]) };
-        let parts: Arc<[Part]> = doubts.iter().map(empty_part).collect();
-        let mut unwritten_parts = match self.send(parts.clone(), &[], self.failure_instruments.as_ref()).await
-        {
+        let count = self.settle_count.min(self.in_doubt_parts.len());
+        let mut in_doubt_parts: Vec<_> = self.in_doubt_parts.drain(..count).collect();
+        in_doubt_parts.sort_by(|a, b| a.owner.order().cmp(&b.owner.order()));
+        let empty_part = |in_doubt: &InDoubtPart| Part {
+            sequence: in_doubt.settling_sequence,
+            ..in_doubt.owner.part(&[])
+        };
+        let parts: Arc<[Part]> = in_doubt_parts.iter().map(empty_part).collect();
+        let unwritten_parts = match self.send(parts.clone(), &[], self.failure_instruments.as_ref()).await {
             Ok(unwritten_parts) => unwritten_parts,
             Err(fault) => {
-                if !doubts[0].is_logged {
-                    doubts[0].is_logged = true;
+                if !in_doubt_parts[0].is_logged {
+                    in_doubt_parts[0].is_logged = true;
                     tracing::warn!(target: TARGET, error = fault.why, "the outcome of a commit is still unknown; its shards wait");
                 }
-                self.settle_count = doubts.len().div_ceil(2);
+                self.settle_count = in_doubt_parts.len().div_ceil(2);
                 self.settle_at = Instant::now() + self.settle_pauses.next_delay();
                 self.last_error = fault.why;
-                self.doubts.extend(doubts);
+                self.in_doubt_parts.extend(in_doubt_parts);
                 return false;
             }
         };
 
         self.settle_pauses.reset();
-        self.settle_count = 2 * doubts.len();
+        self.settle_count = 2 * in_doubt_parts.len();
         self.settle_at = Instant::now();
 
-        let mut written_sequences = Vec::new();
-        for (index, (doubt, part)) in doubts.into_iter().zip(&*parts).enumerate() {
-            if let Some((_, row)) = unwritten_parts.iter_mut().find(|(at, _)| *at == index) {
-                // The empty part was not written, and the owner row shows why.
-                let row = row.take();
-                let has_part_in_doubt =
-                    row.as_ref().is_some_and(|row| row.is_of(part) && row.sequence == doubt.sequence);
-                if has_part_in_doubt && !doubt.is_written {
-                    // The standbys may still lack that part. The next empty part is a write, and so waits for
-                    // them.
-                    doubt.owner.last_sequence.store(doubt.sequence, SeqCst);
-                    self.doubts
-                        .insert(0, InDoubtPart { settling: new_sequence(), is_written: true, ..doubt });
-                    continue;
-                }
-                doubt.owner.end_unless_written(part, row);
-            }
-            doubt.owner.last_sequence.store(doubt.settling, SeqCst);
-            doubt.owner.is_in_doubt.store(false, SeqCst);
-            if doubt.is_written {
-                written_sequences.push(doubt.sequence);
-            }
-        }
-
-        let written_changes = self.queue.extract(|change| written_sequences.contains(&change.sent_as));
-        written_changes.into_iter().for_each(Change::confirm);
+        self.apply_settlement(in_doubt_parts, &parts, unwritten_parts);
         true
     }
 
-    /// Tries to write an owner row that does not exist. That needs no shard, and waits for no row.
+    /// Evaluates the answer to a settling request, and confirms the changes that are now known to be durable.
+    /// `empty_parts` has the part that was sent for each element of `in_doubt_parts`.
+    fn apply_settlement(
+        &mut self,
+        in_doubt_parts: Vec<InDoubtPart>,
+        empty_parts: &[Part],
+        mut unwritten_parts: Vec<UnwrittenPart>,
+    ) {
+        let mut written_sequences = Vec::new();
+        for (index, (in_doubt, part)) in in_doubt_parts.into_iter().zip(empty_parts).enumerate() {
+            if let Some(unwritten) = unwritten_parts.iter_mut().find(|unwritten| unwritten.index == index) {
+                // The empty part was not written, and the owner row shows why.
+                let row = unwritten.owner_row.take();
+                let has_part_in_doubt =
+                    row.as_ref().is_some_and(|row| row.is_of(part) && row.sequence == in_doubt.sequence);
+                if has_part_in_doubt && !in_doubt.is_written {
+                    // The part in doubt was written, but may not have reached the database's standbys. Send
+                    // one more empty part before confirming it: a successful write waits for them.
+                    in_doubt.owner.last_sequence.store(in_doubt.sequence, SeqCst);
+                    self.in_doubt_parts.insert(
+                        0,
+                        InDoubtPart { settling_sequence: new_sequence(), is_written: true, ..in_doubt },
+                    );
+                    continue;
+                }
+                in_doubt.owner.end_unless_written(part, row);
+            }
+            in_doubt.owner.last_sequence.store(in_doubt.settling_sequence, SeqCst);
+            in_doubt.owner.is_in_doubt.store(false, SeqCst);
+            if in_doubt.is_written {
+                written_sequences.push(in_doubt.sequence);
+            }
+        }
+
+        let written_changes = self.queue.extract(|change| {
+            change.failed_sequence.is_some_and(|sequence| written_sequences.contains(&sequence))
+        });
+        for change in written_changes {
+            change.confirm();
+        }
+    }
+
+    /// Tests whether the database accepts commits, with a write to an owner row that does not exist. That
+    /// needs no shard and waits for no row lock. The numbers are arbitrary, but the two sequence numbers must
+    /// differ for the part to count as a write.
     async fn probe(&self) -> Result<(), Fault> {
         let part =
             Part { lease: "probe".into(), fence: 1, previous: Some(1), sequence: 2, ..Part::default() };
         self.send([part].into(), &[], self.failure_instruments.as_ref()).await.map(drop)
     }
 
-    /// Sends only probes, until one succeeds. So an outage shrinks no batches, and a replica without shards
-    /// knows that it lasts.
+    /// Sends probes until one succeeds. Retrying real batches instead would shrink the batch limit, and a
+    /// replica without shards would have nothing to send that shows whether the outage continues.
     async fn await_database(&mut self) {
         let began = Instant::now();
         let mut pauses = retry_pauses();
-        // From the first failed probe until this is dropped, calls do not begin.
-        let mut down = None;
+        // This guard holds back new calls, from the first failed probe until the outage ends.
+        let mut outage_guard = None;
         while !self.queue.is_closed() {
             let Err(fault) = self.probe().await else { break };
-            self.queue.check.record(Some(&fault.why));
-            if down.is_none() {
-                down = Some(self.queue.check.down());
+            self.queue.check.record_failure(&fault.why);
+            if outage_guard.is_none() {
+                outage_guard = Some(self.queue.check.mark_down());
             }
             self.last_error = fault.why;
             self.end_aborted(Some(began));
             sleep(pauses.next_delay()).await;
         }
-        self.queue.check.record(None);
+        self.queue.check.record_success();
     }
 
     /// Gives up the queued changes that can no longer be committed. In an outage, a change that was never
@@ -478,23 +506,25 @@ impl<'a> Batcher<'a> {
             end_lineage_or_owner(change, outage_began, &self.last_error);
             change.is_aborted()
         });
-        aborted_changes.into_iter().for_each(Change::give_up);
+        for change in aborted_changes {
+            change.give_up();
+        }
     }
 }
 
 /// Whether the first change of a key has failed alone often enough, and for long enough, to be rejected.
 fn has_failed_for_long(key: &mut IsolatedKey<Change>) -> bool {
     let reject_after = if key.is_cause { REJECT_CAUSE_AFTER } else { REJECT_ANYWAY_AFTER };
-    let fails_since = key.first().fails_since;
+    let failing_since = key.first().failing_since;
     key.failed_alone >= REJECT_AFTER_FAILURES
-        && fails_since.is_some_and(|since| since.elapsed() >= reject_after)
+        && failing_since.is_some_and(|since| since.elapsed() >= reject_after)
 }
 
 /// Rejects the lineage of a change that is to be rejected. Ends an owner that has lost its term, or holds up
 /// a handoff.
 fn end_lineage_or_owner(change: &Change, outage_began: Option<Instant>, last_error: &str) {
-    let fails_since = change.fails_since.or(outage_began);
-    let has_waited = fails_since.is_some_and(|since| since.elapsed() >= LEAVE_AFTER);
+    let failing_since = change.failing_since.or(outage_began);
+    let has_waited = failing_since.is_some_and(|since| since.elapsed() >= HANDOFF_COMMIT_TIMEOUT);
     // A blocked change is not rejected yet, because its part may turn out to be written.
     if let Some(rejection) = &change.rejection
         && !change.is_blocked()

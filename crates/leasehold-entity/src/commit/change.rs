@@ -1,5 +1,8 @@
-//! A *change* is what one turn or checkpoint submits to the batcher. It ends when it is committed, rejected
-//! or given up, and its sender is then called back.
+//! A *change* is what one turn (a run of an entity's handler) or one save of a checkpoint submits to the
+//! batcher. It ends when it is committed, rejected or given up, and its sender is then called back.
+//!
+//! Each change belongs to an [`Owner`], the holder of its shard or checkpoint. A batch merges the changes of
+//! one owner into a *part*. A part is *in doubt* while it is unknown whether the database has written it.
 
 use super::{Owner, WorkClass, queue::Item, room::Reservation};
 use crate::{
@@ -23,8 +26,9 @@ pub(super) const CHANGE_BYTES: usize = 4 << 10;
 /// all later ones.
 pub(crate) struct Lineage {
     pub(crate) key: Arc<str>,
-    /// All requests of the lineage wait in the lane of this class, so that they keep their order.
+    /// The class under which all requests of the lineage are queued. A single class keeps them in order.
     pub(crate) class: WorkClass,
+    /// Set once a change of the lineage is rejected.
     pub(crate) rejection: OnceLock<Rejection>,
     /// Why the latest read of the key's rows has failed.
     pub(crate) read_error: Mutex<Option<String>>,
@@ -37,8 +41,8 @@ pub(crate) struct Lineage {
 pub(crate) struct Rejection {
     pub(crate) why: String,
     pub(crate) fault: FaultKind,
-    /// Whether the database has refused a turn that is not a call. The calls behind it may well succeed
-    /// without it.
+    /// Whether the refused turn was not a call. The calls that are rejected along with it may well succeed
+    /// without it, so their callers are told to retry.
     pub(crate) spares_calls: bool,
 }
 
@@ -49,7 +53,7 @@ impl Rejection {
         self.fault == FaultKind::Rejected
     }
 
-    /// The reason that callers are told. A proxy repeats a call that was not ready.
+    /// The reason that is reported to callers. [`Reason::NotReady`] makes their proxies retry.
     pub(crate) fn reason(&self) -> Reason {
         if self.fault == FaultKind::Full {
             Reason::Database(truncate_error(self.why.clone()))
@@ -80,18 +84,22 @@ impl Lineage {
 /// What one turn writes. If that is nothing, its commit only confirms that the term still owns the rows.
 #[derive(Default)]
 pub(crate) struct Writes {
-    /// The new state. `Some(None)` deletes it.
+    /// `None` leaves the state unchanged, `Some(None)` deletes it, and `Some(Some(_))` replaces it.
     pub(crate) state: Option<Option<State>>,
-    /// The new alarm. `Some(None)` cancels it.
+    /// `None` leaves the alarm unchanged, `Some(None)` cancels it, and `Some(Some(_))` sets it.
     pub(crate) alarm: Option<Option<Alarm>>,
+    /// The reply to store, so that a repeated call does not run again.
     pub(crate) receipt: Option<Receipt>,
+    /// The changes to messages, timers and tasks.
     pub(crate) mail: Option<Arc<Mail>>,
+    /// The entry to append to the key's history.
     pub(crate) entry: Option<Arc<NewEntry>>,
     /// The bytes of other data that stays in memory until the commit.
     pub(crate) held_bytes: usize,
 }
 
 impl Writes {
+    /// The memory that is charged for these writes, which is at least [`CHANGE_BYTES`].
     pub(super) fn bytes(&self) -> usize {
         let state = self.state.as_ref().and_then(Option::as_ref).map_or(0, |state| state.json.len());
         let mail = self.mail.as_deref().map_or(0, Mail::bytes);
@@ -107,19 +115,19 @@ pub(super) struct Change {
     pub(super) writes: Writes,
     pub(super) span: Span,
     /// The callback and the reserved memory. `None` when the change has ended.
-    pending: Option<Completion>,
-    /// The sequence number of the latest part with which the change has failed. 0 if it has not failed.
-    pub(super) sent_as: i64,
+    completion: Option<Completion>,
+    /// The sequence number of the latest part with which the change has failed, if any.
+    pub(super) failed_sequence: Option<i64>,
     /// When the first of the failed attempts was sent.
-    pub(super) fails_since: Option<Instant>,
+    pub(super) failing_since: Option<Instant>,
     /// Set if the change is to be rejected, unless a part in doubt turns out to be written.
     pub(super) rejection: Option<Rejection>,
 }
 
 /// What a change holds until it ends.
 pub(super) struct Completion {
-    pub(super) done: Callback,
-    pub(super) room: Reservation,
+    pub(super) callback: Callback,
+    pub(super) reservation: Reservation,
 }
 
 /// Tells the sender of a change how it has ended.
@@ -131,16 +139,16 @@ impl Change {
         lineage: Arc<Lineage>,
         writes: Writes,
         span: Span,
-        pending: Completion,
+        completion: Completion,
     ) -> Self {
         Self {
             owner,
             lineage,
             writes,
             span,
-            pending: Some(pending),
-            sent_as: 0,
-            fails_since: None,
+            completion: Some(completion),
+            failed_sequence: None,
+            failing_since: None,
             rejection: None,
         }
     }
@@ -177,11 +185,11 @@ impl Change {
     }
 
     fn finish(mut self, result: Result<(), StorageError>) {
-        // The reserved memory is released last.
-        let Some(Completion { done, room: _room }) = self.pending.take() else { return };
+        // Binding the reservation keeps the memory reserved until the end of this function.
+        let Some(Completion { callback, reservation: _reservation }) = self.completion.take() else { return };
         let is_committed = result.is_ok();
-        // The exporter takes the last exit from a span as its end.
-        self.span.in_scope(|| done(result));
+        // Enter the span once more, because the trace exporter takes the last exit from a span as its end.
+        self.span.in_scope(|| callback(result));
         if is_committed && let Some(mail) = &self.writes.mail {
             self.owner.backend.destinations.wake(&mail.sent);
         }
@@ -189,14 +197,15 @@ impl Change {
 }
 
 impl Drop for Change {
-    /// Ends the owner if a panic has lost this change, because later changes must not build on it. The next
-    /// batcher tells its sender.
+    /// Ends the owner if a panic has lost this change, because later changes must not build on it. The
+    /// callback is resubmitted with an empty change, so that the restarted batcher reports the error to the
+    /// sender.
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some(Completion { done, room }) = self.pending.take()
+            && let Some(Completion { callback, reservation }) = self.completion.take()
         {
             self.owner.end(StorageError::Database("the task that commits has panicked".into()));
-            self.owner.submit(&self.lineage, Writes::default(), Some(room), Span::none(), done);
+            self.owner.submit(&self.lineage, Writes::default(), Some(reservation), Span::none(), callback);
         }
     }
 }

@@ -1,5 +1,8 @@
-//! What a sender knows of the kinds that it sends to: that they exist, whether they are full, and whom to
-//! wake.
+//! Caches what a sender of messages needs to know about each receiving *kind* (type of entity): whether it
+//! exists, whether its backlog is full, and which *group* of shards serves it.
+//!
+//! After a commit, local receivers are woken directly. Remote ones get a *hint*, which is a best-effort
+//! notification that they have messages.
 //!
 //! A sender reads only this cache. A task counts the waiting messages of each known kind every few seconds,
 //! so a burst can exceed the limits.
@@ -33,12 +36,12 @@ const MIN_COUNT_PAUSE: Duration = Duration::from_secs(2);
 /// The longest pause between counts. Without it, a slow database would keep senders out long after their
 /// receivers have caught up.
 const MAX_COUNT_PAUSE: Duration = Duration::from_secs(20);
-/// How long a count stays valid, which is several of its longest pauses. A count that keeps failing must not
-/// keep senders out.
-const TRUST_COUNT_FOR: Duration = Duration::from_mins(1);
+/// How long a count stays valid. Without an expiry, a full kind would refuse senders for as long as counting
+/// fails.
+const COUNT_TTL: Duration = Duration::from_mins(1);
 /// How often this process checks the kinds that it does not serve. That only feeds a metric, so it can be
 /// rare.
-const UNSERVED_EVERY: Duration = Duration::from_secs(30);
+const UNSERVED_REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A kind that this process serves.
 pub(crate) trait Receiver: Send + Sync {
@@ -62,33 +65,39 @@ pub(crate) trait Receiver: Send + Sync {
 pub(crate) struct Destinations {
     /// The kinds that this process has served or sent to.
     by_kind: Mutex<HashMap<Arc<str>, Destination>>,
+    /// The kinds that this process serves.
     served: Mutex<Vec<Weak<dyn Receiver>>>,
 }
 
 struct Destination {
     group: Layout,
+    /// `None` until the kind has been counted.
     count: Option<Count>,
 }
 
 /// What the latest count of a kind's messages has found.
 struct Count {
-    at: Instant,
+    counted_at: Instant,
+    /// Whether the kind has reached [`MAX_WAITING`].
     is_full: bool,
+    /// The keys whose own mailboxes are full.
     full_keys: HashSet<String>,
 }
 
 impl Destination {
-    fn trusted_count(&self) -> Option<&Count> {
-        self.count.as_ref().filter(|count| count.at.elapsed() < TRUST_COUNT_FOR)
+    /// The latest count, unless it has expired.
+    fn fresh_count(&self) -> Option<&Count> {
+        self.count.as_ref().filter(|count| count.counted_at.elapsed() < COUNT_TTL)
     }
 }
 
 impl Destinations {
-    pub(crate) fn serve(&self, kind: &Arc<dyn Receiver>, group: Layout) {
-        self.set_group(kind.kind(), group);
+    /// Registers a kind that this process serves, until `receiver` is dropped.
+    pub(crate) fn serve(&self, receiver: &Arc<dyn Receiver>, group: Layout) {
+        self.set_group(receiver.kind(), group);
         let mut served = lock(&self.served);
-        served.retain(|kind| kind.strong_count() > 0);
-        served.push(Arc::downgrade(kind));
+        served.retain(|other| other.strong_count() > 0);
+        served.push(Arc::downgrade(receiver));
     }
 
     fn served(&self) -> Vec<Arc<dyn Receiver>> {
@@ -104,24 +113,25 @@ impl Destinations {
     /// Whether a receiver of these messages had too many waiting messages at the last count.
     pub(crate) fn is_full(&self, sent: &[NewMessage]) -> bool {
         let by_kind = lock(&self.by_kind);
-        let is_full = |new: &NewMessage| {
-            let Some(count) = by_kind.get(new.kind).and_then(Destination::trusted_count) else {
+        let is_full = |message: &NewMessage| {
+            let Some(count) = by_kind.get(message.kind).and_then(Destination::fresh_count) else {
                 return false;
             };
-            count.is_full || count.full_keys.contains(&*new.key)
+            count.is_full || count.full_keys.contains(&*message.key)
         };
-        // A row with a name is a timer or a task, to which the limits do not apply.
-        sent.iter().any(|new| new.name.is_none() && is_full(new))
+        // The limits do not apply to timers and tasks.
+        sent.iter().any(|row| row.is_message() && is_full(row))
     }
 
     /// Whether a kind as a whole had too many waiting messages at the last count.
     pub(crate) fn is_kind_full(&self, kind: &str) -> bool {
-        lock(&self.by_kind).get(kind).and_then(Destination::trusted_count).is_some_and(|count| count.is_full)
+        lock(&self.by_kind).get(kind).and_then(Destination::fresh_count).is_some_and(|count| count.is_full)
     }
 
-    /// Wakes the receivers of committed messages. A process that serves no kind has no network for hints.
+    /// Wakes the receivers of committed messages. Hints use the network of a served kind, so a process that
+    /// serves no kind sends none.
     pub(crate) fn wake(&self, sent: &[NewMessage]) {
-        let messages: Vec<_> = sent.iter().filter(|new| new.name.is_none()).collect();
+        let messages: Vec<_> = sent.iter().filter(|row| row.is_message()).collect();
         let served = if messages.is_empty() { Vec::new() } else { self.served() };
         for batch in messages.chunk_by(|a, b| a.kind == b.kind) {
             let mut remote_keys = Vec::new();
@@ -160,10 +170,10 @@ impl Backend {
     pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
         let first_unknown_kind = || {
             let by_kind = lock(&self.destinations.by_kind);
-            sent.iter().map(|new| new.kind).find(|kind| !by_kind.contains_key(*kind))
+            sent.iter().map(|message| message.kind).find(|kind| !by_kind.contains_key(*kind))
         };
         while let Some(kind) = first_unknown_kind() {
-            if !until_answered(|| self.find_group(kind)).await {
+            if !retry_until_answered(|| self.find_group(kind)).await {
                 return Err(StorageError::Config(format!(
                     "this database has never had entities of the kind `{kind}`: serve it before you send to it"
                 )));
@@ -174,9 +184,9 @@ impl Backend {
 
     /// Reads and remembers the group of a kind. Returns false if the database has none.
     async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
-        let group = group_of(&*self.database, kind).await?;
-        let group = group.and_then(|[name, count]| Layout::new(name, count.parse().ok()?).ok());
-        let Some(group) = group else { return Ok(false) };
+        let Some([name, shard_count]) = group_of(&*self.database, kind).await? else { return Ok(false) };
+        let Ok(shard_count) = shard_count.parse() else { return Ok(false) };
+        let Ok(group) = Layout::new(name, shard_count) else { return Ok(false) };
         self.destinations.set_group(kind, group);
         Ok(true)
     }
@@ -185,7 +195,8 @@ impl Backend {
     async fn refresh_count(&self, kind: Arc<str>) -> Result<(), Fault> {
         let destinations = &self.destinations;
         let exists = self.find_group(&kind).await?;
-        // The kind was renamed. Further messages would wait for ever, so their turns must fail.
+        // A kind disappears when it is renamed. Further messages to it would wait for ever, so forget the
+        // kind, which makes `check_destinations` fail for their senders.
         if !exists && destinations.served().iter().all(|receiver| receiver.kind() != &*kind) {
             lock(&destinations.by_kind).remove(&kind);
             return Ok(());
@@ -202,7 +213,7 @@ impl Backend {
         if let Some(destination) = lock(&destinations.by_kind).get_mut(&kind) {
             let full_keys = full_keys.into_iter().collect();
             destination.count =
-                Some(Count { at: Instant::now(), is_full: admitted >= MAX_WAITING, full_keys });
+                Some(Count { counted_at: Instant::now(), is_full: admitted >= MAX_WAITING, full_keys });
         }
         Ok(())
     }
@@ -215,7 +226,7 @@ impl Backend {
         }
         let waits = waits::of_all_kinds(&*self.database).await?;
         let served = self.destinations.served();
-        for wait in waits.iter().filter(|wait| served.iter().all(|own| own.kind() != wait.kind)) {
+        for wait in waits.iter().filter(|wait| served.iter().all(|receiver| receiver.kind() != wait.kind)) {
             if let Some(reporter) = served.last()
                 && let Ok(group) = LeaseName::from_stored(&*wait.group)
             {
@@ -227,18 +238,18 @@ impl Backend {
 }
 
 /// Repeats a request, with backoff, until the database answers it.
-async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() -> F) -> bool {
+async fn retry_until_answered<F: Future<Output = Result<bool, Fault>>>(request: impl Fn() -> F) -> bool {
     let mut pauses = retry_pauses();
     loop {
-        match ask().await {
+        match request().await {
             Ok(answer) => return answer,
             Err(_) => sleep(pauses.next_delay()).await,
         }
     }
 }
 
-/// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all
-/// count the same rows.
+/// Periodically counts the waiting messages of the known kinds, until the backend is dropped. A failure is
+/// logged, but does not count against this replica's health, because all replicas count the same rows.
 pub(super) async fn count_backlogs(backend: Weak<Backend>) {
     let mut pause = MIN_COUNT_PAUSE;
     let mut has_failed = false;
@@ -261,7 +272,7 @@ pub(super) async fn count_backlogs(backend: Weak<Backend>) {
                 if let Err(fault) = backend.report_unserved().await {
                     failure = Some(fault);
                 }
-                next_report_at = began + UNSERVED_EVERY;
+                next_report_at = began + UNSERVED_REPORT_INTERVAL;
             }
         }
 

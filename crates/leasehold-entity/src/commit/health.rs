@@ -1,9 +1,9 @@
 //! Notices that the database cannot be used. The replica then hands its shards to one that can use it, if
 //! there is any.
 //!
-//! A replica is unfit while it has fresh evidence: one sort of request has kept failing or hanging, or a task
-//! keeps panicking. Each sort of request reports to a [`Check`] of its own. A watchdog ticks once a second,
-//! finds the requests that hang, and lets old evidence expire.
+//! A replica is *unfit*, and leads only if no other can, while one type of request keeps failing or hanging,
+//! or a task keeps panicking. Each type of request reports to a [`Check`] of its own. A watchdog ticks once a
+//! second, finds the requests that hang, and lets old failures expire.
 
 use crate::{TARGET, database::Fault, lock};
 use futures_util::FutureExt;
@@ -42,7 +42,9 @@ const STILL_HANGS_AFTER_TICKS: u32 = 2;
 pub(crate) struct Health {
     /// The evidence of each [`Check`], by its number.
     checks: Mutex<BTreeMap<u64, Evidence>>,
+    /// Why the replica is unfit, or `None` while it is fit.
     pub(crate) unfit: watch::Sender<Option<Unfit>>,
+    /// The runtime on which the storage was created.
     pub(crate) runtime: Handle,
     /// Whether nothing can be committed, so that the batcher only probes.
     is_down: watch::Sender<bool>,
@@ -57,20 +59,28 @@ pub(crate) struct Check {
 /// What one [`Check`] has observed.
 struct Evidence {
     /// The name of the sort of request, for the log.
-    what: &'static str,
+    name: &'static str,
     /// The ticks since the running request was sent. `None` if no request runs.
-    waited: Option<u32>,
+    pending_ticks: Option<u32>,
     outage: Option<Outage>,
 }
 
 /// An unbroken series of failures.
 struct Outage {
     why: String,
-    began: Instant,
-    failed_last: Instant,
-    logged: Instant,
-    /// Whether all replicas must have this outage, so that moving shards would not help.
-    is_shared: bool,
+    began_at: Instant,
+    last_failed_at: Instant,
+    logged_at: Instant,
+    scope: OutageScope,
+}
+
+/// Which replicas an outage affects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutageScope {
+    /// Possibly only this one, so another replica may be able to serve its shards.
+    ThisReplica,
+    /// All of them, so moving shards would not help.
+    AllReplicas,
 }
 
 impl Health {
@@ -94,19 +104,20 @@ impl Health {
         *self.is_down.borrow()
     }
 
-    /// Waits while nothing can be committed. A call that has not begun can be told the cause, and that it has
-    /// had no effect.
+    /// Waits while nothing can be committed. Calls wait here before they begin, so that one which times out
+    /// is known to have had no effect.
     pub(crate) async fn until_up(&self) {
         if self.is_down() {
-            // The wait is boxed, because it is rare, and each active key has this future.
+            // Box the rare wait, to keep this future small: each active key embeds it.
             Box::pin(async { drop(self.is_down.subscribe().wait_for(|is_down| !is_down).await) }).await;
         }
     }
 
-    pub(crate) fn check(self: &Arc<Self>, what: &'static str) -> Check {
+    /// Registers a check. `name` identifies its type of request in the log.
+    pub(crate) fn check(self: &Arc<Self>, name: &'static str) -> Check {
         let mut checks = lock(&self.checks);
         let number = checks.last_key_value().map_or(0, |(last, _)| last + 1);
-        checks.insert(number, Evidence { what, waited: None, outage: None });
+        checks.insert(number, Evidence { name, pending_ticks: None, outage: None });
         Check { health: self.clone(), number }
     }
 
@@ -114,18 +125,18 @@ impl Health {
     /// started again.
     pub(crate) fn supervise<F: Future<Output = ()> + Send>(
         self: &Arc<Self>,
-        what: &'static str,
+        name: &'static str,
         task: impl Fn(Check) -> F + Send + 'static,
     ) {
-        let panics = self.check(what);
+        let panic_check = self.check(name);
         self.runtime.spawn(async move {
             loop {
-                let check = panics.health.check(what);
+                let check = panic_check.health.check(name);
                 let has_panicked = AssertUnwindSafe(task(check)).catch_unwind().await.is_err();
                 if !has_panicked {
                     return;
                 }
-                panics.record(Some("its task has panicked"));
+                panic_check.record_failure("its task has panicked");
                 sleep(TICK).await;
             }
         });
@@ -145,48 +156,54 @@ impl Health {
 }
 
 impl Evidence {
+    /// Returns the reason if this check's outage makes the replica unfit.
     fn why_unfit(&self) -> Option<String> {
         let outage = self.outage.as_ref()?;
-        if outage.is_shared || outage.failed_last - outage.began < UNFIT_AFTER {
+        if outage.scope == OutageScope::AllReplicas || outage.last_failed_at - outage.began_at < UNFIT_AFTER {
             return None;
         }
-        Some(format!("it cannot use the database of the entities ({}: {})", self.what, outage.why))
+        Some(format!("it cannot use the database of the entities ({}: {})", self.name, outage.why))
     }
 
     /// Lets an old failure expire, and counts a request that hangs as a failure.
     fn on_tick(&mut self) {
-        if self.outage.as_ref().is_some_and(|outage| outage.failed_last.elapsed() > FORGET_AFTER) {
+        if self.outage.as_ref().is_some_and(|outage| outage.last_failed_at.elapsed() > FORGET_AFTER) {
             self.outage = None;
         }
-        let Some(waited) = self.waited else { return };
-        let waited = waited.saturating_add(1);
-        self.waited = Some(waited);
+        let Some(pending_ticks) = self.pending_ticks else { return };
+        let pending_ticks = pending_ticks.saturating_add(1);
+        self.pending_ticks = Some(pending_ticks);
         match &mut self.outage {
-            Some(outage) if waited >= STILL_HANGS_AFTER_TICKS => outage.failed_last = Instant::now(),
-            None if waited >= HANGS_AFTER_TICKS => self.fail("it does not answer".into(), false),
+            Some(outage) if pending_ticks >= STILL_HANGS_AFTER_TICKS => {
+                outage.last_failed_at = Instant::now();
+            }
+            None if pending_ticks >= HANGS_AFTER_TICKS => {
+                self.fail("it does not answer".into(), OutageScope::ThisReplica);
+            }
             _ => {}
         }
     }
 
-    fn fail(&mut self, why: String, is_shared: bool) {
+    fn fail(&mut self, why: String, scope: OutageScope) {
         if self.outage.is_none() {
-            tracing::warn!(target: TARGET, request = self.what, error = why, "the database of the entities has failed; calls wait for it");
+            tracing::warn!(target: TARGET, request = self.name, error = why, "the database of the entities has failed; calls wait for it");
         }
         let now = Instant::now();
-        let began = self.outage.as_ref().map_or(now, |outage| outage.began);
-        let logged = self.outage.as_ref().map_or(now, |outage| outage.logged);
-        self.outage = Some(Outage { why, began, failed_last: now, logged, is_shared });
+        let began_at = self.outage.as_ref().map_or(now, |outage| outage.began_at);
+        let logged_at = self.outage.as_ref().map_or(now, |outage| outage.logged_at);
+        self.outage = Some(Outage { why, began_at, last_failed_at: now, logged_at, scope });
     }
 
-    fn remind(&mut self) {
+    /// Logs a continuing outage again, once in each [`REMIND_EVERY`].
+    fn log_reminder(&mut self) {
         if let Some(outage) = &mut self.outage
-            && outage.logged.elapsed() >= REMIND_EVERY
+            && outage.logged_at.elapsed() >= REMIND_EVERY
         {
-            let request = self.what;
+            let request = self.name;
             let error = &outage.why;
-            let seconds = outage.began.elapsed().as_secs();
+            let seconds = outage.began_at.elapsed().as_secs();
             tracing::warn!(target: TARGET, request, error, seconds, "the database of the entities is still failing");
-            outage.logged = Instant::now();
+            outage.logged_at = Instant::now();
         }
     }
 }
@@ -202,37 +219,38 @@ impl Drop for OutageGuard {
 
 impl Check {
     pub(crate) fn name(&self) -> &'static str {
-        lock(&self.health.checks).get(&self.number).map_or("", |own| own.what)
+        lock(&self.health.checks).get(&self.number).map_or("", |evidence| evidence.name)
     }
 
     /// Declares that nothing can be committed, until the result is dropped. Only the batcher may call this.
-    pub(crate) fn down(&self) -> OutageGuard {
+    pub(crate) fn mark_down(&self) -> OutageGuard {
         self.health.is_down.send_replace(true);
         OutageGuard(self.health.clone())
     }
 
     /// Awaits an answer, which the caller records. While it takes too long, the watchdog counts that as a
     /// failure.
-    pub(crate) async fn wait<T>(&self, answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
-        self.replace_waited(Some(0));
-        let answer = answer.await;
-        let waited = self.replace_waited(None);
-        let has_hung = waited.is_some_and(|ticks| ticks >= HANGS_AFTER_TICKS);
+    pub(crate) async fn wait<T>(&self, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+        self.replace_pending_ticks(Some(0));
+        let answer = request.await;
+        let pending_ticks = self.replace_pending_ticks(None);
+        let has_hung = pending_ticks.is_some_and(|ticks| ticks >= HANGS_AFTER_TICKS);
         if has_hung && answer.is_ok() {
-            self.record(None);
+            self.record_success();
         }
         answer
     }
 
-    fn replace_waited(&self, ticks: Option<u32>) -> Option<u32> {
+    /// Sets the tick count of the running request, and returns the previous count.
+    fn replace_pending_ticks(&self, ticks: Option<u32>) -> Option<u32> {
         let mut checks = lock(&self.health.checks);
-        let own = checks.get_mut(&self.number)?;
-        std::mem::replace(&mut own.waited, ticks)
+        let evidence = checks.get_mut(&self.number)?;
+        std::mem::replace(&mut evidence.pending_ticks, ticks)
     }
 
     /// Awaits an answer, and records it.
-    pub(crate) async fn run<T>(&self, answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
-        let answer = self.wait(answer).await;
+    pub(crate) async fn run<T>(&self, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+        let answer = self.wait(request).await;
         self.record(answer.as_ref().err().map(|fault| &*fault.why));
         answer
     }
@@ -240,20 +258,30 @@ impl Check {
     /// Records a failure that no other replica can escape. It is logged, but does not make this replica
     /// unfit.
     pub(crate) fn record_shared(&self, why: &str) {
-        if let Some(own) = lock(&self.health.checks).get_mut(&self.number) {
-            own.fail(why.to_owned(), true);
+        if let Some(evidence) = lock(&self.health.checks).get_mut(&self.number) {
+            evidence.fail(why.to_owned(), OutageScope::AllReplicas);
         }
+    }
+
+    /// Records a success, which ends this check's outage.
+    pub(crate) fn record_success(&self) {
+        self.record(None);
+    }
+
+    /// Records a failure, which begins or prolongs this check's outage.
+    pub(crate) fn record_failure(&self, why: &str) {
+        self.record(Some(why));
     }
 
     /// Records the error of a request, or with `None` its success.
     pub(crate) fn record(&self, failure: Option<&str>) {
         let mut checks = lock(&self.health.checks);
-        let Some(own) = checks.get_mut(&self.number) else { return };
+        let Some(evidence) = checks.get_mut(&self.number) else { return };
         if let Some(why) = failure {
-            own.fail(why.to_owned(), false);
-        } else if own.outage.is_some() {
-            own.outage = None;
-            tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again");
+            evidence.fail(why.to_owned(), OutageScope::ThisReplica);
+        } else if evidence.outage.is_some() {
+            evidence.outage = None;
+            tracing::info!(target: TARGET, request = evidence.name, "the database of the entities answers again");
         } else {
             return;
         }
@@ -278,16 +306,19 @@ impl Watchdog {
             let mut checks = lock(&health.checks);
             for evidence in checks.values_mut() {
                 evidence.on_tick();
-                evidence.remind();
+                evidence.log_reminder();
             }
             health.publish_fitness(&checks);
         }
     }
 }
 
+/// The error after the storage's tasks were dropped with their runtime.
 pub(crate) const RUNTIME_ENDED: &str = "the runtime on which the `Storage` was made has ended";
 
 impl Drop for Watchdog {
+    /// Marks the replica as unfit. The watchdog is dropped before its [`Health`] only if the runtime shuts
+    /// down, and then nothing can be committed any more.
     fn drop(&mut self) {
         if let Some(health) = self.0.upgrade() {
             health.unfit.send_replace(Some(Unfit { why: RUNTIME_ENDED.into(), is_certain: true }));

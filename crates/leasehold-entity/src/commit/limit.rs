@@ -8,14 +8,14 @@ use crate::database::{Answer, Fault};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a batch may take beyond the latency. If the latency is longer than this, a batch may take twice
-/// the latency. This is what a busy kind adds to the wait of the others, and a tenth of the time after which
-/// a request fails by default.
+/// How long a batch may take beyond the latency, and so how long it may delay the next batch. If the latency
+/// is longer than this, a batch may take twice the latency. The value is a tenth of the default request
+/// timeout.
 pub(crate) const BUDGET: Duration = Duration::from_millis(500);
 
 /// One batch shrinks the limit by at least this factor if it fails, and raises it to at most this multiple of
 /// its own size.
-const STEP: usize = 4;
+const RESIZE_FACTOR: usize = 4;
 /// The lowest value of the [`ShortLimit`]. Smaller batches would spend most of their time on being sent.
 const MIN_SHORT_LIMIT: usize = 32;
 /// How long after a call the [`ShortLimit`] applies. A backlog without any calls gets full batches again
@@ -27,11 +27,11 @@ const EXPECT_CALLS_FOR: Duration = Duration::from_secs(1);
 pub(crate) struct Limit {
     size: usize,
     max_size: usize,
-    /// The time of the latest batch of one item, or of a quicker one since. Smaller batches would not save
-    /// it.
+    /// The estimated fixed cost of a request: the duration of the latest single-item batch, or of a quicker
+    /// batch since then.
     latency: Duration,
     /// A batch that took too long. A single item goes next, and shows how much of that time was latency.
-    slow: Option<SlowBatch>,
+    slow_batch: Option<SlowBatch>,
     /// Whether the latest page has failed. A single row is asked for next, and shows whether the size was the
     /// cause.
     has_failed: bool,
@@ -51,11 +51,13 @@ pub(crate) struct LimitedAnswer<T> {
 
 impl Limit {
     pub(crate) const fn new(max_size: usize) -> Self {
-        Self { size: max_size, max_size, latency: Duration::ZERO, slow: None, has_failed: false }
+        Self { size: max_size, max_size, latency: Duration::ZERO, slow_batch: None, has_failed: false }
     }
 
+    /// The size of the next request. After a slow or failed request it is 1, to measure the latency or to
+    /// rule out the size as the cause.
     pub(crate) const fn get(&self) -> usize {
-        if self.slow.is_some() || self.has_failed { 1 } else { self.size }
+        if self.slow_batch.is_some() || self.has_failed { 1 } else { self.size }
     }
 
     pub(crate) const fn has_failed(&self) -> bool {
@@ -66,47 +68,48 @@ impl Limit {
     /// budget.
     pub(crate) fn shrink(&mut self, failed_size: usize, took: Duration) {
         let budgets_taken = (took.as_millis() / BUDGET.as_millis()) as usize;
-        let divisor = budgets_taken.max(STEP);
+        let divisor = budgets_taken.max(RESIZE_FACTOR);
         self.size = (failed_size / divisor).clamp(1, self.size);
     }
 
-    /// Adapts the limit to a batch that has succeeded. `is_single` says that it had only one item.
-    pub(crate) fn adapt(&mut self, size: usize, is_single: bool, took: Duration) {
-        self.latency = if is_single { took } else { self.latency.min(took) };
+    /// Adapts the limit to a successful batch whose items add up to `size`. `item_count` only tells whether
+    /// there were several: the duration of a single item is taken as the latency.
+    pub(crate) fn adapt(&mut self, size: usize, item_count: usize, took: Duration) {
+        self.latency = if item_count <= 1 { took } else { self.latency.min(took) };
         let budget = self.latency.max(BUDGET);
-        if let Some(slow) = self.slow.take() {
-            let beyond_latency = slow.took.saturating_sub(self.latency);
-            self.size = scale(slow.size, beyond_latency, budget).clamp(1, self.size);
+        if let Some(slow_batch) = self.slow_batch.take() {
+            let beyond_latency = slow_batch.took.saturating_sub(self.latency);
+            self.size = scale(slow_batch.size, beyond_latency, budget).clamp(1, self.size);
         } else if took > self.latency + budget * 3 / 2 {
             // The limit aims at the budget, so only a batch that is well above it counts as slow.
-            self.slow = Some(SlowBatch { size, took });
+            self.slow_batch = Some(SlowBatch { size, took });
         } else {
-            // All of the time is taken to grow with the size, because the latency may have been measured with
-            // one large item.
+            // Grow cautiously: assume that the whole duration is proportional to the size, because the
+            // latency is overestimated if it was measured with one large item.
             let fitting_size = scale(size, took, self.latency + budget);
-            self.size = fitting_size.min(size * STEP).clamp(self.size, self.max_size);
+            self.size = fitting_size.min(size * RESIZE_FACTOR).clamp(self.size, self.max_size);
         }
     }
 
-    /// Asks for as many rows as the limit allows; `count` finds their number in the answer. After a failure,
+    /// Asks for as many rows as the limit allows; `count_rows` finds their number in the answer. After a failure,
     /// this asks for a single row, and returns the error only if that fails too. The caller records that
     /// error.
     pub(crate) async fn page<'a, T>(
         &mut self,
         check: &Check,
-        ask: impl Fn(u32) -> Answer<'a, T>,
-        count: fn(&T) -> usize,
+        request: impl Fn(u32) -> Answer<'a, T>,
+        count_rows: fn(&T) -> usize,
     ) -> Result<LimitedAnswer<T>, Fault> {
         loop {
             let size = self.get();
             let sent_at = Instant::now();
-            let answer = check.wait(ask(size as u32)).await;
+            let answer = check.wait(request(size as u32)).await;
             self.has_failed = answer.is_err();
             match answer {
                 Ok(answer) => {
-                    let row_count = count(&answer);
-                    check.record(None);
-                    self.adapt(row_count, row_count <= 1, sent_at.elapsed());
+                    let row_count = count_rows(&answer);
+                    check.record_success();
+                    self.adapt(row_count, row_count, sent_at.elapsed());
                     return Ok(LimitedAnswer { answer, is_full: row_count == size });
                 }
                 Err(_) if size > 1 => self.shrink(size, sent_at.elapsed()),
@@ -116,33 +119,38 @@ impl Limit {
     }
 }
 
-/// Returns the size that would take the time `wanted`, if `size` has taken `took`.
-fn scale(size: usize, took: Duration, wanted: Duration) -> usize {
-    let scaled_size = size as u128 * wanted.as_micros() / took.as_micros().max(1);
+/// Returns the size that would take the time `target`, if `size` has taken `took`.
+fn scale(size: usize, took: Duration, target: Duration) -> usize {
+    let scaled_size = size as u128 * target.as_micros() / took.as_micros().max(1);
     usize::try_from(scaled_size).unwrap_or(usize::MAX)
 }
 
-/// How large a batch may get by work that nobody waits for. A call waits for the batch under way and for its
-/// own, so while there are calls, a backlog gets batches that take about twice as long as the quickest.
+/// A tighter limit for background work, which applies while calls are arriving.
+///
+/// A call waits for the batch in flight and then for its own. To keep that wait short, this limit aims at
+/// batches that take about twice the latency.
 pub(super) struct ShortLimit {
     size: usize,
-    called_at: Option<Instant>,
+    last_call_at: Option<Instant>,
 }
 
 impl ShortLimit {
     pub(super) const fn new() -> Self {
-        Self { size: MIN_SHORT_LIMIT, called_at: None }
+        Self { size: MIN_SHORT_LIMIT, last_call_at: None }
     }
 
     pub(super) fn note_call(&mut self) {
-        self.called_at = Some(Instant::now());
+        self.last_call_at = Some(Instant::now());
     }
 
+    /// The current limit, or `usize::MAX` if there has been no recent call.
     pub(super) fn get(&self) -> usize {
-        let expects_calls = self.called_at.is_some_and(|at| at.elapsed() < EXPECT_CALLS_FOR);
+        let expects_calls = self.last_call_at.is_some_and(|at| at.elapsed() < EXPECT_CALLS_FOR);
         if expects_calls { self.size } else { usize::MAX }
     }
 
+    /// Raises the limit by a quarter if a batch took at most twice the latency, and lowers it by a quarter
+    /// otherwise.
     pub(super) fn adapt(&mut self, size: usize, took: Duration, limit: &Limit) {
         // A batch below this limit does not show how long one at the limit takes.
         if size < self.size {
@@ -162,7 +170,7 @@ fn the_time_of_one_large_row_does_not_pass_for_latency_that_more_rows_could_shar
     let mut limit = Limit::new(1024);
     let row = Duration::from_millis(800);
     limit.shrink(800, 10 * BUDGET);
-    limit.adapt(50, true, row);
-    limit.adapt(55, false, row);
+    limit.adapt(50, 1, row);
+    limit.adapt(55, 2, row);
     assert_eq!(limit.get(), 110);
 }

@@ -1,4 +1,5 @@
-//! One term's claim on the rows of a shard, or on a checkpoint.
+//! The right of one *term*, an unbroken period of holding a lease, to write the rows of a shard or a
+//! checkpoint.
 //!
 //! The *owner row* in the database has the fencing token of the term, and the sequence number of its last
 //! write. A batch has one part for each owner, which is written only if that row is as the owner has left it.
@@ -107,30 +108,33 @@ impl Owner {
         self.commit(lineage, Writes::default()).await
     }
 
+    /// Reserves memory for `writes`, submits them, and waits for the outcome.
     pub(crate) async fn commit(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
         writes: Writes,
     ) -> Result<(), StorageError> {
-        let room = self.reserve(lineage.class, writes.bytes()).await;
-        self.commit_in(room, lineage, writes).await
+        let reservation = self.reserve(lineage.class, writes.bytes()).await;
+        self.commit_in(reservation, lineage, writes).await
     }
 
     /// Like [`commit`](Self::commit), for a caller that has reserved its memory. Its first poll submits the
     /// change.
     pub(crate) async fn commit_in(
         self: &Arc<Self>,
-        room: Reservation,
+        reservation: Reservation,
         lineage: &Arc<Lineage>,
         writes: Writes,
     ) -> Result<(), StorageError> {
-        let (sender, result) = oneshot::channel();
-        self.submit(lineage, writes, Some(room), Span::current(), |result| drop(sender.send(result)));
-        result.await.unwrap_or_else(|_| Err(runtime_ended()))
+        let (result_tx, result_rx) = oneshot::channel();
+        self.submit(lineage, writes, Some(reservation), Span::current(), |result| {
+            drop(result_tx.send(result));
+        });
+        result_rx.await.unwrap_or_else(|_| Err(runtime_ended()))
     }
 
-    /// Queues a change, and calls `done` when it has ended. A change without `room` is let in beyond the
-    /// limit.
+    /// Queues a change, and calls `callback` when it has ended. Without a `reservation`, the change's memory
+    /// is charged even if that exceeds the budget.
     ///
     /// An error is [`StorageError::Invalid`] if the change was rejected. After any other, its outcome is
     /// unknown, and the owner has [ended](Self::ended).
@@ -138,16 +142,16 @@ impl Owner {
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
         writes: Writes,
-        room: Option<Reservation>,
+        reservation: Option<Reservation>,
         span: Span,
-        done: impl FnOnce(Result<(), StorageError>) + Send + Sync + 'static,
+        callback: impl FnOnce(Result<(), StorageError>) + Send + Sync + 'static,
     ) {
         let bytes = writes.bytes();
         let charge = || self.backend.uncommitted.charge(Party::new(self.number, lineage.class, bytes), bytes);
-        let mut room = room.unwrap_or_else(charge);
-        room.resize(bytes);
-        let pending = Completion { done: Box::new(done), room };
-        let change = Change::new(self.clone(), lineage.clone(), writes, span, pending);
+        let mut reservation = reservation.unwrap_or_else(charge);
+        reservation.resize(bytes);
+        let completion = Completion { callback: Box::new(callback), reservation };
+        let change = Change::new(self.clone(), lineage.clone(), writes, span, completion);
         if let Err(SendError(unsent)) = self.backend.changes.send(change) {
             self.end(runtime_ended());
             unsent.give_up();
@@ -197,70 +201,35 @@ impl Owner {
         }
     }
 
-    /// The position of the owner in a batch. All processes lock owner rows in this order, which keeps them
-    /// from a deadlock.
+    /// The sort key of the owner in a batch. All processes lock owner rows in this order, which prevents
+    /// deadlocks.
     pub(super) fn order(&self) -> (&str, &str, u64) {
         (&self.row, &self.kind, self.number)
     }
 
     /// Merges changes into the owner's next part. They must be this owner's, and sorted by key.
     pub(super) fn part(&self, changes: &[Change]) -> Part {
-        let mut states = Vec::new();
-        let mut alarms = Vec::new();
-        let mut receipts = Vec::new();
-        let mut mail = Vec::new();
-        let mut entries = Vec::new();
-        for of_key in changes.chunk_by(|a, b| a.key() == b.key()) {
-            let key = &of_key[0].lineage.key;
-            let writes = || of_key.iter().map(|change| &change.writes);
-            // Only the last state and the last alarm of a key are written.
-            if let Some(state) = writes().rev().find_map(|turn| turn.state.clone()) {
-                states.push((key.clone(), state));
-            }
-            if let Some(alarm) = writes().rev().find_map(|turn| turn.alarm) {
-                alarms.push((key.clone(), alarm));
-            }
-            // The database appends entries last, so it would not erase those of the turns before an erasure.
-            let erases = |turn: &Writes| turn.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
-            let first_kept_entry = writes().rposition(erases).unwrap_or(0);
-            for (index, turn) in writes().enumerate() {
-                if let Some(of_turn) = &turn.mail {
-                    mail.push((key.clone(), of_turn.clone()));
-                }
-                if index >= first_kept_entry
-                    && let Some(entry) = &turn.entry
-                {
-                    entries.push((key.clone(), entry.clone()));
-                }
-                if let Some(receipt) = &turn.receipt {
-                    receipts.push((key.clone(), receipt.clone()));
-                }
-            }
-        }
         let last_sequence = self.last_sequence.load(SeqCst);
-        let previous = if last_sequence > 0 { Some(last_sequence) } else { None };
-        let only_reads = states.is_empty()
-            && alarms.is_empty()
-            && receipts.is_empty()
-            && mail.is_empty()
-            && entries.is_empty();
-        let sequence = match previous {
-            // A part that keeps the number only checks the owner row.
-            Some(previous) if only_reads => previous,
-            _ => new_sequence(),
-        };
-        Part {
+        let mut part = Part {
             kind: self.kind.clone(),
             lease: self.row.clone(),
             fence: self.stored_fence(),
-            previous,
-            sequence,
-            states,
-            alarms,
-            receipts,
-            mail,
-            entries,
+            previous: if last_sequence > 0 { Some(last_sequence) } else { None },
+            sequence: last_sequence,
+            states: Vec::new(),
+            alarms: Vec::new(),
+            receipts: Vec::new(),
+            mail: Vec::new(),
+            entries: Vec::new(),
+        };
+        for key_changes in changes.chunk_by(|a, b| a.key() == b.key()) {
+            merge_key_changes(&mut part, key_changes);
         }
+        // Any other part keeps the previous number, and so only checks the owner row.
+        if part.is_claim() || part.has_rows() {
+            part.sequence = new_sequence();
+        }
+        part
     }
 
     /// The fencing token of the term, as the owner row has it.
@@ -276,6 +245,8 @@ impl Owner {
         }
     }
 
+    /// Works out from the owner row why `part` was not written. Succeeds only if an earlier attempt has
+    /// written it. If another term has taken the row, this also ends the owner's term.
     fn check_unwritten(&self, part: &Part, row: Option<OwnerRow>) -> Result<(), StorageError> {
         let lease = &part.lease;
         let Some(row) = row else {
@@ -292,15 +263,15 @@ impl Owner {
                 part.kind
             )));
         };
-        let is_own = row.is_of(part);
-        if is_own && row.sequence == part.sequence {
+        let is_same_term = row.is_of(part);
+        if is_same_term && row.sequence == part.sequence {
             // An earlier attempt has written the part.
             Ok(())
-        } else if is_own && row.sequence > part.previous.unwrap_or(part.sequence) {
+        } else if is_same_term && row.sequence > part.previous.unwrap_or(part.sequence) {
             Err(StorageError::Unclaimed(format!(
                 "this term of {lease} has claimed its rows again; use the later claim"
             )))
-        } else if !is_own && row.fence >= part.fence {
+        } else if !is_same_term && row.fence >= part.fence {
             // Another term has claimed the row.
             let highest = Fence::new(row.fence.unsigned_abs()).unwrap_or(Fence::MAX);
             let stale = Stale { presented: self.term.fence(), highest }.logged(&part.kind);
@@ -318,8 +289,8 @@ impl Owner {
         StorageError::Unclaimed(why.into())
     }
 
-    /// Reads rows of one key, each with its allowance. While the database fails, this waits. An error ends
-    /// the owner.
+    /// Reads rows of one key. Each table comes with the maximum number of bytes to return from it. While the
+    /// database fails, this waits. An error ends the owner.
     pub(crate) async fn read(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
@@ -340,10 +311,42 @@ impl Owner {
             None => self.claim().await?,
             Some(_) => {}
         }
+        // The read has missed a confirmed commit, so neither its results nor its connection can be trusted.
         self.backend.database.reconnect_reads();
         let error = self.error().cloned().unwrap_or_else(|| self.lost_commits());
         self.end(error.clone());
         Err(error)
+    }
+}
+
+/// Adds the changes of one key to `part`. They must be in order, and there must be at least one.
+fn merge_key_changes(part: &mut Part, changes: &[Change]) {
+    let key = &changes[0].lineage.key;
+    let writes = || changes.iter().map(|change| &change.writes);
+    // Only the last state and the last alarm of a key are written.
+    if let Some(state) = writes().rev().find_map(|turn| turn.state.clone()) {
+        part.states.push((key.clone(), state));
+    }
+    if let Some(alarm) = writes().rev().find_map(|turn| turn.alarm) {
+        part.alarms.push((key.clone(), alarm));
+    }
+
+    // Leave out the history entries from before the last erasure. The database appends entries after it
+    // erases, so they would survive.
+    let erases = |turn: &Writes| turn.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
+    let first_kept_entry = writes().rposition(erases).unwrap_or(0);
+    for (index, turn) in writes().enumerate() {
+        if let Some(mail) = &turn.mail {
+            part.mail.push((key.clone(), mail.clone()));
+        }
+        if index >= first_kept_entry
+            && let Some(entry) = &turn.entry
+        {
+            part.entries.push((key.clone(), entry.clone()));
+        }
+        if let Some(receipt) = &turn.receipt {
+            part.receipts.push((key.clone(), receipt.clone()));
+        }
     }
 }
 

@@ -15,9 +15,10 @@
 //!
 //! **Without a backlog**, the items go out in the order of their arrival.
 //!
-//! **With a backlog**, they wait in [`Lanes`]. Kinds take turns, and so do the classes of work of a kind, and
-//! the shards within a class. So no backlog makes the others wait until it is gone. [`Limit`] keeps a batch
-//! within its time, and [`ShortLimit`] keeps one without calls short, so that a new call does not wait long.
+//! **With a backlog**, they wait in [`Lanes`]. These serve the *kinds* (types of entities) round-robin, and
+//! likewise the classes of work within a kind, and the shards within a class. So no backlog starves the
+//! others. [`Limit`] bounds the duration of a batch, and [`ShortLimit`] keeps batches of background work
+//! short, so that a new call does not wait long.
 //!
 //! **A batch fails as a whole**, and the database does not say which key is the cause. So all keys of that
 //! batch are *isolated*:
@@ -61,7 +62,7 @@ const SLOW_PAUSE_FACTOR: u32 = 3;
 const LONGEST_SLOW_PAUSE: Duration = Duration::from_secs(15);
 /// How long a key that has failed alone stays isolated without items, so that its next item does not fail an
 /// ordinary batch.
-const REMEMBER_FOR: Duration = Duration::from_mins(1);
+const IDLE_ISOLATION_PERIOD: Duration = Duration::from_mins(1);
 /// Into how many batches a failed one is split. With quarters, five rounds find one item among the 1,024 of a
 /// full batch.
 const SPLIT_INTO: usize = 4;
@@ -71,13 +72,13 @@ const WARN_AFTER_FAILURES: u32 = 3;
 /// rows.
 const WIDESPREAD_KEYS: usize = 3;
 /// A batch is not halved below this many items. A smaller half would not be worth a request of its own.
-const SMALLEST_HALF: usize = 16;
+const MIN_HALF_BATCH: usize = 16;
 
 /// A change or a read of one key.
 pub(crate) trait Item {
     fn kind(&self) -> &Arc<str>;
 
-    /// The name of the owner row, which stands for the shard.
+    /// The name of the shard's *owner row*, which records who may write the shard.
     fn lease(&self) -> &str;
 
     fn key(&self) -> &Arc<str>;
@@ -109,6 +110,7 @@ pub(crate) enum Cause {
     Unknown,
 }
 
+/// The items that wait for a batch. The module documentation explains how they are scheduled.
 pub(crate) struct Queue<'a, T> {
     /// The channel of new items. It is borrowed, so that it outlasts a panic of the queue's task.
     arrivals: &'a mut UnboundedReceiver<T>,
@@ -144,7 +146,7 @@ struct KeyName {
 /// A key whose items stay out of the ordinary batches.
 pub(crate) struct IsolatedKey<T> {
     items: VecDeque<T>,
-    pauses_until: Instant,
+    paused_until: Instant,
     /// The number of the latest failure that the key was part of. `None` if it has succeeded since, or has
     /// never failed.
     last_failure: Option<u64>,
@@ -196,7 +198,10 @@ impl<'a, T: Item> Queue<'a, T> {
         // Only a closed channel yields 0 items.
         let arrival = self.arrivals.recv_many(&mut self.arrived, usize::MAX);
         match deadline {
-            Some(deadline) => timeout_at(deadline, arrival).await != Ok(0),
+            Some(deadline) => match timeout_at(deadline, arrival).await {
+                Ok(count) => count > 0,
+                Err(_elapsed) => true,
+            },
             None => arrival.await > 0,
         }
     }
@@ -204,12 +209,12 @@ impl<'a, T: Item> Queue<'a, T> {
     /// Takes the next batch. It is empty if nothing can be sent now.
     pub(crate) fn next(&mut self) -> Vec<T> {
         // `usize::MAX` keeps the batch from being halved.
-        self.next_beside(usize::MAX)
+        self.next_pipelined(usize::MAX)
     }
 
-    /// Like [`next`](Self::next), while `answered` items of the previous batch go back to their senders, who
-    /// may send again.
-    pub(crate) fn next_beside(&mut self, answered: usize) -> Vec<T> {
+    /// Like [`next`](Self::next), for a caller that answers the previous batch while this one is in flight.
+    /// The senders of those `answered` items may soon send again, so this aims at two batches of equal size.
+    pub(crate) fn next_pipelined(&mut self, answered: usize) -> Vec<T> {
         self.receive();
         self.isolated.retain(|_, key| key.stays_isolated());
         let calls = self.arrived.iter().filter(|item| item.class() == WorkClass::Call).count();
@@ -263,17 +268,18 @@ impl<'a, T: Item> Queue<'a, T> {
     fn next_arrived(&mut self, answered: usize) -> Vec<T> {
         let count = self.arrived.len();
         let in_circulation = count.saturating_add(answered);
-        let half = in_circulation.div_ceil(2).max(SMALLEST_HALF);
+        let half = in_circulation.div_ceil(2).max(MIN_HALF_BATCH);
         let rest = self.arrived.split_off(half.min(count));
         std::mem::replace(&mut self.arrived, rest)
     }
 
+    /// Sorts the arrived items into their lanes.
     fn enter_lanes(&mut self) {
         for item in self.arrived.drain(..) {
-            let of_kind = self.waiting.lane(item.kind());
-            let of_class = of_kind.lane(item.class().name());
-            let of_lease = of_class.lane(item.lease());
-            of_lease.push_back(item);
+            let kind_lanes = self.waiting.lane(item.kind());
+            let class_lanes = kind_lanes.lane(item.class().name());
+            let shard_items = class_lanes.lane(item.lease());
+            shard_items.push_back(item);
         }
     }
 
@@ -300,13 +306,14 @@ impl<'a, T: Item> Queue<'a, T> {
     }
 
     fn count_waiting_calls(&mut self) -> usize {
-        let calls_by_kind = self.waiting.all().filter_map(|of_kind| of_kind.get(WorkClass::Call.name()));
-        calls_by_kind.flat_map(Lanes::all).map(|of_lease| of_lease.len()).sum()
+        let calls_by_kind =
+            self.waiting.all().filter_map(|kind_lanes| kind_lanes.get(WorkClass::Call.name()));
+        calls_by_kind.flat_map(Lanes::all).map(|shard_items| shard_items.len()).sum()
     }
 
     /// Takes the first item of the kind, the class and the lease whose turn it is.
     fn pop_waiting(&mut self) -> Option<T> {
-        self.waiting.pop(|of_kind| of_kind.pop(|of_class| of_class.pop(VecDeque::pop_front)))
+        self.waiting.pop(|kind_lanes| kind_lanes.pop(|class_lanes| class_lanes.pop(VecDeque::pop_front)))
     }
 
     /// Takes a batch from the isolated keys that are ready. They are all of one kind, so that a failing kind
@@ -321,7 +328,7 @@ impl<'a, T: Item> Queue<'a, T> {
         'keys: for (_, key) in self.isolated.iter_mut().filter(|(name, _)| name.kind == kind) {
             while key.is_ready(now) {
                 let item_size = key.items[0].size();
-                let allowed = if key.is_cause && item_size > 0 {
+                let key_limit = if key.is_cause && item_size > 0 {
                     // A key that is known to cause failures goes alone, so that it cannot fail the others.
                     1
                 } else if key.last_failure == Some(self.failures) {
@@ -329,7 +336,7 @@ impl<'a, T: Item> Queue<'a, T> {
                 } else {
                     key.max_batch_items
                 };
-                max_items = max_items.min(allowed);
+                max_items = max_items.min(key_limit);
                 size += item_size;
                 let fits = batch.len() < max_items && size <= self.limit.get();
                 // The first item goes in any case, or a large one would never be sent.
@@ -381,18 +388,18 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Removes the items that are `wanted`, wherever they wait. Those of one key are looked at in their
-    /// order.
-    pub(crate) fn extract(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Vec<T> {
+    /// Removes and returns the items that match `predicate`, wherever they wait. Those of one key are visited
+    /// in order.
+    pub(crate) fn extract(&mut self, mut predicate: impl FnMut(&T) -> bool) -> Vec<T> {
         self.receive();
         self.enter_lanes();
         // The isolated items of a key are older than its items in the lanes.
-        let of_isolated_keys = self.isolated.values_mut().map(|key| &mut key.items);
-        let of_lanes = self.waiting.all().flat_map(Lanes::all).flat_map(Lanes::all);
+        let isolated_items = self.isolated.values_mut().map(|key| &mut key.items);
+        let lane_items = self.waiting.all().flat_map(Lanes::all).flat_map(Lanes::all);
         let mut extracted_items = Vec::new();
-        for items in of_isolated_keys.chain(of_lanes) {
+        for items in isolated_items.chain(lane_items) {
             let mut remaining_items = Vec::from(std::mem::take(items));
-            extracted_items.extend(remaining_items.extract_if(.., |item| wanted(item)));
+            extracted_items.extend(remaining_items.extract_if(.., |item| predicate(item)));
             *items = remaining_items.into();
         }
         extracted_items
@@ -400,14 +407,13 @@ impl<'a, T: Item> Queue<'a, T> {
 
     /// Adapts the limits to the time that a batch took, and clears its keys of their failures.
     pub(crate) fn succeeded(&mut self, batch: &[T], took: Duration) {
-        // It only matters whether there are none, one or several.
+        // Stop counting at two, because it only matters whether there are none, one or several.
         let items_with_rows = batch.iter().filter(|item| item.size() > 0).take(2).count();
         if items_with_rows > 0 {
             let size = total_size(batch);
-            let is_single = items_with_rows == 1;
             self.successes += 1;
-            self.check.record(None);
-            self.limit.adapt(size, is_single, took);
+            self.check.record_success();
+            self.limit.adapt(size, items_with_rows, took);
             self.short_limit.adapt(size, took, &self.limit);
         }
         if self.isolated.is_empty() {
@@ -439,13 +445,15 @@ impl<'a, T: Item> Queue<'a, T> {
             [item] => Some(KeyName::of(item)),
             _ => None,
         };
-        // The size is not the cause if a row was refused, or if the batch cannot get smaller.
         let size = total_size(&batch);
-        if !is_excused && cause != Cause::Row && lone_key.is_none() && size > 0 {
+        // The size is not the cause if a row was refused, or if the batch cannot get smaller.
+        let may_be_too_large = cause != Cause::Row && lone_key.is_none() && size > 0;
+        if !is_excused && may_be_too_large {
             self.limit.shrink(size, took);
         }
         self.failures += 1;
-        // Isolated keys go kind by kind, which splits a mixed batch already.
+        // A batch of several kinds needs no further split yet, because isolated keys are retried kind by
+        // kind.
         let is_mixed = batch.iter().any(|item| item.kind() != batch[0].kind());
         self.max_retry_items =
             if is_excused || is_mixed { batch.len() } else { batch.len().div_ceil(SPLIT_INTO) };
@@ -491,7 +499,7 @@ impl<'a, T: Item> Queue<'a, T> {
                     tracing::warn!(target: TARGET, lease = item.lease(), error = why, "the requests for one key keep failing");
                 }
             }
-            key.pauses_until = now + pause;
+            key.paused_until = now + pause;
             key.last_failure = Some(failure);
             key.successes_at_failure = successes;
             key.max_batch_items = max_batch_items;
@@ -504,9 +512,9 @@ impl<'a, T: Item> Queue<'a, T> {
         match cause {
             Cause::Full => self.check.record_shared(why),
             Cause::Row => {}
-            Cause::Outage => self.check.record(Some(why)),
-            Cause::Unknown if self.is_widespread() => self.check.record(Some(why)),
-            Cause::Unknown => self.check.record(None),
+            Cause::Outage => self.check.record_failure(why),
+            Cause::Unknown if self.is_widespread() => self.check.record_failure(why),
+            Cause::Unknown => self.check.record_success(),
         }
     }
 
@@ -529,7 +537,7 @@ impl<T: Item> IsolatedKey<T> {
     fn new() -> Self {
         Self {
             items: VecDeque::new(),
-            pauses_until: Instant::now(),
+            paused_until: Instant::now(),
             last_failure: None,
             successes_at_failure: 0,
             max_batch_items: usize::MAX,
@@ -544,24 +552,26 @@ impl<T: Item> IsolatedKey<T> {
     }
 
     fn is_ready(&self, now: Instant) -> bool {
-        self.pauses_until <= now && self.items.front().is_some_and(|item| !item.is_blocked())
+        self.paused_until <= now && self.items.front().is_some_and(|item| !item.is_blocked())
     }
 
     fn stays_isolated(&self) -> bool {
         if !self.items.is_empty() {
             return true;
         }
-        self.failed_alone > 0 && self.pauses_until.elapsed() < REMEMBER_FOR
+        self.failed_alone > 0 && self.paused_until.elapsed() < IDLE_ISOLATION_PERIOD
     }
 
-    /// When the queue's user is to look at this key again, if it has items. That is soon even in a long
-    /// pause, because nothing announces that an item can no longer be committed, or is no longer blocked.
+    /// When the queue's user should look at this key again, or `None` if it has no items. Nothing signals
+    /// that an item was aborted or unblocked, so this polls at least every [`LONGEST_BACKOFF`], even during a
+    /// longer pause.
     fn next_check(&self) -> Option<Instant> {
         let soon = Instant::now() + LONGEST_BACKOFF;
         let first = self.items.front()?;
-        if first.is_blocked() { Some(soon) } else { Some(self.pauses_until.min(soon)) }
+        if first.is_blocked() { Some(soon) } else { Some(self.paused_until.min(soon)) }
     }
 
+    /// The pause after the key's next failure, which doubles each time that it fails alone.
     fn backoff(&self) -> Duration {
         // The bound only keeps the shift from overflowing.
         let doublings = self.failed_alone.min(16);
@@ -584,7 +594,7 @@ struct Lanes<C> {
 
 #[derive(Default)]
 struct Lane<C> {
-    turns_to_pass: usize,
+    turns_to_skip: usize,
     content: C,
 }
 
@@ -615,14 +625,14 @@ impl<C: Default> Lanes<C> {
     fn pop<T: Item>(&mut self, take: impl Fn(&mut C) -> Option<T>) -> Option<T> {
         loop {
             let (name, mut lane) = self.by_name.pop_front()?;
-            if lane.turns_to_pass > 0 {
-                lane.turns_to_pass -= 1;
+            if lane.turns_to_skip > 0 {
+                lane.turns_to_skip -= 1;
                 self.by_name.insert(name, lane);
                 continue;
             }
             // An empty lane is not put back.
             let Some(item) = take(&mut lane.content) else { continue };
-            lane.turns_to_pass = item.size().saturating_sub(1);
+            lane.turns_to_skip = item.size().saturating_sub(1);
             self.by_name.insert(name, lane);
             return Some(item);
         }

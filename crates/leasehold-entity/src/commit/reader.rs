@@ -20,14 +20,16 @@ use tokio::{
 };
 
 /// The maximum number of keys in one request. All of them wait for the whole answer.
-const READ_KEYS: usize = 256;
+const MAX_BATCH_KEYS: usize = 256;
 
 /// The reads of one key, while they wait for a batch.
 pub(super) struct ReadRequest {
-    /// The rows of the key, and then the owner row of its lease. This is never empty.
+    /// The rows of the key, followed by the *owner row* of its shard, which shows who may write them. This is
+    /// never empty.
     reads: Vec<Read>,
     /// Receives one answer for each element of `reads`.
     reply: oneshot::Sender<Vec<Option<Record>>>,
+    /// Supplies the scheduling class, and receives the error while the read fails.
     lineage: Arc<Lineage>,
 }
 
@@ -37,23 +39,26 @@ impl ReadRequest {
     }
 }
 
+/// Spawns the reader under supervision, and returns the channel on which it receives requests.
 pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<ReadRequest> {
     let (sender, read_requests) = mpsc::unbounded_channel();
+    // The receiver is shared, so that a restarted reader can take it over after a panic.
     let read_requests = Arc::new(Mutex::new(read_requests));
     health.supervise("reads", move |check| {
         let database = database.clone();
         let read_requests = read_requests.clone();
         async move {
             let mut read_requests = read_requests.lock().await;
-            let queue = Queue::new(&mut read_requests, check, READ_KEYS);
-            read_all(&*database, queue).await;
+            let queue = Queue::new(&mut read_requests, check, MAX_BATCH_KEYS);
+            run_reader(&*database, queue).await;
         }
     });
     sender
 }
 
 impl Backend {
-    /// Reads together with the other keys that wait. It tries until it succeeds, or is dropped.
+    /// Queues `reads` for the next batch, and returns one result for each. Retries until it succeeds or is
+    /// dropped.
     pub(crate) async fn read(&self, lineage: &Arc<Lineage>, reads: Vec<Read>) -> Vec<Option<Record>> {
         if reads.is_empty() {
             return Vec::new();
@@ -68,7 +73,7 @@ impl Backend {
             });
             match reply_rx.await {
                 Ok(results) => return results,
-                // The task that reads has panicked or ended.
+                // The reader has panicked or ended. Send the request again, in case it is restarted.
                 Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
             }
         }
@@ -81,6 +86,7 @@ impl Item for ReadRequest {
     }
 
     fn lease(&self) -> &str {
+        // The last read is that of the owner row, whose key is the name of the lease.
         &self.reads[self.reads.len() - 1].key
     }
 
@@ -93,12 +99,13 @@ impl Item for ReadRequest {
     }
 
     fn size(&self) -> usize {
-        usize::from(self.reads.len() > 1)
+        let reads_only_owner_row = self.reads.len() <= 1;
+        if reads_only_owner_row { 0 } else { 1 }
     }
 }
 
 /// Sends batches of reads, one at a time, until the channel is closed.
-async fn read_all(database: &dyn Database, mut queue: Queue<'_, ReadRequest>) {
+async fn run_reader(database: &dyn Database, mut queue: Queue<'_, ReadRequest>) {
     loop {
         if queue.has_isolated_items() {
             queue.extract(ReadRequest::is_abandoned);
@@ -118,6 +125,7 @@ async fn read_all(database: &dyn Database, mut queue: Queue<'_, ReadRequest>) {
     }
 }
 
+/// Sends one batch and delivers its results. A failed batch goes back to the queue.
 async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>, batch: Vec<ReadRequest>) {
     let reads = batch.iter().flat_map(|request| &request.reads).cloned().collect();
     let sent_at = Instant::now();
@@ -129,14 +137,15 @@ async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>,
             let mut records = records.into_iter();
             for ReadRequest { reads, reply, lineage } in batch {
                 *lock(&lineage.read_error) = None;
-                let of_key = records.by_ref().take(reads.len()).collect();
-                let _ = reply.send(of_key);
+                let key_records = records.by_ref().take(reads.len()).collect();
+                let _ = reply.send(key_records);
             }
         }
         Err(fault) => {
             for request in &batch {
                 *lock(&request.lineage.read_error) = Some(fault.why.clone());
             }
+            // An empty read tells an outage from a problem with this batch.
             let is_down = queue.check.wait(database.read(Vec::new())).await.is_err();
             let cause = if is_down { Cause::Outage } else { Cause::Unknown };
             queue.failed(batch, took, cause, &fault.why);
@@ -148,8 +157,8 @@ async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>,
     }
 }
 
-/// Sends only empty reads, until one succeeds. So an outage shrinks no batches, and a replica without shards
-/// knows that it lasts.
+/// Sends empty reads until one succeeds. Retrying real batches instead would shrink the batch limit, and a
+/// replica without shards would have nothing to send that shows whether the outage continues.
 async fn await_database(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>, mut pauses: Backoff) {
     while !queue.is_closed() {
         let has_answered = queue.check.run(database.read(Vec::new())).await.is_ok();

@@ -1,13 +1,13 @@
 //! A memory budget, from which bytes are reserved before they are allocated. It is shared fairly, so that a
-//! slow user costs the others only a bounded share (invariant I21).
+//! slow user costs the others only a bounded share (I21 in `docs/invariants.md`).
 //!
 //! A [`MemoryBudget`] has the limit, and hands out a [`Reservation`] for each request. Each request is made
 //! for a [`Party`].
 //!
-//! A party may take more while it holds less than is free. So a single party gets half, and any number of
-//! them leave some. What is given back goes to the waiting party that holds the least. The requests of one
-//! party are served in their order. The size of a request does not decide whether it is granted, so the last
-//! one can exceed the limit.
+//! A party may reserve more as long as it holds fewer bytes than are still free. So a single party can get
+//! half of the budget, a second one half of the rest, and so on. Released bytes go to the waiting party that
+//! holds the least, and the requests of one party are served in order. The size of a request does not decide
+//! whether it is granted, so the last one can exceed the limit.
 
 use super::WorkClass;
 use crate::lock;
@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 /// Requests for more bytes than this are a party of their own, so that small ones do not wait behind them.
 pub(crate) const LARGE: usize = 128 << 10;
 
+/// A soft limit on bytes, and the accounts of the parties that share it.
 pub(crate) struct MemoryBudget {
     size: usize,
     /// The bytes of all reservations. This changes only under the lock of `accounts`, but can be read without
@@ -54,8 +55,8 @@ struct Accounts {
     parties: HashMap<Party, Account, DefaultHashBuilder>,
     /// The parties that wait. The first one is served next.
     waiting: BTreeMap<Rank, Party>,
-    /// How many requests were made that can wait. This numbers them.
-    requests: u64,
+    /// The number of the latest request that may wait.
+    last_request_number: u64,
 }
 
 /// The order of the waiting parties: the lowest usage first, and then the oldest request.
@@ -65,16 +66,23 @@ struct Rank {
     first_request: u64,
 }
 
+/// The bytes that one party holds, and its waiting requests, the oldest first.
 #[derive(Default)]
 struct Account {
     held: usize,
-    line: VecDeque<Request>,
+    queue: VecDeque<Request>,
 }
 
 struct Request {
     number: u64,
     bytes: usize,
-    grant: oneshot::Sender<Reservation>,
+    grant_tx: oneshot::Sender<Reservation>,
+}
+
+/// The immediate outcome of a request that may wait.
+enum Admission {
+    Granted(Reservation),
+    Queued(oneshot::Receiver<Reservation>),
 }
 
 impl Party {
@@ -83,8 +91,9 @@ impl Party {
         Self { owner, class, is_large: bytes > LARGE }
     }
 
-    /// What counts against the party if it holds `held` bytes. A usage of 0 gets in even if all is taken, so
-    /// a large party never has it.
+    /// The usage by which the party is ranked and admitted if it holds `held` bytes. A party with a usage of
+    /// 0 is admitted even if the budget is exhausted. Large requests must not get that exemption, so their
+    /// usage is one higher.
     const fn usage(self, held: usize) -> usize {
         if self.is_large { held + 1 } else { held }
     }
@@ -93,7 +102,7 @@ impl Party {
 impl Account {
     /// The party's position among the waiting parties. `None` if none of its requests waits.
     fn rank(&self, party: Party) -> Option<Rank> {
-        let first = self.line.front()?;
+        let first = self.queue.front()?;
         Some(Rank { usage: party.usage(self.held), first_request: first.number })
     }
 }
@@ -103,12 +112,12 @@ impl Accounts {
     /// is removed.
     fn update<T>(&mut self, party: Party, change: impl FnOnce(&mut Account) -> T) -> T {
         let account = self.parties.entry(party).or_default();
-        if let Some(before) = account.rank(party) {
-            self.waiting.remove(&before);
+        if let Some(previous) = account.rank(party) {
+            self.waiting.remove(&previous);
         }
         let result = change(account);
-        if let Some(after) = account.rank(party) {
-            self.waiting.insert(after, party);
+        if let Some(rank) = account.rank(party) {
+            self.waiting.insert(rank, party);
         } else if account.held == 0 {
             self.parties.remove(&party);
         }
@@ -136,13 +145,9 @@ impl MemoryBudget {
         Reservation { budget: self.clone(), party, bytes }
     }
 
-    fn grant_at_once(
-        self: &Arc<Self>,
-        account: &mut Account,
-        party: Party,
-        bytes: usize,
-    ) -> Option<Reservation> {
-        if account.line.is_empty() && self.allows(party.usage(account.held)) {
+    /// Grants a request, unless the party has earlier requests waiting or has used up its share.
+    fn try_grant(self: &Arc<Self>, account: &mut Account, party: Party, bytes: usize) -> Option<Reservation> {
+        if account.queue.is_empty() && self.allows(party.usage(account.held)) {
             Some(self.grant(account, party, bytes))
         } else {
             None
@@ -154,36 +159,37 @@ impl MemoryBudget {
         lock(&self.accounts).update(party, |account| self.grant(account, party, bytes))
     }
 
+    /// Reserves `bytes`, or returns `None` if the request would have to wait.
     pub(crate) fn try_take(self: &Arc<Self>, party: Party, bytes: usize) -> Option<Reservation> {
-        lock(&self.accounts).update(party, |account| self.grant_at_once(account, party, bytes))
+        lock(&self.accounts).update(party, |account| self.try_grant(account, party, bytes))
     }
 
+    /// Waits until `bytes` are reserved. Dropping the future abandons the request.
     pub(crate) async fn take(self: &Arc<Self>, party: Party, bytes: usize) -> Reservation {
         match self.take_or_queue(party, bytes) {
-            Ok(reservation) => reservation,
-            Err(granted) => granted.await.expect("a request stays in line while somebody waits for it"),
+            Admission::Granted(reservation) => reservation,
+            Admission::Queued(grant_rx) => {
+                grant_rx.await.expect("a request stays in line while somebody waits for it")
+            }
         }
     }
 
-    fn take_or_queue(
-        self: &Arc<Self>,
-        party: Party,
-        bytes: usize,
-    ) -> Result<Reservation, oneshot::Receiver<Reservation>> {
+    fn take_or_queue(self: &Arc<Self>, party: Party, bytes: usize) -> Admission {
         let mut accounts = lock(&self.accounts);
-        accounts.requests += 1;
-        let number = accounts.requests;
+        accounts.last_request_number += 1;
+        let number = accounts.last_request_number;
         accounts.update(party, |account| {
-            if let Some(reservation) = self.grant_at_once(account, party, bytes) {
-                return Ok(reservation);
+            if let Some(reservation) = self.try_grant(account, party, bytes) {
+                return Admission::Granted(reservation);
             }
-            // Abandoned requests are removed before the line would grow.
-            if account.line.len() == account.line.capacity() {
-                account.line.retain(|request| !request.grant.is_closed());
+            // Purge abandoned requests only when the queue would have to reallocate, so that most pushes need
+            // no scan.
+            if account.queue.len() == account.queue.capacity() {
+                account.queue.retain(|request| !request.grant_tx.is_closed());
             }
-            let (grant, granted) = oneshot::channel();
-            account.line.push_back(Request { number, bytes, grant });
-            Err(granted)
+            let (grant_tx, grant_rx) = oneshot::channel();
+            account.queue.push_back(Request { number, bytes, grant_tx });
+            Admission::Queued(grant_rx)
         })
     }
 }
@@ -207,38 +213,38 @@ impl Reservation {
 
     /// Whether other requests of the reservation's party wait.
     pub(crate) fn is_wanted(&self) -> bool {
-        lock(&self.budget.accounts).parties.get(&self.party).is_some_and(|account| !account.line.is_empty())
+        lock(&self.budget.accounts).parties.get(&self.party).is_some_and(|account| !account.queue.is_empty())
     }
 
     /// Sets the reservation to its true size, even beyond the limit. What it gives back goes to the requests
     /// that wait.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        let before = self.bytes;
-        if before == bytes {
+        let previous = self.bytes;
+        if previous == bytes {
             return;
         }
         self.bytes = bytes;
         let budget = &self.budget;
         let mut accounts = lock(&budget.accounts);
-        accounts.update(self.party, |account| account.held = account.held - before + bytes);
-        budget.held.store(budget.held() - before + bytes, Relaxed);
+        accounts.update(self.party, |account| account.held = account.held - previous + bytes);
+        budget.held.store(budget.held() - previous + bytes, Relaxed);
 
         let mut grants = Vec::new();
         while let Some((&rank, &party)) = accounts.waiting.first_key_value()
             && budget.allows(rank.usage)
         {
             accounts.update(party, |account| {
-                let Some(request) = account.line.pop_front() else { return };
-                if !request.grant.is_closed() {
+                let Some(request) = account.queue.pop_front() else { return };
+                if !request.grant_tx.is_closed() {
                     let reservation = budget.grant(account, party, request.bytes);
-                    grants.push((request.grant, reservation));
+                    grants.push((request.grant_tx, reservation));
                 }
             });
         }
         // Unlock first: if a receiver has gone, its reservation is dropped, which takes the lock.
         drop(accounts);
-        for (grant, reservation) in grants {
-            drop(grant.send(reservation));
+        for (grant_tx, reservation) in grants {
+            drop(grant_tx.send(reservation));
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Background maintenance, such as the deletion of expired rows. No call waits for these jobs. A job that the
-//! database refuses neither stops the other jobs nor makes the replica unfit.
+//! database refuses neither stops the other jobs nor makes the replica give up its shards.
 
 use super::{Backend, health::Check, limit::Limit};
 use crate::{
@@ -11,20 +11,20 @@ use tokio::time::{Instant, sleep};
 
 /// The pause between sweeps. It is short, because an idle replica learns from them whether its database
 /// works.
-const SWEEP_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a sweep that was refused. Each attempt leaves an error in the server's log, or waits for a
-/// lock.
-const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(15);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause after a sweep that was refused. It is longer, because each attempt leaves an error in the
+/// server's log, or waits for a lock.
+const SWEEP_RETRY_DELAY: Duration = Duration::from_secs(15);
 /// How many rows one request deletes at most, so that no commit waits long behind it.
-const SWEEP_ROWS: usize = 5000;
-/// How often the log repeats that a job is refused. That can be meant to last, as for a history that may only
-/// grow.
+const MAX_SWEEP_ROWS: usize = 5000;
+/// How often the log repeats that a job is refused. This is rare, because the refusal may be intended, as
+/// when an operator has made the history append-only.
 const REMIND_EVERY: Duration = Duration::from_hours(1);
 
-/// Reports on one job. Its failure is evidence against the replica only if an empty request fails too.
+/// Reports the outcomes of one job. A failure counts against the replica's health only if a ping fails too.
 pub(crate) struct Upkeep {
     check: Check,
-    /// When the log has last said that the job is refused, while that lasts.
+    /// When the job's failure was last logged. `None` while the job works.
     warned_at: Option<Instant>,
 }
 
@@ -33,7 +33,7 @@ impl Upkeep {
         Self { check, warned_at: None }
     }
 
-    /// Awaits the answer to a request of the job, and reports it.
+    /// Awaits a request of the job, and reports its outcome. Returns `None` if it has failed.
     pub(crate) async fn run<T>(
         &mut self,
         database: &dyn Database,
@@ -43,15 +43,16 @@ impl Upkeep {
         self.report(database, answer).await
     }
 
+    /// Passes an outcome to the health check and the log. Returns `None` for a failure.
     async fn report<T>(&mut self, database: &dyn Database, answer: Result<T, Fault>) -> Option<T> {
         let job = self.check.name();
         let fault = match answer {
-            Ok(answer) => {
-                self.check.record(None);
+            Ok(value) => {
+                self.check.record_success();
                 if self.warned_at.take().is_some() {
                     tracing::info!(target: TARGET, job, "a job of upkeep works again");
                 }
-                return Some(answer);
+                return Some(value);
             }
             Err(fault) => fault,
         };
@@ -67,23 +68,23 @@ impl Upkeep {
 
 /// Deletes the rows that have expired. This also finds out whether the database works while nothing else is
 /// sent.
-pub(super) async fn sweep(backend: Weak<Backend>, swept: Swept, check: Check) {
+pub(super) async fn sweep(backend: Weak<Backend>, table: Swept, check: Check) {
     let mut upkeep = Upkeep::new(check);
-    let mut limit = Limit::new(SWEEP_ROWS);
+    let mut limit = Limit::new(MAX_SWEEP_ROWS);
     loop {
         let is_refused = upkeep.warned_at.is_some();
-        sleep(if is_refused { SWEEP_AGAIN_AFTER } else { SWEEP_EVERY }).await;
+        sleep(if is_refused { SWEEP_RETRY_DELAY } else { SWEEP_INTERVAL }).await;
         let Some(backend) = backend.upgrade() else { return };
         let database = &*backend.database;
         loop {
             let sent_at = Instant::now();
-            let delete = |max_rows| database.sweep(swept, max_rows);
+            let delete = |max_rows| database.sweep(table, max_rows);
             let answer = limit.page(&upkeep.check, delete, |deleted| *deleted as usize).await;
             let Some(page) = upkeep.report(database, answer).await else { break };
             if !page.is_full {
                 break;
             }
-            // Commits get at least half of the time.
+            // Pause for as long as the deletion took, to leave commits at least half of the database's time.
             sleep(sent_at.elapsed()).await;
         }
     }

@@ -1,5 +1,5 @@
 //! The SQL behind the operator's commands. Each statement reads a bounded range of one index.
-//! [`Database::query`] explains their dialect.
+//! [`Database::query`] explains their dialect. A *kind* is all entities of one type.
 //!
 //! * `entities`: kinds, keys, states and alarms.
 //! * `rows`: whole rows of the table `message`, and their changes.
@@ -27,6 +27,7 @@ pub(crate) struct Tables<'a> {
 }
 
 impl Tables<'_> {
+    /// Runs a statement, and converts each row with `read`.
     async fn query<T>(
         &self,
         sql: &'static str,
@@ -34,8 +35,9 @@ impl Tables<'_> {
         read: impl Fn(&mut Columns) -> T,
     ) -> Result<Vec<T>, Fault> {
         let rows = self.database.query(sql, values).await;
-        let values = rows.and_then(|rows| Columns::read_all(rows, read));
-        if sql.starts_with("SELECT") { values.map_err(unchanged) } else { values }
+        let result = rows.and_then(|rows| Columns::read_all(rows, read));
+        let is_read_only = sql.starts_with("SELECT");
+        if is_read_only { result.map_err(read_fault) } else { result }
     }
 
     /// The number of rows that a statement returns.
@@ -44,12 +46,12 @@ impl Tables<'_> {
     }
 
     pub(crate) async fn revision(&self) -> Result<Revision, Fault> {
-        self.database.revision().await.map_err(unchanged)
+        self.database.revision().await.map_err(read_fault)
     }
 }
 
 /// Marks the failure of a read as having changed nothing, which holds even if its answer was lost.
-fn unchanged(fault: Fault) -> Fault {
+fn read_fault(fault: Fault) -> Fault {
     Fault { kind: FaultKind::Unavailable, ..fault }
 }
 

@@ -1,11 +1,12 @@
-//! The statement by which a bulk send paces itself.
+//! Backpressure for a bulk send, which sends a message to many entities and records its progress in a
+//! checkpoint. That checkpoint is the sender of the messages.
 
 use super::{CHECKPOINT, Database, Fault, columns::Columns};
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// Whether at least `count` messages of a checkpoint wait in the mailboxes of these slots. No index has the
-/// sender, so this may read all of these mailboxes.
+/// Whether at least `count` messages from `checkpoint` still wait in these slots (hash buckets of keys). No
+/// index covers the sender, so this may read all messages of the slots.
 pub(crate) async fn has_waiting(
     database: &dyn Database,
     kind: &str,
@@ -13,7 +14,7 @@ pub(crate) async fn has_waiting(
     slots: &BTreeSet<u32>,
     count: usize,
 ) -> Result<bool, Fault> {
-    // Each slot has a subquery of its own, because a planner may take a list of slots for a filter.
+    // Each slot has a subquery of its own. Given a list of slots, a planner might filter by it and not seek.
     const WAITING: &str = "SELECT (SELECT count(*) FROM (
             SELECT 1 FROM @message @indexed_by(message_mailbox)
             WHERE kind = $1 AND slot = slots.value AND name IS NULL AND due_at IS NOT NULL AND sender_kind = $2 AND sender_key = $3

@@ -1,5 +1,7 @@
 //! Lists and deletes the bookkeeping rows of checkpoints, in the tables `owner` and `lease_store`. Their
 //! values are stored like the states of entities.
+//!
+//! A *checkpoint* is a value that the holder of a lease saves. Its *owner row* records who may write it.
 
 use super::{Database, Fault, PROCESS, columns::Columns};
 
@@ -16,8 +18,8 @@ pub(crate) async fn forget(database: &dyn Database, lease: &str, key: &str, fenc
     const STORE: &str = "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
         SELECT 1 FROM @owner WHERE kind = 'checkpoint' AND lease BETWEEN $1 AND $2)";
     database.query(OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
-    // The line feed is the next character after the separator, so this range has all named checkpoints of the
-    // lease.
+    // The key of a named checkpoint is the lease, a tab and the name. A line feed is the next character after
+    // the tab, so this range covers all checkpoints of the lease.
     database.query(STORE, &[lease, &format!("{lease}\n")]).await?;
     Ok(())
 }

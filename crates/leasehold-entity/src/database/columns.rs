@@ -3,7 +3,10 @@
 use super::{Fault, FaultKind};
 use std::{any::type_name, str::FromStr};
 
-/// The columns of a row, from left to right. If one cannot be read, [`read_all`](Self::read_all) fails.
+/// A cursor over the columns of a row, from left to right.
+///
+/// The getters return no errors, so that a struct can be built in one expression. They record the first
+/// problem instead, and [`read_all`](Self::read_all) then fails.
 pub(crate) struct Columns {
     texts: std::vec::IntoIter<String>,
     /// How many columns have been taken.
@@ -13,6 +16,7 @@ pub(crate) struct Columns {
 }
 
 impl Columns {
+    /// Converts each row with `read`. Fails if a column is missing or cannot be parsed.
     pub(crate) fn read_all<T>(
         rows: Vec<Vec<String>>,
         read: impl Fn(&mut Self) -> T,
@@ -22,7 +26,7 @@ impl Columns {
             let mut columns = Self { texts: row.into_iter(), taken: 0, problem: None };
             values.push(read(&mut columns));
             if let Some(why) = columns.problem {
-                // The statement has run, and may have changed rows.
+                // The outcome counts as unknown, because the statement has run and may have changed rows.
                 return Err(Fault { kind: FaultKind::Unknown, why });
             }
         }

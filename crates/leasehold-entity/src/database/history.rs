@@ -1,9 +1,10 @@
-//! The rows of the table `history`. A turn's commit appends its entry. The key's owner numbers the entry,
-//! counting up from the latest stored one.
+//! The rows of the table `history`, which records the turns (handler runs) of an entity. A turn's commit
+//! appends its entry. The replica that serves the key numbers the entry, counting up from the latest stored
+//! one.
 //!
-//! An erasure makes the latest entry a *tombstone*, which has expired at the beginning of 1970, and hides all
-//! earlier entries. They are deleted in steps, and the tombstone with the last of them. So no commit takes
-//! longer with a longer history.
+//! Erasing a key turns its latest entry into a *tombstone*, whose expiry is the Unix epoch, and which hides
+//! all earlier entries. Those are then deleted in steps, and the tombstone last. So the duration of the
+//! erasing commit does not depend on the length of the history.
 
 use super::{Database, Fault, Part, columns::Columns};
 use bytes::Bytes;
@@ -12,13 +13,14 @@ use std::{sync::Arc, time::Duration};
 /// The maximum number of entries in a page. A page also ends with the entry whose recorded values make it
 /// reach `PAGE_BYTES`.
 pub(crate) const PAGE_ENTRIES: usize = 1000;
+/// 1 MiB, as a string because it is a query parameter.
 const PAGE_BYTES: &str = "1048576";
 /// How many erased entries one statement deletes.
 pub(crate) const ERASED_AT_ONCE: u32 = 5000;
 
 /// How many entries, apart from the latest, each erasure deletes in a commit with this many erasures. The
 /// sweep deletes the rest.
-pub(crate) fn share_of(erasures: usize) -> u32 {
+pub(crate) fn entries_per_erasure(erasures: usize) -> u32 {
     (ERASED_AT_ONCE as usize / erasures.max(1)) as u32
 }
 
@@ -43,6 +45,7 @@ pub(crate) struct Head {
 pub(crate) struct NewEntry {
     /// The head of the history. Once the entry is submitted, it has the entry's own number.
     pub(crate) head: Head,
+    /// What has caused the turn, such as a call or a timer.
     pub(crate) trigger: &'static str,
     pub(crate) variant: Option<&'static str>,
     /// The kind and the key of the sender.
@@ -50,6 +53,7 @@ pub(crate) struct NewEntry {
     pub(crate) trace_id: Option<String>,
     /// The recorded values as a JSON array, if the handler has recorded any.
     pub(crate) recorded: Option<Bytes>,
+    /// How long the entry is kept after its commit.
     pub(crate) keep: Duration,
 }
 
@@ -92,8 +96,9 @@ pub(crate) async fn read(
     cursor: Cursor,
     limit: usize,
 ) -> Result<Vec<HistoryRow>, Fault> {
-    // The page begins after the cursor, and after the tombstone of the key. Of two lower bounds, SQLite would
-    // use only one.
+    // The inner query selects up to `$4` entries between `$3` and `$6`, and after the key's tombstone. The
+    // two lower bounds are merged with `max`, because SQLite would use only one of them for the index. The
+    // outer query cuts the page once the earlier entries have `$5` bytes.
     macro_rules! page {
         ($order:literal) => {
             concat!(

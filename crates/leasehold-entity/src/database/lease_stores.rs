@@ -1,12 +1,15 @@
-//! The rows of the table `lease_store`. Each binds a kind, or the checkpoints of a lease, to one store of
-//! leases. A process with another store *contests* a row, and the running replicas of the bound store
-//! *object*. `shard/lease_store.rs` has that protocol.
+//! The rows of the table `lease_store`. Each binds a kind (a type of entity), or the checkpoints of a lease,
+//! to one lease store, because the fencing tokens of different stores cannot be compared.
+//!
+//! A process with another store first *contests* the binding by setting a flag. If replicas of the bound
+//! store still run, they *object* by clearing the flag. `shard/lease_store.rs` implements that protocol.
 
 use super::{Database, Fault, columns::Columns};
 
-/// The kind and the lease of a row. The lease is empty for a kind of entities.
+/// The primary key, as the query parameters `[kind, lease]`. The lease is empty for a kind of entities.
 pub(crate) type Key<'a> = [&'a str; 2];
 
+/// The store that a key is bound to.
 pub(crate) struct Row {
     /// The id of the store, in hexadecimal digits.
     pub(crate) id: String,

@@ -2,6 +2,9 @@
 //!
 //! A *timer* is a row with a name, from an entity to itself. A *task* is such a row until it has a result,
 //! which makes it a due timer. The rows of a key that have no name are its *mailbox*.
+//!
+//! A *dead letter* is a row that is kept but no longer delivered. A *page* is the due rows of one key that
+//! one read returns. A key's *slot* is a hash of it, from which its shard is derived.
 
 use bytes::Bytes;
 use leasehold::store::TraceContext;
@@ -14,7 +17,7 @@ use std::{
 /// end with the one that reaches `PAGE_BYTES`.
 pub(crate) const PAGE_ROWS: u32 = 256;
 pub(crate) const PAGE_BYTES: u32 = 64 << 10;
-/// What a row counts as beyond its body, in memory and in the database.
+/// The assumed overhead of a row in addition to its body, in memory and in the database.
 pub(crate) const ROW_BYTES: usize = 256;
 /// A key is full with this many waiting messages, and never counts with more towards the limit of its kind.
 pub(crate) const MAX_WAITING_OF_KEY: u32 = 10_000;
@@ -23,12 +26,12 @@ pub(crate) const MAX_COUNTED: u32 = 2_000_000;
 
 /// The ids of the receipts that keep the errors of alarms begin with this.
 pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
-/// The id of the receipt that keeps when an alarm first failed. Its reply counts milliseconds from 1970.
-/// Earlier releases could not write to a table of alarms with a further column.
+/// The id of the receipt whose reply is the time of an alarm's first failure, in Unix milliseconds. This is
+/// not a column of the table `alarm`, because an extra column would break the writes of earlier releases.
 #[cfg_attr(not(feature = "sqlite"), allow(dead_code, reason = "PostgreSQL has it in `commits.sql`"))]
 pub(crate) const FAILING_SINCE: &str = "\x7ffailing-since";
 
-/// What one change does to the table, in this order.
+/// The changes of one turn (a run of a handler) to the table. They are applied in the order of the fields.
 #[derive(Default)]
 pub(crate) struct Mail {
     pub(crate) update: Option<Update>,
@@ -47,14 +50,15 @@ pub(crate) struct Mail {
 }
 
 impl Mail {
+    /// An estimate of the memory that these changes use.
     pub(crate) fn bytes(&self) -> usize {
-        let result = match &self.update {
+        let result_bytes = match &self.update {
             Some(Update::Result { body, .. }) => body.len(),
             _ => 0,
         };
-        result
-            + self.cancelled.len() * ROW_BYTES
-            + self.sent.iter().map(|new| ROW_BYTES + new.body.len()).sum::<usize>()
+        let cancelled_bytes = self.cancelled.len() * ROW_BYTES;
+        let sent_bytes: usize = self.sent.iter().map(|row| ROW_BYTES + row.body.len()).sum();
+        result_bytes + cancelled_bytes + sent_bytes
     }
 
     pub(crate) fn cancels(&self, name: &str) -> bool {
@@ -65,17 +69,9 @@ impl Mail {
 /// A change to an existing row.
 pub(crate) enum Update {
     /// An attempt has failed. Without a pause, the row becomes a dead letter.
-    Failure {
-        id: i64,
-        failures: i64,
-        error: String,
-        pause: Option<Duration>,
-    },
-    Result {
-        id: i64,
-        version: i64,
-        body: Bytes,
-    },
+    Failure { id: i64, failures: i64, error: String, pause: Option<Duration> },
+    /// A task has finished, and its row becomes the result.
+    Result { id: i64, version: i64, body: Bytes },
 }
 
 impl Update {
@@ -104,6 +100,7 @@ pub(crate) struct NewMessage {
     pub(crate) kind: &'static str,
     pub(crate) key: Arc<str>,
     pub(crate) slot: u32,
+    /// The name of a timer or task. `None` for a message.
     pub(crate) name: Option<Arc<str>>,
     /// The kind of a task, and its idempotency key.
     pub(crate) task: Option<(&'static str, String)>,
@@ -112,6 +109,14 @@ pub(crate) struct NewMessage {
     pub(crate) due: Due,
 }
 
+impl NewMessage {
+    /// Whether the row goes to a mailbox, as opposed to being a timer or a task.
+    pub(crate) const fn is_message(&self) -> bool {
+        self.name.is_none()
+    }
+}
+
+/// When a new row is to be delivered.
 #[derive(Clone, Copy)]
 pub(crate) enum Due {
     /// The delay is counted from the commit.
@@ -122,14 +127,14 @@ pub(crate) enum Due {
 }
 
 impl Due {
-    /// Returns whether the time counts from 1970 rather than from the commit, and its milliseconds.
-    pub(super) fn millis(self) -> (bool, Option<i64>) {
+    /// The delay of `After` or the Unix time of `At`, in milliseconds. `None` for `Never`.
+    pub(super) fn millis(self) -> Option<i64> {
         match self {
-            Self::After(delay) => (false, Some(super::millis(delay))),
-            Self::Never => (false, None),
+            Self::After(delay) => Some(super::millis(delay)),
             Self::At(time) => {
-                (true, Some(super::millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())))
+                Some(super::millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))
             }
+            Self::Never => None,
         }
     }
 
@@ -148,6 +153,7 @@ pub(crate) struct Rows {
     pub(crate) rows: Vec<Message>,
     /// The bytes of the largest row that was left out because it exceeded the allowance.
     pub(crate) withheld: Option<usize>,
+    /// Whether one of the rows that were left out is a task.
     pub(crate) withholds_task: bool,
 }
 
@@ -212,6 +218,7 @@ pub(crate) struct Message {
     pub(crate) trace: Option<String>,
     pub(crate) hops: i64,
     pub(crate) failures: i64,
+    /// How long the row had been due when it was read.
     pub(crate) late: Duration,
     /// When the row was sent. `None` for a set alarm.
     pub(crate) sent_at: Option<SystemTime>,
@@ -284,6 +291,7 @@ pub(crate) struct PageRead {
     pub(crate) slot: u32,
     /// How many tasks of each type can start.
     pub(crate) tasks: Vec<(Arc<str>, u32)>,
+    /// The ids of the running tasks, which are left out.
     pub(crate) running: Vec<i64>,
 }
 
@@ -293,6 +301,7 @@ pub(crate) type Position = (u32, String);
 /// The arguments of a search for keys with messages or due timers.
 pub(crate) struct MessageSearch {
     pub(crate) kind: Arc<str>,
+    /// The total number of shards, of which only `shards` are searched.
     pub(crate) count: u32,
     pub(crate) shards: Vec<i64>,
     /// The search visits each mailbox after this position once.
@@ -306,6 +315,7 @@ pub(crate) struct MessageSearch {
 /// The arguments of a search for due tasks.
 pub(crate) struct TaskSearch {
     pub(crate) kind: Arc<str>,
+    /// The total number of shards, of which only `shards` are searched.
     pub(crate) count: u32,
     pub(crate) shards: Vec<i64>,
     pub(crate) except: KnownTasks,
@@ -315,7 +325,9 @@ pub(crate) struct TaskSearch {
 /// The tasks that a search leaves out.
 #[derive(Default)]
 pub(crate) struct KnownTasks {
+    /// The ids of the running tasks.
     pub(crate) running: Vec<i64>,
+    /// The types of which all tasks are left out.
     pub(crate) types: Vec<String>,
     /// Each pair of a type and a key leaves out the tasks of that type which belong to that key.
     pub(crate) of_keys: Vec<(String, String)>,
@@ -336,7 +348,10 @@ pub(crate) struct Backlog {
     pub(crate) waiting: i64,
     /// The waiting messages without those beyond the limit of their key.
     pub(crate) admitted: i64,
+    /// The number of dead letters.
     pub(crate) dead: i64,
+    /// How long the oldest message or due timer has waited.
     pub(crate) oldest: Duration,
+    /// The keys that have reached [`MAX_WAITING_OF_KEY`].
     pub(crate) full_keys: Vec<String>,
 }

@@ -4,14 +4,18 @@
 use super::{Database, Fault, columns::Columns};
 use serde_json::json;
 
-/// A search of the `shards` that a replica leads, in a group of `count`.
+/// The arguments of [`keys`].
 pub(crate) struct NewestSearch<'a> {
+    /// The type of the receiving entities.
     pub(crate) kind: &'a str,
+    /// The total number of shards.
     pub(crate) count: u32,
+    /// The shards to search, which are those that this replica leads.
     pub(crate) shards: &'a [i64],
     /// Only higher ids are read.
     pub(crate) above: i64,
-    /// How many of the last messages of one transaction are found.
+    /// The maximum number of consecutive messages of one transaction to return, so that a bulk insert does
+    /// not crowd out the other senders.
     pub(crate) of_transaction: u32,
     pub(crate) limit: usize,
 }
@@ -28,10 +32,15 @@ pub(crate) async fn keys(
     database: &dyn Database,
     search: NewestSearch<'_>,
 ) -> Result<Vec<(String, i64)>, Fault> {
-    // A message is left out if the one that is `$5` places newer has the same transaction. That passes over
-    // the rows of a large transaction, and finds those that others have sent between them. The window yields
-    // its rows in order, so the limit ends the scan. A limit bounds the rows that are read, because SQLite
-    // ignores a range of ids in a table that was small at its last analysis.
+    // The innermost query reads the newest rows, down to the id `$4`. It uses a limit for that, because
+    // SQLite ignores a range of ids in a table that was small at its last analysis.
+    //
+    // The middle query pairs each message's transaction (`own`) with that of the message `$5` places newer
+    // (`of_newer`).
+    //
+    // The outer query drops a message if the two are equal. That skips most rows of a large transaction, but
+    // keeps those that others have sent in between. The window yields its rows in order, so the final limit
+    // ends the scan.
     const NEWEST: &str = "SELECT key, id FROM (
             SELECT key, id, own, lag(own, CAST($5 AS integer)) OVER () AS of_newer FROM (
                 SELECT id, kind, key, slot, name, due_at, failures, @transaction AS own FROM @message ORDER BY id DESC

@@ -1,11 +1,11 @@
-//! The PostgreSQL driver. Each request is one statement, so a paused process holds no lock, and a pooler can
-//! lend any session. Each request that searches a table calls a function of `postgres/sql`.
+//! The PostgreSQL driver. Each request is one statement, so a paused process holds no lock, and a connection
+//! pooler can run it on any session. Each request that searches a table calls a function of `postgres/sql`.
 //!
-//! A row that a function does not see counts as missing. So a function is called only if its tables are
-//! complete. They must have their primary keys, which a restore creates after it has loaded the rows, and no
-//! policy may hide a row from this role. That check is not a part of the functions, because those of an
-//! earlier release stay until their owner installs again. Tables as they were installed pass a cheaper check,
-//! which is tried first.
+//! A function would take a row that it cannot see for a missing one. So each call first checks that the
+//! tables are complete: they must have their primary keys, which a restore creates only after loading the
+//! rows, and no policy may hide rows from this role. The check is part of the calling statement, because the
+//! installed functions may be those of an earlier release. A *cheap* check, which only unmodified tables
+//! pass, is tried first, and a *thorough* one is the fallback.
 //!
 //! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to
 //! fit it.
@@ -24,8 +24,8 @@ mod revision;
 pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
-    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, Revision,
-    Swept, has_receipt_index, leases,
+    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, Part, Read, Record, Revision, Swept,
+    UnwrittenPart, has_receipt_index, leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
     retention::{Corrected, Direction, ExpiryStep},
@@ -53,23 +53,27 @@ use std::{
 use tokio::time::Instant;
 use tokio_postgres::{
     Row,
-    error::{Severity, SqlState},
+    error::{DbError, Severity, SqlState},
     types::{FromSql, ToSql},
 };
 
 /// What `commit_batch` raises if the row of a key is locked.
 const ROW_LOCKED: &str = "LH001";
 
-/// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation
-/// level.
-const TRIES: usize = 10;
+/// The SQLSTATE classes that blame the content of a request: data exceptions, constraint violations, exceeded
+/// limits, and errors that a trigger raises.
+const REJECTION_CLASSES: [&str; 4] = ["22", "23", "54", "P0"];
+
+/// The maximum number of attempts after serialization failures. These can occur behind a pooler, where the
+/// role's default decides the isolation level.
+const MAX_ATTEMPTS: usize = 10;
 
 /// How long an installation may take. It builds indexes and waits for other installations, so it gets the
 /// longest limit that a connection allows.
-const INSTALL_WITHIN: Duration = Duration::from_mins(1);
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long the cheaper check is left out after it has failed.
-const THOROUGH_FOR: Duration = Duration::from_mins(1);
+const THOROUGH_CHECK_PERIOD: Duration = Duration::from_mins(1);
 
 pub(crate) struct Postgres {
     address: Arc<str>,
@@ -120,19 +124,39 @@ fn is_missing_object(code: &SqlState) -> bool {
 
 /// Whether a text ends with the name of the table of histories. The server names the table of a denied right
 /// only in its message.
-fn is_of_history(text: &str) -> bool {
+fn names_history_table(text: &str) -> bool {
     text.ends_with(".history") || text.ends_with(" history")
 }
 
-fn invalid(error: impl ToString) -> StorageError {
+/// Classifies an error that the server has returned.
+fn classify_refusal(refusal: &DbError) -> FaultKind {
+    let code = refusal.code().code();
+    // Only some keys need the table of histories, so a missing right on it is not an outage.
+    let is_history_denied =
+        code == SqlState::INSUFFICIENT_PRIVILEGE.code() && names_history_table(refusal.message());
+    // The severity PANIC does not count, because the server may then still find the commit in its log.
+    let is_disk_full =
+        code == SqlState::DISK_FULL.code() && refusal.parsed_severity() == Some(Severity::Error);
+    if code == ROW_LOCKED || is_history_denied {
+        FaultKind::Blocked
+    } else if is_disk_full {
+        FaultKind::Full
+    } else if REJECTION_CLASSES.iter().any(|class| code.starts_with(*class)) {
+        FaultKind::Rejected
+    } else {
+        FaultKind::Unavailable
+    }
+}
+
+fn config_error(error: impl ToString) -> StorageError {
     StorageError::Config(error.to_string())
 }
 
 impl Postgres {
     pub(crate) async fn connect(url: &str, install: Install) -> Result<Self, StorageError> {
-        let config = Config::parse(url).map_err(invalid)?;
+        let config = Config::parse(url).map_err(config_error)?;
         let schema = schema_of(config.schema());
-        let session = || Session::new(&config).map_err(invalid);
+        let session = || Session::new(&config).map_err(config_error);
         let background = session()?;
         let mut database = Self {
             address: background.address(),
@@ -155,16 +179,16 @@ impl Postgres {
             database.install(&config).await?;
         }
         database.check(install).await?;
-        let may = "SELECT '' WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
-        database.may_identify_server = !database.query(may, &[]).await?.is_empty();
+        let privilege_sql = "SELECT '' WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
+        database.may_identify_server = !database.query(privilege_sql, &[]).await?.is_empty();
         Ok(database)
     }
 
     /// Creates or migrates the tables, on a connection of its own that waits longer for its answer.
     async fn install(&self, config: &Config) -> Result<(), StorageError> {
         #[allow(deprecated, reason = "the address has the limit for all other requests")]
-        let patient = config.clone().with_response_timeout(INSTALL_WITHIN).map_err(invalid)?;
-        let session = Session::new(&patient).map_err(invalid)?;
+        let install_config = config.clone().with_response_timeout(INSTALL_TIMEOUT).map_err(config_error)?;
+        let session = Session::new(&install_config).map_err(config_error)?;
         let statement = Query::new(install_sql(config.schema().as_str())?, &[], None);
         match self.send(&session, &statement, &[]).await {
             Ok(_) => Ok(()),
@@ -189,7 +213,7 @@ impl Postgres {
         self.read_rows(Vec::new()).await?;
         if layout.is_none() {
             let why = "shows no row: it was emptied, or row security hides it";
-            return Err(self.obstacle(&self.table("layout"), why).into());
+            return Err(self.table_fault(&self.table("layout"), why).into());
         }
         // The command line reports these as findings.
         if install != Install::Never {
@@ -215,7 +239,7 @@ impl Postgres {
                 )))
             }
             Err(failure) if matches!(failure.error.kind(), StoreErrorKind::Config(_)) => {
-                Err(invalid(failure.error))
+                Err(config_error(failure.error))
             }
             Err(failure) => Err(self.fault(failure).into()),
         }
@@ -235,17 +259,17 @@ impl Postgres {
     /// Sends a statement, and repeats it while it fails to serialize.
     async fn send(
         &self,
-        on: &Session,
+        session: &Session,
         query: &Query,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, CallFailure> {
-        let mut tries = 1;
+        let mut attempts = 1;
         loop {
-            match on.query(query, values).await {
+            match session.query(query, values).await {
                 Err(Failure { refusal: Some(refusal), is_unknown: false, .. })
-                    if *refusal.code() == SqlState::T_R_SERIALIZATION_FAILURE && tries < TRIES =>
+                    if *refusal.code() == SqlState::T_R_SERIALIZATION_FAILURE && attempts < MAX_ATTEMPTS =>
                 {
-                    tries += 1;
+                    attempts += 1;
                 }
                 Err(failure) => {
                     let refusal = if failure.is_unknown { None } else { failure.refusal.as_ref() };
@@ -262,25 +286,27 @@ impl Postgres {
     /// Calls a function if the tables pass a check.
     async fn call(
         &self,
-        on: &Session,
+        session: &Session,
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        Ok(self.try_call(on, function, values).await?)
+        Ok(self.try_call(session, function, values).await?)
     }
 
+    /// Like [`call`](Self::call), but keeps the SQLSTATE of a failure. After a lock timeout, it fails at once
+    /// for as long as the table stays locked.
     async fn try_call(
         &self,
-        on: &Session,
+        session: &Session,
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, CallFailure> {
         if let Some(locks) = &function.locks
-            && let Some(table) = locks.locked_table(on).await
+            && let Some(table) = locks.locked_table(session).await
         {
-            return Err(self.obstacle(&table, "is locked by another transaction").into());
+            return Err(self.table_fault(&table, "is locked by another transaction").into());
         }
-        let answer = self.call_behind_check(on, function, values).await;
+        let answer = self.call_behind_check(session, function, values).await;
         if let Some(locks) = &function.locks
             && answer.as_ref().is_err_and(|failure| failure.code == Some(SqlState::LOCK_NOT_AVAILABLE))
         {
@@ -289,46 +315,52 @@ impl Postgres {
         answer
     }
 
+    /// Calls a function behind the cheap check, and again behind the thorough one if necessary. The first row
+    /// of the answer also carries the result of the check and the server's time.
     async fn call_behind_check(
         &self,
-        on: &Session,
+        session: &Session,
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, CallFailure> {
         let sent_at = Instant::now();
         let is_thorough = sent_at < *lock(&self.thorough_until);
         let query = if is_thorough { &function.thorough } else { &function.cheap };
-        let mut rows = self.send(on, query, values).await?;
+        let mut rows = self.send(session, query, values).await?;
+        // The cheap check names no table, so it reports its failure as an empty name.
         let has_failed_cheap_check =
             rows.first().is_some_and(|first| matches!(first.try_get("unfinished"), Ok(Some(""))));
         if has_failed_cheap_check {
-            *lock(&self.thorough_until) = Instant::now() + THOROUGH_FOR;
-            rows = self.send(on, &function.thorough, values).await?;
+            *lock(&self.thorough_until) = Instant::now() + THOROUGH_CHECK_PERIOD;
+            rows = self.send(session, &function.thorough, values).await?;
         }
         let first = rows.first().ok_or_else(|| schema_fault("no row"))?;
         self.clock.observe(first.try_get("began").map_err(schema_fault)?, sent_at);
         if let Some(table) = first.try_get::<_, Option<&str>>("unfinished").map_err(schema_fault)? {
-            return Err(self.obstacle(table, "has no primary key; a restore may be running").into());
+            return Err(self.table_fault(table, "has no primary key; a restore may be running").into());
         }
         if let Some(table) = first.try_get::<_, Option<&str>>("hidden").map_err(schema_fault)? {
             let why = "has row security that may hide rows from this role: give the role a policy with \
                 `USING (true)`, and no restrictive one";
-            let kind = if is_of_history(table) { FaultKind::Blocked } else { FaultKind::Unavailable };
-            return Err(Fault { kind, ..self.obstacle(table, why) }.into());
+            let kind = if names_history_table(table) { FaultKind::Blocked } else { FaultKind::Unavailable };
+            return Err(Fault { kind, ..self.table_fault(table, why) }.into());
         }
-        // The outer join has one row even if the function returns none.
-        if matches!(first.try_get::<_, Option<i64>>(0), Ok(None))
-            || matches!(first.try_get::<_, Option<&str>>(0), Ok(None))
-        {
+        // The outer join yields a row of NULLs if the function returns none. The first column is a `bigint`
+        // or a `json_text`, depending on the function.
+        let is_empty = matches!(first.try_get::<_, Option<i64>>(0), Ok(None))
+            || matches!(first.try_get::<_, Option<&str>>(0), Ok(None));
+        if is_empty {
             rows.clear();
         }
         Ok(rows)
     }
 
-    fn obstacle(&self, table: &str, why: &str) -> Fault {
+    fn table_fault(&self, table: &str, why: &str) -> Fault {
         Fault { kind: FaultKind::Unavailable, why: format!("in {}, {table} {why}", self.address) }
     }
 
+    /// Converts the failure of a session. A missing table, column or function also resets the cached
+    /// revision.
     fn fault(&self, Failure { error, is_unknown, refusal }: Failure) -> Fault {
         if is_unknown {
             return Fault { kind: FaultKind::Unknown, why: error.to_string() };
@@ -337,20 +369,7 @@ impl Postgres {
             return Fault { kind: FaultKind::Unavailable, why: error.to_string() };
         };
         let code = refusal.code().code();
-        let kind = match code.get(..2) {
-            _ if code == ROW_LOCKED => FaultKind::Blocked,
-            // Only some keys need that table, so the database has no outage.
-            _ if code == SqlState::INSUFFICIENT_PRIVILEGE.code() && is_of_history(refusal.message()) => {
-                FaultKind::Blocked
-            }
-            // After a panic, the server may still find the commit in its log.
-            _ if code == SqlState::DISK_FULL.code() && refusal.parsed_severity() == Some(Severity::Error) => {
-                FaultKind::Full
-            }
-            // These classes are bad data, a constraint, a limit, and the error of a trigger.
-            Some("22" | "23" | "54" | "P0") => FaultKind::Rejected,
-            _ => FaultKind::Unavailable,
-        };
+        let kind = classify_refusal(&refusal);
         // The detail is left out, because it quotes rows.
         let why = format!("{} says: {} ({code})", self.address, refusal.message());
         if is_missing_object(refusal.code()) {
@@ -370,7 +389,8 @@ impl Database for Postgres {
         Box::pin(async move {
             let mut rows = self.query("SELECT concat(id, current_database()) FROM @layout", &[]).await?;
             let id = rows.pop().ok_or_else(|| schema_fault("no row"))?.concat();
-            // Replicas of all releases compare this hash. A server in FIPS mode would refuse to compute it.
+            // The hash must stay MD5, because replicas of all releases compare it. It is computed here,
+            // because a server in FIPS mode would refuse to.
             Ok(Md5::digest(id).iter().map(|byte| format!("{byte:02x}")).collect())
         })
     }
@@ -406,7 +426,7 @@ impl Database for Postgres {
         })
     }
 
-    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>> {
         self.commit_parts(parts).boxed()
     }
 
@@ -438,7 +458,8 @@ impl Database for Postgres {
             let values: [&(dyn ToSql + Sync); 9] = [
                 &&*kind, &i64::from(count), &shards, &i64::from(after_slot), &after_key, &except, &running, &full_keys, &i64::from(limit),
             ];
-            messages::found(&self.call(&self.background, &self.functions.due_messages, &values).await?)
+            let rows = self.call(&self.background, &self.functions.due_messages, &values).await?;
+            messages::parse_due_work(&rows)
         })
     }
 
@@ -480,10 +501,10 @@ impl Database for Postgres {
 
     fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
         Box::pin(async move {
-            let ExpiryStep { kind, keep, direction, from, limit } = step;
+            let ExpiryStep { kind, keep, direction, from: (from_key, from_sequence), limit } = step;
             let shortens = direction == Direction::Shorten;
             let values: [&(dyn ToSql + Sync); 6] =
-                [&&*kind, &millis(keep), &shortens, &from.0, &from.1, &i64::from(limit)];
+                [&&*kind, &millis(keep), &shortens, &from_key, &from_sequence, &i64::from(limit)];
             let rows = self.call(&self.background, &self.functions.correct_expiries, &values).await?;
             let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
             Ok(Corrected {
@@ -506,7 +527,7 @@ impl Database for Postgres {
             let function = match swept {
                 Swept::Receipts => &self.functions.sweep_receipts,
                 Swept::Histories if self.has_current_tables() => &self.functions.sweep_history,
-                Swept::Histories => &self.functions.sweep_of_0_1_6,
+                Swept::Histories => &self.functions.sweep_v0_1_6,
             };
             let rows = self.call(&self.background, function, &[&i64::from(limit)]).await?;
             rows.first().map_or(Ok(0), |row| Ok(get::<i64>(row, 0)? as u32))
@@ -515,7 +536,7 @@ impl Database for Postgres {
 }
 
 /// Borrows JSON as a text. It is always UTF-8, so nothing is ever replaced.
-fn text(json: &Bytes) -> Cow<'_, str> {
+fn json_text(json: &Bytes) -> Cow<'_, str> {
     // The strict check is several times faster.
     str::from_utf8(json).map_or_else(|_| String::from_utf8_lossy(json), Cow::Borrowed)
 }
@@ -525,7 +546,7 @@ fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Fault> {
 }
 
 /// Reads the position in the first column, which counts from 1, as an index into a list of `length`.
-fn index(row: &Row, length: usize) -> Result<usize, Fault> {
+fn batch_index(row: &Row, length: usize) -> Result<usize, Fault> {
     let index = usize::try_from(get::<i64>(row, 0)? - 1).ok().filter(|index| *index < length);
     index.ok_or_else(|| schema_fault("a position out of range"))
 }

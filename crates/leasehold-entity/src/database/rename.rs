@@ -1,7 +1,9 @@
-//! The statements that rename a kind. Each may be repeated, and changes a bounded number of rows.
+//! The statements that rename a kind (a type of entity). Each is idempotent, and changes a bounded number of
+//! rows.
 //!
-//! While a kind is renamed, both names have a row in `assignment` whose group begins with a *mark*. No
-//! replica of any release has such a group, so none can serve either name.
+//! The table `assignment` names the group of shards that serves each kind. While a kind is renamed, both
+//! names have a row there whose group begins with a *mark*. No replica of any release has such a group, so
+//! none can serve either name.
 
 use super::{Database, Fault, columns::Columns};
 
@@ -14,7 +16,7 @@ pub(crate) fn unfinished_command(group: &str) -> Option<&str> {
     if !group.starts_with(MARK_START) {
         return None;
     }
-    group[1..].split(')').next()
+    group.strip_prefix('(')?.split(')').next()
 }
 
 /// The kinds that are assigned to a group.
@@ -34,6 +36,13 @@ struct Ranges {
     between: &'static str,
 }
 
+/// The primary key of a row without its kind. See [`Ranges`].
+struct RowKey<'a> {
+    major: &'a str,
+    minor: &'a str,
+}
+
+/// The renaming of the kind `old` to `new`. Each method is one step of it.
 pub(crate) struct Renaming<'a> {
     pub(crate) database: &'a dyn Database,
     pub(crate) old: &'a str,
@@ -44,6 +53,7 @@ pub(crate) struct Renaming<'a> {
 const PAGE_ROWS: &str = "500";
 
 impl Renaming<'_> {
+    /// The mark of this renaming, which begins with [`MARK_START`].
     pub(crate) fn mark(&self) -> String {
         format!("{MARK_START}{} {})", self.old, self.new)
     }
@@ -57,6 +67,7 @@ impl Renaming<'_> {
         self.run(sql, &[&[self.old, self.new], values].concat()).await
     }
 
+    /// Runs a query whose last parameter is the page size, which this appends to `values`.
     async fn page<const COLUMNS: usize>(
         &self,
         sql: &'static str,
@@ -86,14 +97,16 @@ impl Renaming<'_> {
         self.run(RELEASE, &[kind, &self.mark()]).await
     }
 
-    /// Waits for the running commits of the old name, and refuses all later ones.
+    /// Deletes the owner rows of the old name, which every commit needs. That waits for the running commits,
+    /// and makes all later ones fail.
     pub(crate) async fn fence(&self) -> Result<(), Fault> {
         const FENCE: &str = "DELETE FROM @owner WHERE kind = $1";
         self.run(FENCE, &[self.old]).await
     }
 
-    /// Moves `lease_store` and `suspect` by copying, and clears `task_run`. Replicas write these tables
-    /// without an owner row. So a repetition can find a row under both names, which an update would refuse.
+    /// Moves the rows of `lease_store` and `suspect`, and clears `task_run`. Writes to these tables are not
+    /// fenced, so a repeated renaming can find a row under both names. An update would then violate the
+    /// primary key, so the rows are copied and deleted.
     pub(crate) async fn move_small_tables(&self) -> Result<(), Fault> {
         const COPY_STORE: &str = "INSERT INTO @lease_store (kind, lease, id, address, instance)
             SELECT $2, lease, id, address, instance FROM @lease_store WHERE kind = $1 ON CONFLICT (kind, lease) DO NOTHING";
@@ -127,12 +140,14 @@ impl Renaming<'_> {
         self.move_keys(ALARMS, MOVE_ALARMS).await.map(drop)
     }
 
+    /// Pages through the keys with `list`, and runs `update` on the range of each page. Returns the number of
+    /// keys.
     async fn move_keys(&self, list: &'static str, update: &'static str) -> Result<usize, Fault> {
         let mut moved_rows = 0;
         let mut after = String::new();
         loop {
             let page = self.page::<1>(list, &[self.old, &after]).await?;
-            let Some(([first], [last])) = page.first().zip(page.last()) else { return Ok(moved_rows) };
+            let (Some([first]), Some([last])) = (page.first(), page.last()) else { return Ok(moved_rows) };
             self.run_with_names(update, &[first, last]).await?;
             moved_rows += page.len();
             after.clone_from(last);
@@ -178,9 +193,9 @@ impl Renaming<'_> {
             let page = self.page::<3>(RECEIPTS, &after.each_ref().map(String::as_str)).await?;
             let Some(last) = page.last() else { return Ok(()) };
             let affected_rows = page.iter().filter(|[_, kind, _]| kind == self.old);
-            let affected_rows: Vec<_> =
-                affected_rows.map(|[id, _, key]| [id.as_str(), key.as_str()]).collect();
-            self.change_ranges(&ranges, &[], &affected_rows).await?;
+            let row_keys: Vec<_> =
+                affected_rows.map(|[id, _, key]| RowKey { major: id, minor: key }).collect();
+            self.change_ranges(&ranges, &[], &row_keys).await?;
             after.clone_from(last);
         }
     }
@@ -198,34 +213,38 @@ impl Renaming<'_> {
             SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
             WHERE kind = $3 AND key > $4 AND key < $5 AND (kind || '' = $1 OR sender_kind = $1)";
         let ranges = Ranges { within: ENTRIES_WITHIN, between: ENTRIES_BETWEEN };
-        let mut after = [String::new(), "0".to_owned()];
+        let mut after_key = String::new();
+        let mut after_sequence = "0".to_owned();
         loop {
-            let page = self.page::<3>(ENTRIES, &[kind, &after[0], &after[1]]).await?;
+            let page = self.page::<3>(ENTRIES, &[kind, &after_key, &after_sequence]).await?;
             let Some([last_key, last_sequence, _]) = page.last() else { return Ok(()) };
             let affected_rows = page.iter().filter(|[_, _, sender]| kind == self.old || sender == self.old);
-            let affected_rows: Vec<_> =
-                affected_rows.map(|[key, sequence, _]| [key.as_str(), sequence.as_str()]).collect();
-            self.change_ranges(&ranges, &[kind], &affected_rows).await?;
-            after = [last_key.clone(), last_sequence.clone()];
+            let row_keys: Vec<_> =
+                affected_rows.map(|[key, sequence, _]| RowKey { major: key, minor: sequence }).collect();
+            self.change_ranges(&ranges, &[kind], &row_keys).await?;
+            after_key.clone_from(last_key);
+            after_sequence.clone_from(last_sequence);
         }
     }
 
-    /// Changes the rows of one page, which are given by their major and minor values. The first and the last
-    /// major value can have any number of rows beyond the page. `scope` comes before the bounds in each
-    /// statement.
-    async fn change_ranges(&self, ranges: &Ranges, scope: &[&str], rows: &[[&str; 2]]) -> Result<(), Fault> {
-        let mut runs = rows.chunk_by(|a, b| a[0] == b[0]);
-        let first = runs.next();
-        let last = runs.next_back();
-        for run in first.into_iter().chain(last) {
-            let [major, lowest] = run[0];
-            let [_, highest] = run[run.len() - 1];
+    /// Renames the sorted `rows` of one page, with up to three statements. The first and the last major value
+    /// can have any number of rows outside the page, so each gets a statement with bounds on the minor value.
+    /// A third covers all values in between. `scope` has the parameters that precede the bounds.
+    async fn change_ranges(&self, ranges: &Ranges, scope: &[&str], rows: &[RowKey<'_>]) -> Result<(), Fault> {
+        let mut chunks = rows.chunk_by(|a, b| a.major == b.major);
+        let first = chunks.next();
+        let last = chunks.next_back();
+        for chunk in first.into_iter().chain(last) {
+            let major = chunk[0].major;
+            let lowest = chunk[0].minor;
+            let highest = chunk[chunk.len() - 1].minor;
             self.run_with_names(ranges.within, &[scope, &[major, lowest, highest]].concat()).await?;
         }
-        if runs.next().is_some() {
-            let [above, _] = rows[0];
-            let [below, _] = rows[rows.len() - 1];
-            self.run_with_names(ranges.between, &[scope, &[above, below]].concat()).await?;
+        let has_inner_chunks = chunks.next().is_some();
+        if has_inner_chunks {
+            let first_major = rows[0].major;
+            let last_major = rows[rows.len() - 1].major;
+            self.run_with_names(ranges.between, &[scope, &[first_major, last_major]].concat()).await?;
         }
         Ok(())
     }

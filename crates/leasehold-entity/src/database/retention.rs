@@ -1,10 +1,12 @@
-//! Corrects the expiries of a kind's histories in steps, beside the commits that append to them.
+//! Applies a new retention time to the stored history entries of a kind (a type of entity). This *correction*
+//! runs in small steps, while commits keep appending entries.
 //!
-//! No entry may expire before an earlier one of its key, also between two steps. So expiries are extended
-//! from the newest entry to the oldest, and shortened from the oldest to the newest. A new entry takes its
-//! earliest expiry from the stored entry before it, so no owner has to learn of a correction.
+//! No entry may expire before an earlier one of its key, not even between two steps, or the history would
+//! have a hole. So expiries are extended from the newest entry to the oldest, and shortened from the oldest
+//! to the newest. A new entry takes its earliest expiry from the stored entry before it, so running replicas
+//! need not be told of a correction.
 
-use super::{Database, Fault, columns::Columns};
+use super::{Database, Fault, beyond_all_keys, columns::Columns};
 use std::{sync::Arc, time::Duration};
 
 /// The key and the sequence number of an entry.
@@ -21,13 +23,13 @@ impl Direction {
     /// The position before the first entry of a pass.
     pub(crate) fn start(self) -> EntryPosition {
         match self {
-            // These are more bytes than a key has, so all keys are lower.
-            Self::Extend => (char::MAX.to_string().repeat(51), 0),
+            Self::Extend => (beyond_all_keys(), 0),
             Self::Shorten => (String::new(), 0),
         }
     }
 }
 
+/// The arguments of one step, which visits up to `limit` entries.
 #[derive(Clone)]
 pub(crate) struct ExpiryStep {
     pub(crate) kind: Arc<str>,
@@ -42,6 +44,7 @@ pub(crate) struct ExpiryStep {
 /// What a step has done.
 #[derive(Default)]
 pub(crate) struct Corrected {
+    /// How many entries have got a new expiry.
     pub(crate) changed: u64,
     /// How many of its entries still expire later than they should.
     pub(crate) too_late: u64,
@@ -64,7 +67,7 @@ pub(crate) async fn lifetimes(
     (key, sequence): &EntryPosition,
     limit: u32,
 ) -> Result<Vec<Lifetime>, Fault> {
-    // With the affinity of a bare cast, SQLite would search only by the key.
+    // `+ 0` removes the type affinity of the cast. With that affinity, SQLite would seek only by the key.
     const PAGE: &str = "SELECT key, sequence, CAST(@millis(@now) - @millis(committed_at) AS bigint),
             CASE WHEN expires_at > @now THEN CAST(@millis(expires_at) - @millis(committed_at) AS bigint) END
         FROM @history @indexed_by(history_pkey) WHERE kind = $1 AND (key, sequence) > ($2, CAST($3 AS bigint) + 0)

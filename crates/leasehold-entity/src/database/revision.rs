@@ -1,5 +1,5 @@
-//! The *revision* of the tables says which release has last migrated them. This one number stands for all
-//! that they have, so no code looks for a single table or function.
+//! The *revision* of the tables says which release has last migrated them. Code checks this one number, and
+//! does not probe for individual tables or functions.
 //!
 //! A program works with the tables of its own release and of the release before it. A feature that needs the
 //! newer ones calls [`require_current_tables`]. A migration only adds, so the replicas of earlier releases
@@ -8,7 +8,8 @@
 use super::{Database, Install};
 use crate::StorageError;
 
-/// The version of the tables. Unlike a revision, a new layout shuts all earlier releases out.
+/// The version for incompatible changes. A release accepts tables of a later revision, but not of another
+/// layout.
 pub(super) const LAYOUT: i64 = 1;
 
 /// What an operator must do about the tables of an earlier release.
@@ -21,7 +22,8 @@ pub(crate) struct Revision(pub(super) u32);
 impl Revision {
     /// The tables of the releases up to 0.1.5.
     pub(super) const BEFORE_0_1_6: Self = Self(0);
-    /// Release 0.1.6 stores no number, so each driver knows its tables by one thing that it has added.
+    /// The tables of release 0.1.6. They store no number, so each driver recognizes them by a table or column
+    /// that this release added.
     pub(super) const OF_0_1_6: Self = Self(1);
     /// The oldest tables with which this program works.
     pub(crate) const OLDEST_SUPPORTED: Self = Self::OF_0_1_6;
@@ -60,13 +62,14 @@ pub(crate) async fn require_current_tables(database: &dyn Database) -> Result<()
 /// Refuses to open tables that are too old.
 pub(super) fn check_revision(address: &str, found: Revision, install: Install) -> Result<(), StorageError> {
     found.check_supported(address).map_err(|why| match install {
-        // The command line takes an error of the configuration for a mistake in its arguments.
+        // Only the command line uses `Never`, and it would report a `Config` error as a mistake in its
+        // arguments.
         Install::Never => StorageError::Database(why),
         Install::Always | Install::ByAddress => StorageError::Config(why),
     })
 }
 
-/// Refuses to open the tables of a release that shuts this one out.
+/// Refuses to open tables with an incompatible layout.
 pub(super) fn check_layout(address: &str, found: i64) -> Result<(), StorageError> {
     if found == LAYOUT {
         return Ok(());

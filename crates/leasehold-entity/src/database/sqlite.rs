@@ -1,6 +1,11 @@
 //! Entities in a SQLite file, or in memory.
 //!
-//! Requests to a file run on tokio's blocking threads, for which a paused clock waits.
+//! A file has one connection for writes and one for reads. Their requests run on tokio's blocking threads,
+//! which also keeps a paused test clock from advancing meanwhile. A database in memory has one connection,
+//! and runs its requests inline.
+//!
+//! A commit consists of *parts*, one for each shard or checkpoint. A part is written only if its *owner row*
+//! shows that the sender still owns those rows.
 
 mod history;
 mod install;
@@ -10,8 +15,8 @@ mod retention;
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, PROCESS, Part,
-    Read, Record, Revision, State, Swept, Table,
-    history::{count_erasures, share_of},
+    Read, Record, Revision, State, Swept, Table, UnwrittenPart,
+    history::{count_erasures, entries_per_erasure},
     leases,
     messages::{Backlog, FAILING_SINCE, Found, MessageSearch, TaskSearch},
     millis, no_tables,
@@ -39,19 +44,26 @@ use std::{
 
 /// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to
 /// 100 ms, and a process that commits without a break would then shut out the others.
-const TRIES: i32 = 4000;
+const MAX_LOCK_ATTEMPTS: i32 = 4000;
 
 /// What the names of the tables and indexes begin with.
 const PREFIX: &str = "leasehold_entity_";
 
 const UTF_8: &str = "UTF-8";
 
-type Shared = Arc<Mutex<Connection>>;
+type SharedConnection = Arc<Mutex<Connection>>;
+
+/// Whether a transaction may write. This selects its connection and its locking.
+#[derive(Clone, Copy)]
+enum Access {
+    Read,
+    Write,
+}
 
 pub(crate) struct Sqlite {
     address: String,
-    writer: Shared,
-    reader: Shared,
+    writer: SharedConnection,
+    reader: SharedConnection,
     clock: Arc<dyn WallClock>,
 }
 
@@ -71,7 +83,7 @@ impl Sqlite {
         leasehold_sqlite::check_local(&path).map_err(|error| StorageError::Config(error.to_string()))?;
         let address = format!("sqlite:{}", path.display());
         let file = path.clone();
-        let (is_empty, encoding) = blocking(&address, move || inspect(&file)).await?;
+        let FileInfo { is_empty, encoding } = run_blocking(&address, move || inspect(&file)).await?;
         if encoding != UTF_8 {
             return Err(StorageError::Config(format!(
                 "{address} has the encoding {encoding}, but entities need {UTF_8}: give them a file of their own"
@@ -81,39 +93,39 @@ impl Sqlite {
             return if is_empty {
                 Err(no_tables(&address))
             } else {
-                Self::open_as_it_is(address, path).await
+                Self::open_unchanged(address, path).await
             };
         }
-        // A store of leases refuses a file that has only other tables. So it makes the file, which can then
-        // have both.
+        // Let the lease store create the file, so that both can share it. The store would refuse a file that
+        // has only other tables.
         if is_empty {
             SqliteStore::open(url).await.map_err(|error| StorageError::Database(error.to_string()))?;
         }
         let open = move || connect(&path, "PRAGMA journal_mode = WAL;");
-        let (writer, reader) = blocking(&address, move || Ok((open()?, open()?))).await?;
+        let (writer, reader) = run_blocking(&address, move || Ok((open()?, open()?))).await?;
         Self { address, writer, reader, clock: Arc::new(SystemWallClock) }.install().await
     }
 
     /// Opens a file without changing its tables or its journal mode, because it may be a backup.
-    async fn open_as_it_is(address: String, path: PathBuf) -> Result<Self, StorageError> {
+    async fn open_unchanged(address: String, path: PathBuf) -> Result<Self, StorageError> {
         let open = move || connect(&path, "");
-        let (writer, reader) = blocking(&address, move || Ok((open()?, open()?))).await?;
+        let (writer, reader) = run_blocking(&address, move || Ok((open()?, open()?))).await?;
         let this = Self { address, writer, reader, clock: Arc::new(SystemWallClock) };
-        let Some(layout) = this.transaction(false, |db, _| install::layout(db)).await? else {
+        let Some(layout) = this.transaction(Access::Read, |db, _| install::layout(db)).await? else {
             return Err(no_tables(&this.address));
         };
         this.check(layout, Install::Never).await
     }
 
     async fn install(self) -> Result<Self, StorageError> {
-        let layout = self.transaction(true, |db, _| install::migrate(db)).await?;
+        let layout = self.transaction(Access::Write, |db, _| install::migrate(db)).await?;
         self.check(layout, Install::Always).await
     }
 
     /// Fails if this program cannot use the tables.
     async fn check(self, layout: i64, install: Install) -> Result<Self, StorageError> {
         check_layout(&self.address, layout)?;
-        let revision = self.transaction(false, |db, _| install::revision(db)).await?;
+        let revision = self.transaction(Access::Read, |db, _| install::revision(db)).await?;
         check_revision(&self.address, revision, install)?;
         Ok(self)
     }
@@ -124,7 +136,7 @@ impl Sqlite {
         let db = lock(&self.writer);
         let mut number = None;
         for sql in statements {
-            let result = first(&db, &sql.replace('@', PREFIX), (), |row| row.get(0));
+            let result = query_optional(&db, &sql.replace('@', PREFIX), (), |row| row.get(0));
             number = result.map_err(|error| fault(&self.address, &error))?;
         }
         Ok(number)
@@ -138,12 +150,14 @@ impl Sqlite {
     /// Runs `work` in one transaction, and gives it the time in milliseconds since 1970.
     fn transaction<T: Send + 'static>(
         &self,
-        writes: bool,
+        access: Access,
         work: impl FnOnce(&Connection, i64) -> rusqlite::Result<T> + Send + 'static,
     ) -> Answer<'_, T> {
-        let connection = if writes { self.writer.clone() } else { self.reader.clone() };
-        // A transaction that writes takes the lock first, because it could not wait for it after a read.
-        let behavior = if writes { TransactionBehavior::Immediate } else { TransactionBehavior::Deferred };
+        let (connection, behavior) = match access {
+            Access::Read => (self.reader.clone(), TransactionBehavior::Deferred),
+            // Take the write lock at the start, because SQLite cannot wait for it after a read.
+            Access::Write => (self.writer.clone(), TransactionBehavior::Immediate),
+        };
         let now = millis(self.clock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
         let run = move || {
             let mut connection = lock(&connection);
@@ -151,8 +165,9 @@ impl Sqlite {
             let value = work(&transaction, now)?;
             transaction.commit().map(|()| value)
         };
-        if !Arc::ptr_eq(&self.reader, &self.writer) {
-            return Box::pin(blocking(&self.address, run));
+        let is_in_memory = Arc::ptr_eq(&self.reader, &self.writer);
+        if !is_in_memory {
+            return Box::pin(run_blocking(&self.address, run));
         }
         // Nothing blocks in memory, and another thread would make the order of a test's tasks depend on the
         // machine.
@@ -163,14 +178,20 @@ impl Sqlite {
     }
 }
 
-/// Whether the file has no tables, and its encoding. This changes nothing. Another process may be creating
-/// the file.
-fn inspect(path: &Path) -> rusqlite::Result<(bool, String)> {
+/// What [`inspect`] has found out about a file.
+struct FileInfo {
+    /// Whether the file is missing or has no tables.
+    is_empty: bool,
+    encoding: String,
+}
+
+/// Looks at a file without changing it. Another process may be creating it.
+fn inspect(path: &Path) -> rusqlite::Result<FileInfo> {
     if !path.metadata().is_ok_and(|file| file.len() > 0) {
-        return Ok((true, UTF_8.into()));
+        return Ok(FileInfo { is_empty: true, encoding: UTF_8.into() });
     }
     let sql = "SELECT (SELECT count(*) = 0 FROM sqlite_schema), encoding FROM pragma_encoding";
-    open_file(path)?.query_row(sql, (), |row| Ok((row.get(0)?, row.get(1)?)))
+    open_file(path)?.query_row(sql, (), |row| Ok(FileInfo { is_empty: row.get(0)?, encoding: row.get(1)? }))
 }
 
 fn open_file(path: &Path) -> rusqlite::Result<Connection> {
@@ -182,22 +203,23 @@ fn open_file(path: &Path) -> rusqlite::Result<Connection> {
 }
 
 /// Pauses, and returns whether to try again.
-fn wait_for_lock(tries: i32) -> bool {
+fn wait_for_lock(attempts: i32) -> bool {
     std::thread::sleep(Duration::from_millis(1));
-    tries < TRIES
+    attempts < MAX_LOCK_ATTEMPTS
 }
 
-fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<Shared> {
+fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<SharedConnection> {
     let connection = open_file(path)?;
     // On macOS, an ordinary fsync does not reach the disk. Without `secure_delete`, erased states could be
     // read in the file.
     let pragmas =
         format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA secure_delete = ON;");
-    let since = BootClock.now();
-    // A switch of the journal mode reads before it writes, so SQLite does not call the busy handler for
-    // another writer.
+    let started_at = BootClock.now();
+    // Retry here while the file is busy. A switch of the journal mode reads before it writes, so SQLite does
+    // not call the busy handler. Each elapsed millisecond counts as one attempt.
     while let Err(error) = connection.execute_batch(&pragmas) {
-        let waited_ms = i32::try_from(BootClock.now().since(since).as_millis()).unwrap_or(TRIES);
+        let waited_ms =
+            i32::try_from(BootClock.now().since(started_at).as_millis()).unwrap_or(MAX_LOCK_ATTEMPTS);
         if error.sqlite_error_code() != Some(ErrorCode::DatabaseBusy) || !wait_for_lock(waited_ms) {
             return Err(error);
         }
@@ -211,7 +233,7 @@ fn inode(db: &Connection) -> u64 {
     db.path().and_then(|path| leasehold_sqlite::inode(path.as_ref())).unwrap_or(0)
 }
 
-async fn blocking<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     address: &str,
     work: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
@@ -228,12 +250,11 @@ async fn blocking<T: Send + 'static>(
 
 fn fault(address: &str, error: &rusqlite::Error) -> Fault {
     let why = format!("{address} says: {error}");
-    // SQLite has no code of its own for these errors. They come before a statement runs, and end its
-    // transaction.
-    if ["no such table", "no such column", "no such index", "has no column"]
-        .iter()
-        .any(|words| why.contains(words))
-    {
+    // SQLite has no error code for a missing object, so match the message. Such an error comes before the
+    // statement runs and rolls its transaction back, so nothing was changed.
+    let phrases = ["no such table", "no such column", "no such index", "has no column"];
+    let is_missing_object = phrases.iter().any(|phrase| why.contains(phrase));
+    if is_missing_object {
         return Fault { kind: FaultKind::Unavailable, why: explain_missing_object(&why) };
     }
     let kind = match error.sqlite_error_code() {
@@ -251,7 +272,7 @@ impl Database for Sqlite {
     }
 
     fn id(&self) -> Answer<'_, String> {
-        self.transaction(false, |db, _| {
+        self.transaction(Access::Read, |db, _| {
             let id: String = db.query_row("SELECT id FROM leasehold_entity_layout", (), |row| row.get(0))?;
             Ok(format!("{id}-{}", inode(db)))
         })
@@ -266,12 +287,13 @@ impl Database for Sqlite {
     }
 
     fn revision(&self) -> Answer<'_, Revision> {
-        self.transaction(false, |db, _| install::revision(db))
+        self.transaction(Access::Read, |db, _| install::revision(db))
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
         let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
-        self.transaction(!sql.starts_with("SELECT"), move |db, now| queries::run(db, sql, values, now))
+        let access = if sql.starts_with("SELECT") { Access::Read } else { Access::Write };
+        self.transaction(access, move |db, now| queries::run(db, sql, values, now))
     }
 
     fn assign<'a>(
@@ -283,7 +305,7 @@ impl Database for Sqlite {
         let kind = kind.to_owned();
         let to = to.clone();
         let replacing = replacing.map(str::to_owned);
-        self.transaction(true, move |db, _| {
+        self.transaction(Access::Write, move |db, _| {
             let assign = "INSERT INTO leasehold_entity_assignment VALUES (?1, ?2, ?3)
                 ON CONFLICT DO UPDATE SET group_name = ?2, shards = ?3 WHERE group_name = ?4";
             if execute(db, assign, params![kind, to.name().as_str(), to.count(), replacing])? > 0 {
@@ -297,29 +319,30 @@ impl Database for Sqlite {
         })
     }
 
-    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
-        self.transaction(parts.iter().any(Part::writes), move |db, now| {
-            let share = share_of(count_erasures(&parts));
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>> {
+        let access = if parts.iter().any(Part::writes) { Access::Write } else { Access::Read };
+        self.transaction(access, move |db, now| {
+            let erasure_limit = entries_per_erasure(count_erasures(&parts));
             let mut unwritten = Vec::new();
             for (index, part) in parts.iter().enumerate() {
                 if part.writes() && advance_owner(db, part)? {
-                    write(db, part, share, now)?;
-                    continue;
+                    write_part(db, part, erasure_limit, now)?;
+                } else {
+                    unwritten.push(UnwrittenPart { index, owner_row: read_owner_row(db, part)? });
                 }
-                let owner = "SELECT fence, process, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
-                let read = |row: &Row<'_>| Ok(OwnerRow { fence: row.get(0)?, process: row.get(1)?, sequence: row.get(2)? });
-                unwritten.push((index, first(db, owner, [&*part.kind, &part.lease], read)?));
             }
             Ok(unwritten)
         })
     }
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
-        self.transaction(false, move |db, now| reads.iter().map(|request| read(db, request, now)).collect())
+        self.transaction(Access::Read, move |db, now| {
+            reads.iter().map(|request| read_record(db, request, now)).collect()
+        })
     }
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
-        self.transaction(false, move |db, now| {
+        self.transaction(Access::Read, move |db, now| {
             let AlarmSearch { kind, count, shards, except, limit } = search;
             let shards: HashSet<_> = shards.into_iter().collect();
             let except: HashSet<_> = except.into_iter().collect();
@@ -327,23 +350,24 @@ impl Database for Sqlite {
                 "SELECT key, slot FROM leasehold_entity_alarm WHERE kind = ? AND due_at <= ? ORDER BY due_at";
             let mut due = prepare(db, sql)?;
             let rows = due.query_map(params![&*kind, now], |row| Ok((row.get(0)?, row.get(1)?)))?;
-            let is_wanted = |(key, slot): &(String, u32)| {
+            let is_match = |(key, slot): &(String, u32)| {
                 shards.contains(&i64::from(slot % count)) && !except.contains(key)
             };
-            rows.filter(|row| row.as_ref().map_or(true, is_wanted)).take(limit as usize).collect()
+            // Errors pass the filter, so that `collect` returns them.
+            rows.filter(|row| row.as_ref().map_or(true, is_match)).take(limit as usize).collect()
         })
     }
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
-        self.transaction(false, move |db, now| messages::search(db, search, now))
+        self.transaction(Access::Read, move |db, now| messages::search(db, search, now))
     }
 
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
-        self.transaction(false, move |db, now| messages::due_tasks(db, &search, now))
+        self.transaction(Access::Read, move |db, now| messages::due_tasks(db, &search, now))
     }
 
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
-        self.transaction(true, move |db, now| {
+        self.transaction(Access::Write, move |db, now| {
             for Mark { kind, work, crashes, interruptions } in &marks {
                 if *interruptions == 0 {
                     execute(
@@ -361,11 +385,11 @@ impl Database for Sqlite {
     }
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
-        self.transaction(false, move |db, now| messages::count(db, &kind, now))
+        self.transaction(Access::Read, move |db, now| messages::count(db, &kind, now))
     }
 
     fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected> {
-        self.transaction(true, move |db, now| retention::correct(db, &step, now))
+        self.transaction(Access::Write, move |db, now| retention::correct(db, &step, now))
     }
 
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
@@ -389,21 +413,30 @@ impl Database for Sqlite {
             Swept::Histories => history::sweep(db, limit, now),
         };
         Box::pin(async move {
-            // A process that is paused while it writes holds up all others, so an idle one must not write.
-            if !self.transaction(false, has_expired).await? {
+            // Check with a read first. A process that is paused while it holds the write lock blocks all
+            // others, so an idle one must not take that lock.
+            if !self.transaction(Access::Read, has_expired).await? {
                 return Ok(0);
             }
-            Ok(self.transaction(true, delete).await? as u32)
+            Ok(self.transaction(Access::Write, delete).await? as u32)
         })
     }
 }
 
 const ADD_OWNER: &str = "INSERT OR IGNORE INTO leasehold_entity_owner (kind, lease) VALUES (?, ?)";
 
+fn read_owner_row(db: &Connection, part: &Part) -> rusqlite::Result<Option<OwnerRow>> {
+    let sql = "SELECT fence, process, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
+    query_optional(db, sql, [&*part.kind, &part.lease], |row| {
+        Ok(OwnerRow { fence: row.get(0)?, process: row.get(1)?, sequence: row.get(2)? })
+    })
+}
+
 /// Gives the owner row the part's sequence number, if the row allows the part. Returns whether it does.
 fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     let Part { kind, lease, fence, previous, sequence, .. } = part;
-    if previous.is_none() && &**kind == CHECKPOINT {
+    // The owner rows of shards are created by `assign`, but that of a checkpoint by its first claim.
+    if part.is_claim() && &**kind == CHECKPOINT {
         execute(db, ADD_OWNER, [CHECKPOINT, lease])?;
     }
     let advance = "UPDATE leasehold_entity_owner SET fence = ?3, process = ?4, sequence = ?6 WHERE kind = ?1 AND lease = ?2 AND CASE
@@ -412,8 +445,8 @@ fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     Ok(execute(db, advance, params![&**kind, &**lease, fence, *PROCESS, previous, sequence])? > 0)
 }
 
-/// Writes the rows of a part. `share` is the number of entries that an erasure deletes.
-fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result<()> {
+/// Writes the rows of a part. Each erasure deletes up to `erasure_limit` history entries.
+fn write_part(db: &Connection, part: &Part, erasure_limit: u32, now: i64) -> rusqlite::Result<()> {
     let kind = &*part.kind;
     for (key, state) in &part.states {
         let put = "INSERT INTO leasehold_entity_state VALUES (?1, ?2, ?3, CAST(?4 AS TEXT))
@@ -427,13 +460,15 @@ fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result
     }
     for (key, alarm) in &part.alarms {
         if alarm.is_some_and(|alarm| alarm.failures > 0) {
-            keep_first_failure(db, kind, key, now)?;
+            record_first_failure(db, kind, key, now)?;
         }
         let put = "INSERT OR REPLACE INTO leasehold_entity_alarm VALUES (?, ?, ?, ?, ?)";
         match alarm {
-            Some(set) => {
-                execute(db, put, params![kind, &**key, set.slot, now + millis(set.delay), set.failures])?
-            }
+            Some(alarm) => execute(
+                db,
+                put,
+                params![kind, &**key, alarm.slot, now + millis(alarm.delay), alarm.failures],
+            )?,
             None => {
                 execute(db, "DELETE FROM leasehold_entity_alarm WHERE kind = ? AND key = ?", [kind, key])?
             }
@@ -446,22 +481,26 @@ fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result
     for (key, mail) in &part.mail {
         messages::write(db, kind, key, mail, now)?;
         if mail.erasure.is_some() {
-            history::erase(db, kind, key, share, now)?;
+            history::erase(db, kind, key, erasure_limit, now)?;
         }
     }
-    part.entries.iter().try_for_each(|(key, entry)| history::append(db, kind, key, entry, now))
+    for (key, entry) in &part.entries {
+        history::append(db, kind, key, entry, now)?;
+    }
+    Ok(())
 }
 
-/// Keeps when an alarm first failed, until an hour after its latest failure. The row of the alarm must still
-/// be the old one.
-fn keep_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rusqlite::Result<()> {
+/// Records when an alarm first failed, in a receipt that expires an hour after the latest failure. Call this
+/// before updating the alarm, because its old row shows whether this failure is the first.
+fn record_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rusqlite::Result<()> {
     let put = "INSERT INTO leasehold_entity_receipt VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), ?4 + 3600000)
         ON CONFLICT (call_id, kind, key) DO UPDATE SET expires_at = excluded.expires_at, reply = CASE
             WHEN (SELECT failures FROM leasehold_entity_alarm WHERE kind = ?2 AND key = ?3) > 0 THEN reply ELSE excluded.reply END";
     execute(db, put, params![FAILING_SINCE, kind, key, now]).map(drop)
 }
 
-fn read(
+/// Answers one read. Returns `None` if its row does not exist, or its alarm is not due.
+fn read_record(
     db: &Connection,
     Read { kind, key, of, allowance }: &Read,
     now: i64,
@@ -478,18 +517,18 @@ fn read(
     match of {
         Table::State => {
             let sql = "SELECT state, version FROM leasehold_entity_state WHERE kind = ? AND key = ?";
-            first(db, sql, [&**kind, key], |row| {
+            query_optional(db, sql, [&**kind, key], |row| {
                 let version = row.get(1)?;
                 within_allowance(row, &|json| Record::State(State { version, json }))
             })
         }
         Table::Receipt(id) | Table::MarkedReceipt(id) => {
             let sql = "SELECT reply FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
-            first(db, sql, [&**id, kind, key], |row| within_allowance(row, &Record::Reply))
+            query_optional(db, sql, [&**id, kind, key], |row| within_allowance(row, &Record::Reply))
         }
         Table::Owner => {
             let sql = "SELECT fence, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
-            first(db, sql, [&**kind, key], |row| {
+            query_optional(db, sql, [&**kind, key], |row| {
                 Ok(Record::Owner { fence: row.get(0)?, sequence: row.get(1)? })
             })
         }
@@ -499,7 +538,7 @@ fn read(
         Table::History => history::head(db, kind, key, now).map(|head| Some(Record::Head(head))),
         Table::Alarm => {
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
-            first(db, sql, params![&**kind, &**key, now], |row| {
+            query_optional(db, sql, params![&**kind, &**key, now], |row| {
                 let late = Duration::from_millis(row.get::<_, i64>(0)?.unsigned_abs());
                 Ok(Record::Alarm { late, failures: row.get(1)? })
             })
@@ -538,7 +577,8 @@ fn exists(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<b
     prepare(db, sql)?.exists(values)
 }
 
-fn first<T>(
+/// Returns the first row of a query, or `None` if it has no rows.
+fn query_optional<T>(
     db: &Connection,
     sql: &str,
     values: impl Params,

@@ -4,6 +4,7 @@ pub(crate) mod samples;
 
 use super::{Database, Fault, columns::Columns};
 
+/// The key of an entity, and the format version of its stored state.
 pub(crate) struct StoredVersion {
     pub(crate) key: String,
     pub(crate) version: i64,

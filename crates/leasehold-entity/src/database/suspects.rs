@@ -10,6 +10,7 @@ pub(crate) struct ListedMark {
     pub(crate) age: Duration,
 }
 
+/// Lists the marks of one kind of entities.
 pub(crate) async fn list(database: &dyn Database, kind: &Arc<str>) -> Result<Vec<ListedMark>, Fault> {
     const LIST: &str = "SELECT work, crashes, interruptions, CAST(@millis(@now) - @millis(marked_at) AS bigint) FROM @suspect WHERE kind = $1";
     Columns::read_all(database.query(LIST, &[kind]).await?, |row| {
@@ -19,8 +20,8 @@ pub(crate) async fn list(database: &dyn Database, kind: &Arc<str>) -> Result<Vec
     })
 }
 
-/// Deletes the marks that are over a day old. Nobody clears the mark of work that was cancelled or erased,
-/// while other marks are rewritten with each step.
+/// Deletes the marks that are over a day (86,400,000 ms) old. Those belong to work that was cancelled or
+/// erased, and would otherwise stay for ever. The mark of live work is rewritten whenever it runs.
 pub(crate) async fn forget_old(database: &dyn Database, kind: &str) -> Result<(), Fault> {
     const FORGET: &str =
         "DELETE FROM @suspect WHERE kind = $1 AND @millis(marked_at) < @millis(@now) - 86400000";

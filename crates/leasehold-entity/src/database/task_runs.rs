@@ -10,21 +10,24 @@ use std::{collections::HashSet, time::Duration};
 pub(crate) struct Waiting {
     /// The number of these tasks, counted up to 10,000.
     pub(crate) tasks: u64,
+    /// How long the oldest of them has been due.
     pub(crate) longest: Duration,
 }
 
-/// The id of a task's row, its failures, and for how many milliseconds it has run.
+/// A running task: `(row id, failures, milliseconds since its start)`. It is a tuple, because it is stored as
+/// a JSON array.
 pub(crate) type Run = (i64, i64, u64);
 
-/// Returns the ids among `rows` whose tasks are gone or set aside.
-pub(crate) async fn removed(database: &dyn Database, rows: &[i64]) -> Result<HashSet<i64>, Fault> {
+/// Returns those of `ids` whose tasks were deleted or have become dead letters.
+pub(crate) async fn removed(database: &dyn Database, ids: &[i64]) -> Result<HashSet<i64>, Fault> {
     const REMOVED: &str = "SELECT value FROM (@numbers($1)) runs
         WHERE (SELECT due_at FROM @message WHERE id = runs.value) IS NULL";
-    let removed = database.query(REMOVED, &[&json!(rows).to_string()]).await?;
-    Ok(Columns::read_all(removed, Columns::get::<i64>)?.into_iter().collect())
+    let rows = database.query(REMOVED, &[&json!(ids).to_string()]).await?;
+    Ok(Columns::read_all(rows, Columns::get::<i64>)?.into_iter().collect())
 }
 
-/// Counts the due tasks in `shards` of a group that has `shard_count`, and leaves the rows `running` out.
+/// Counts the due tasks in `shards`, out of `shard_count` shards in total, except those with an id in
+/// `running`.
 pub(crate) async fn count_waiting(
     database: &dyn Database,
     kind: &str,
@@ -43,6 +46,7 @@ pub(crate) async fn count_waiting(
     Ok(Columns::read_all(rows, read)?.pop().unwrap_or_default())
 }
 
+/// Replaces the list of `replica`, and stamps it with the current time.
 pub(crate) async fn put_list(
     database: &dyn Database,
     kind: &str,

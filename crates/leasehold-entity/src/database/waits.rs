@@ -4,8 +4,10 @@
 use super::{Database, Fault, columns::Columns, duration_of};
 use std::time::Duration;
 
+/// How long the due work of one kind (a type of entity) has waited. A wait is zero if nothing is due.
 pub(crate) struct Wait {
     pub(crate) kind: String,
+    /// The group of shards that the kind is assigned to.
     pub(crate) group: String,
     /// The longest wait of a message, timer or alarm. Only one mailbox is looked at, so other messages may be
     /// older.
@@ -16,6 +18,8 @@ pub(crate) struct Wait {
 
 /// Reads the waits of all kinds, with four index lookups for each.
 pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, Fault> {
+    // The subqueries find the first message, alarm, timer and task, in this order. `Database::query` explains
+    // the idiom `(SELECT 1 = 1)`.
     const WAITS: &str = "SELECT kind, group_name, CAST(@millis(@now) AS bigint),
         (SELECT CAST(@millis(sent_at) AS bigint) FROM @message WHERE kind = a.kind AND name IS NULL AND due_at IS NOT NULL
             ORDER BY slot, key, id LIMIT 1),
@@ -30,10 +34,10 @@ pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, F
         let group = row.get();
         let now: i64 = row.get();
         let mut next_wait = || duration_of(now.saturating_sub(row.optional().unwrap_or(now)));
-        let of_message = next_wait();
-        let of_alarm = next_wait();
-        let of_timer = next_wait();
-        let of_task = next_wait();
-        Wait { kind, group, of_turn: of_message.max(of_alarm).max(of_timer), of_task }
+        let message_wait = next_wait();
+        let alarm_wait = next_wait();
+        let timer_wait = next_wait();
+        let task_wait = next_wait();
+        Wait { kind, group, of_turn: message_wait.max(alarm_wait).max(timer_wait), of_task: task_wait }
     })
 }

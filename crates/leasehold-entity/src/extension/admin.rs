@@ -1,5 +1,8 @@
 //! The database operations behind `leasehold entity` and `leasehold doctor`. Each request is tried once, and
 //! nothing runs in the background.
+//!
+//! A *kind* is all entities of one type, and is served by one *group* of shards. A *checkpoint* is a value
+//! that the holder of a lease saves in the same database.
 
 mod cause;
 mod diagnosis;
@@ -53,6 +56,7 @@ use std::{
 /// The kind under which [`Admin::keys`] lists checkpoints.
 pub const CHECKPOINTS: &str = CHECKPOINT;
 
+/// Why an operation has failed, and whether it may have changed anything.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The request cannot work.
@@ -94,7 +98,7 @@ pub struct Entity {
     pub fence: Option<i64>,
     pub state: Option<Stored>,
     pub alarm: Option<Alarm>,
-    /// The key's timers, tasks, waiting messages and dead letters, each in their order.
+    /// The key's rows, as `[timers, tasks, waiting messages, dead letters]`.
     pub rows: [Vec<Message>; 4],
 }
 
@@ -122,7 +126,7 @@ impl Admin {
     }
 
     pub(crate) async fn new(database: Arc<dyn Database>) -> Result<Self> {
-        let revision = database.revision().await.map_err(unchanged)?;
+        let revision = database.revision().await.map_err(read_error)?;
         revision.check_supported(database.address()).map_err(Error::Unavailable)?;
         Ok(Self { database })
     }
@@ -137,6 +141,7 @@ impl Admin {
         Tables { database: &*self.database }
     }
 
+    /// Lists all kinds, by name.
     pub async fn kinds(&self) -> Result<Vec<Kind>> {
         Ok(self.tables().kinds().await?)
     }
@@ -150,6 +155,11 @@ impl Admin {
             ))
         })?;
         Layout::new(kind_info.group, kind_info.shards).map_err(|error| Error::Unavailable(error.to_string()))
+    }
+
+    /// Fails for a kind that the database has never had.
+    async fn require_kind(&self, kind: &str) -> Result<()> {
+        self.layout(kind).await.map(drop)
     }
 
     /// Lists the first keys after `after` that have a state and begin with `prefix`, in the order of their
@@ -186,14 +196,14 @@ impl Admin {
         limit: usize,
     ) -> Result<Vec<HistoryRow>> {
         check_key(key)?;
-        history::read(&*self.database, kind, key, cursor, limit).await.map_err(unchanged)
+        history::read(&*self.database, kind, key, cursor, limit).await.map_err(read_error)
     }
 
     /// Sends a message to a key, and returns its id.
     pub async fn send(&self, kind: &str, key: &str, json: &str) -> Result<i64> {
         check_key(key)?;
         check_json("message", json)?;
-        self.layout(kind).await?;
+        self.require_kind(kind).await?;
         Ok(self.tables().send(kind, key, json).await?)
     }
 
@@ -208,14 +218,16 @@ impl Admin {
         Ok(shards)
     }
 
-    /// Does for keys of one shard what [`Turn::erase`](crate::Turn::erase) does, in one commit that outranks
-    /// the shard's term. Returns for each whether it had a state just before.
+    /// Erases keys of one shard, like [`Turn::erase`](crate::Turn::erase). The commit uses a higher fencing
+    /// token than the shard's leader, whose later writes are therefore refused. Returns for each key whether
+    /// it had a state just before.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         let tables = self.tables();
         let mut had_state = Vec::new();
         for key in keys {
-            // The commit would leave a long history to the sweep, and there may be no replica for that.
-            tables.shorten_history(kind, key, history::share_of(keys.len())).await?;
+            // Shorten the history first. The commit deletes only a limited number of entries, and there may
+            // be no running replica to sweep the rest.
+            tables.shorten_history(kind, key, history::entries_per_erasure(keys.len())).await?;
             had_state.push(tables.has_state(kind, key).await?);
         }
         let mail = |key: &str| {
@@ -232,6 +244,7 @@ impl Admin {
         Ok(had_state)
     }
 
+    /// Reads a checkpoint of a lease, or returns `None` if it has no value.
     pub async fn checkpoint(&self, lease: &LeaseName, name: Option<&str>) -> Result<Option<Stored>> {
         let key = key_of(lease.as_str(), name)?;
         Ok(self.tables().state(CHECKPOINT, &key).await?)
@@ -251,7 +264,10 @@ impl Admin {
 /// Splits the key of a checkpoint into its lease and its name.
 #[must_use]
 pub fn lease_and_name(key: &str) -> (&str, Option<&str>) {
-    key.split_once(SEPARATOR).map_or((key, None), |(lease, name)| (lease, Some(name)))
+    match key.split_once(SEPARATOR) {
+        Some((lease, name)) => (lease, Some(name)),
+        None => (key, None),
+    }
 }
 
 /// Returns the `GRANT` statements that a role needs to serve entities. `schema` is that of the address.
@@ -266,7 +282,7 @@ pub fn grants_sql(schema: &leasehold_postgres::Schema, role: &str) -> String {
 }
 
 /// Converts the failure of a read, which has changed nothing even if its answer was lost.
-fn unchanged(fault: Fault) -> Error {
+fn read_error(fault: Fault) -> Error {
     Error::Unavailable(fault.why)
 }
 

@@ -1,12 +1,15 @@
 //! Lets a simulated process, which has no sockets, use a real PostgreSQL server. The test cluster relays each
 //! request to a runtime that has them.
+//!
+//! A commit has one *part* for each shard, which is written only if the shard's *owner row* allows it. A
+//! *claim* is the part by which a new leader takes that row over.
 
 use super::Verb;
 use crate::{
     Storage, StorageError,
     database::{
-        self, AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part,
-        Read, Record, Revision, Swept,
+        self, AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, Mark, Part, Read, Record,
+        Revision, Swept, UnwrittenPart,
         messages::{Backlog, Found, MessageSearch, TaskSearch},
         retention::{Corrected, ExpiryStep},
     },
@@ -22,11 +25,15 @@ const ADDRESS: &str = "postgres://simulated";
 
 /// The connections of one process. They are on the runtime that has opened them.
 #[derive(Clone)]
-pub struct Driver(Arc<dyn Database>);
+pub struct Driver {
+    database: Arc<dyn Database>,
+}
 
 impl Driver {
+    /// Connects to a database whose tables are already installed.
     pub async fn open(url: &str) -> Result<Self, StorageError> {
-        Ok(Self(Box::pin(database::open(url, Install::Never)).await?))
+        let database = Box::pin(database::open(url, Install::Never)).await?;
+        Ok(Self { database })
     }
 }
 
@@ -36,6 +43,7 @@ pub struct Job {
     /// For a commit, the last entity that it changes.
     pub key: Option<Arc<str>>,
     pub run: Run,
+    /// For a commit, a copy that the test can deliver again later.
     pub duplicate: Option<Duplicate>,
     /// Whether it can make new owner rows for a kind, which would allow any earlier claim again.
     pub resets_owners: bool,
@@ -44,8 +52,10 @@ pub struct Job {
 /// A commit that is sent once more.
 #[allow(missing_debug_implementations, reason = "it is a function")]
 pub struct Duplicate {
+    /// Whether one of the commit's parts is a claim.
     pub has_claim: bool,
-    /// Sends the commit again. This succeeds unless the database writes one of its parts.
+    /// Sends the commit again. Returns false if the database writes one of its parts, and true if it writes
+    /// none or fails.
     pub run: Run,
 }
 
@@ -53,21 +63,22 @@ pub struct Duplicate {
 pub type Run = Box<dyn FnOnce(Driver) -> BoxFuture<'static, bool> + Send>;
 
 impl Job {
+    /// Wraps a request in a job, and returns it with the receiver of its answer.
     fn new<T: Send + 'static, F: Future<Output = Result<T, Fault>> + Send + 'static>(
         verb: Verb,
         request: impl FnOnce(Arc<dyn Database>) -> F + Send + 'static,
     ) -> (Self, oneshot::Receiver<Result<T, Fault>>) {
-        let (sender, answer) = oneshot::channel();
+        let (answer_tx, answer_rx) = oneshot::channel();
         let run: Run = Box::new(|driver| {
             Box::pin(async move {
-                let answer = request(driver.0).await;
+                let answer = request(driver.database).await;
                 let has_succeeded = answer.is_ok();
                 // The process that has asked may have crashed.
-                let _ = sender.send(answer);
+                let _ = answer_tx.send(answer);
                 has_succeeded
             })
         });
-        (Self { verb, key: None, run, duplicate: None, resets_owners: false }, answer)
+        (Self { verb, key: None, run, duplicate: None, resets_owners: false }, answer_rx)
     }
 }
 
@@ -82,6 +93,7 @@ pub fn relayed(
 }
 
 struct RelayedDatabase {
+    /// Supplies the table names and the real address. No request is sent through it.
     model: Driver,
     clock: Arc<dyn WallClock>,
     relay: Box<dyn Fn(Job) -> BoxFuture<'static, ()> + Send + Sync>,
@@ -93,23 +105,25 @@ impl RelayedDatabase {
         verb: Verb,
         request: impl FnOnce(Arc<dyn Database>) -> F + Send + 'static,
     ) -> Answer<'_, T> {
-        let (job, answer) = Job::new(verb, request);
-        self.relay(job, answer)
+        let (job, answer_rx) = Job::new(verb, request);
+        self.submit(job, answer_rx)
     }
 
-    fn relay<T: Send + 'static>(
+    /// Hands a job to the relay, and returns its answer. The outcome is unknown if the relay finishes without
+    /// one.
+    fn submit<T: Send + 'static>(
         &self,
         job: Job,
-        mut answer: oneshot::Receiver<Result<T, Fault>>,
+        mut answer_rx: oneshot::Receiver<Result<T, Fault>>,
     ) -> Answer<'_, T> {
         Box::pin(async move {
-            // No real request is answered within one poll.
+            // Yield once, because no real request is answered within one poll.
             tokio::task::yield_now().await;
             (self.relay)(job).await;
-            match answer.try_recv() {
+            match answer_rx.try_recv() {
                 Ok(Ok(value)) => Ok(value),
                 Ok(Err(Fault { kind, why })) => {
-                    Err(Fault { kind, why: why.replace(self.model.0.address(), ADDRESS) })
+                    Err(Fault { kind, why: why.replace(self.model.database.address(), ADDRESS) })
                 }
                 Err(_) => Err(Fault { kind: FaultKind::Unknown, why: format!("{ADDRESS} has not answered") }),
             }
@@ -127,7 +141,7 @@ impl Database for RelayedDatabase {
     }
 
     fn table(&self, name: &str) -> String {
-        self.model.0.table(name)
+        self.model.database.table(name)
     }
 
     fn clock(&self) -> Arc<dyn WallClock> {
@@ -156,17 +170,17 @@ impl Database for RelayedDatabase {
         let to = to.clone();
         let replacing = replacing.map(str::to_owned);
         let resets_owners = replacing.is_some();
-        let (job, answer) = Job::new(Verb::Other, |database| async move {
+        let (job, answer_rx) = Job::new(Verb::Other, |database| async move {
             database.assign(&kind, &to, replacing.as_deref()).await
         });
-        self.relay(Job { resets_owners, ..job }, answer)
+        self.submit(Job { resets_owners, ..job }, answer_rx)
     }
 
-    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>> {
         let key = parts.iter().rev().find_map(last_key);
-        let duplicate = duplicate(parts.clone());
-        let (job, answer) = Job::new(Verb::Commit, |database| async move { database.commit(parts).await });
-        self.relay(Job { key, duplicate, ..job }, answer)
+        let duplicate = duplicate_commit(parts.clone());
+        let (job, answer_rx) = Job::new(Verb::Commit, |database| async move { database.commit(parts).await });
+        self.submit(Job { key, duplicate, ..job }, answer_rx)
     }
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
@@ -204,15 +218,14 @@ impl Database for RelayedDatabase {
 
 /// Makes the duplicate of a commit. The claim of a checkpoint has none, because it makes its owner row again
 /// after a deletion.
-fn duplicate(parts: Arc<[Part]>) -> Option<Duplicate> {
-    let is_claim = |part: &Part| part.previous.is_none();
-    if parts.iter().any(|part| is_claim(part) && &*part.kind == CHECKPOINT) {
+fn duplicate_commit(parts: Arc<[Part]>) -> Option<Duplicate> {
+    if parts.iter().any(|part| part.is_claim() && &*part.kind == CHECKPOINT) {
         return None;
     }
-    let has_claim = parts.iter().any(is_claim);
+    let has_claim = parts.iter().any(Part::is_claim);
     let run: Run = Box::new(|driver| {
         Box::pin(async move {
-            match driver.0.commit(parts.clone()).await {
+            match driver.database.commit(parts.clone()).await {
                 Ok(unwritten) => unwritten.len() == parts.len(),
                 Err(_) => true,
             }
@@ -221,17 +234,21 @@ fn duplicate(parts: Arc<[Part]>) -> Option<Duplicate> {
     Some(Duplicate { has_claim, run })
 }
 
+/// The last entity whose state the part changes, or else the last whose messages it changes. `None` for a
+/// checkpoint.
 fn last_key(part: &Part) -> Option<Arc<str>> {
     if &*part.kind == CHECKPOINT {
         return None;
     }
-    let of_state = part.states.last().map(|(key, _)| key);
-    of_state.or_else(|| part.mail.last().map(|(key, _)| key)).cloned()
+    if let Some((key, _)) = part.states.last() {
+        return Some(key.clone());
+    }
+    part.mail.last().map(|(key, _)| key.clone())
 }
 
 impl fmt::Debug for Driver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Driver({})", self.0.address())
+        write!(f, "Driver({})", self.database.address())
     }
 }
 

@@ -75,7 +75,7 @@ async fn callers_that_wait_for_their_answers_settle_into_two_equal_batches() {
     (0..63).for_each(|key| sender.send(Write::new("", key, 1)).unwrap());
     let mut answered = vec![Write::new("", 63, 1)];
     for first in [0, 32, 0, 32] {
-        let batch = queue.next_beside(answered.len());
+        let batch = queue.next_pipelined(answered.len());
         assert!(batch.iter().map(|write| write.key.parse()).eq((first..first + 32).map(Ok)));
         std::mem::replace(&mut answered, batch).into_iter().for_each(|write| sender.send(write).unwrap());
     }

@@ -1,18 +1,27 @@
 //! The operator's queries that count the waiting work of a kind, and find the keys with the most, the oldest
 //! or the most often failing work.
+//!
+//! A *kind* is all entities of one type. A *dead letter* is a row that is no longer delivered, and has no
+//! `due_at`. A task is *put off* if it pauses without having failed.
+//! [`Database::query`](crate::database::Database::query) explains the `@` placeholders and the idioms that
+//! steer the planner.
 
-use super::{Tables, by_revision, entities::alarm_failing_since};
+use super::{
+    Tables, by_revision,
+    entities::{Alarm, alarm_failing_since},
+};
 use crate::database::{Fault, Revision, columns::Columns, slot_of};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
 /// Each count of a backlog stops here, so that it takes well under a second.
 pub const MOST_COUNTED: u64 = 100_000;
-/// How many rows of each sort a search for keys reads. With this many messages, a kind is full.
+/// How many rows of each category a search for keys reads. This is also the number of messages at which a
+/// kind refuses further ones.
 const MAX_SEARCHED: u64 = 1_000_000;
 
-/// A subquery for up to `$2` rows of one sort. Its parts are the columns, the table, the condition and the
-/// order of an index.
+/// Builds a subquery for up to `$2` rows of one category, for the kind `$1`. Each named category expands to
+/// the last rule, which takes the columns, the table, the condition and the order of an index.
 #[rustfmt::skip]
 macro_rules! bounded {
     (messages) => { bounded!("slot, key, id", "@message", "name IS NULL AND due_at IS NOT NULL", "slot, key, id") };
@@ -51,7 +60,8 @@ macro_rules! worst_keys {
     };
 }
 
-macro_rules! count_of_failing {
+/// Builds a statement that returns the number of failing rows, and the time of their earliest failure.
+macro_rules! count_failing {
     ($failing_since:literal) => {
         concat!(
             "SELECT count(*), CAST(@millis(min(since)) AS bigint) FROM ",
@@ -60,6 +70,7 @@ macro_rules! count_of_failing {
     };
 }
 
+/// Builds a statement that selects the keys whose rows have been failing for longest.
 macro_rules! oldest_failing_keys {
     ($failing_since:literal) => {
         worst_keys!(
@@ -75,7 +86,7 @@ macro_rules! oldest_failing_keys {
 ///
 /// Only the first message of a mailbox can have failed, unless dead letters were revived before it. So 100
 /// messages are enough.
-macro_rules! work_of_key {
+macro_rules! key_summary {
     ($failing_since:literal) => {
         concat!(
             "SELECT (SELECT count(*) FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key = $2
@@ -122,7 +133,9 @@ pub struct Backlog {
 pub enum Order {
     /// The keys whose work has failed most often in a row. Other keys are left out.
     Failures,
+    /// The keys whose work has waited for longest.
     Oldest,
+    /// The keys with the most waiting work.
     Most,
 }
 
@@ -140,7 +153,24 @@ pub struct Stuck {
     pub error: Option<String>,
 }
 
-/// The keys that are the worst in at least one sort of rows.
+impl Stuck {
+    /// Includes the key's alarm in the summary, if it is due or has failed.
+    fn add_alarm(&mut self, alarm: Alarm) {
+        if alarm.is_due || alarm.failures > 0 {
+            self.waiting += 1;
+        }
+        if alarm.is_due {
+            self.since_ms = earlier(self.since_ms, alarm.due_at_ms);
+        }
+        self.since_ms = earlier(self.since_ms, alarm.failing_since_at_ms);
+        if alarm.failures > self.failures {
+            self.failures = alarm.failures;
+            self.error = alarm.error;
+        }
+    }
+}
+
+/// The keys that are the worst in at least one category of rows.
 #[derive(Default)]
 pub(crate) struct Candidates {
     pub(crate) keys: BTreeSet<String>,
@@ -149,6 +179,7 @@ pub(crate) struct Candidates {
 }
 
 impl Tables<'_> {
+    /// Counts the work of a kind, with one statement for each category.
     pub(crate) async fn backlog(&self, kind: &str) -> Result<Backlog, Fault> {
         // Each statement returns a count, and the oldest time or NULL.
         const MESSAGES: &str = concat!(
@@ -168,23 +199,28 @@ impl Tables<'_> {
             "SELECT count(*), min(since) FROM ",
             bounded!(failing_alarms, concat!(alarm_failing_since!(), " AS since"))
         );
-        let failing = by_revision!(self.revision().await?, count_of_failing);
+        let failing = by_revision!(self.revision().await?, count_failing);
 
         let mut backlog = Backlog::default();
-        backlog.messages = self.count_sort(MESSAGES, kind, &mut backlog).await?;
+        backlog.messages = self.count_category(MESSAGES, kind, &mut backlog).await?;
         for sql in [TIMERS, ALARMS] {
-            backlog.timers += self.count_sort(sql, kind, &mut backlog).await?;
+            backlog.timers += self.count_category(sql, kind, &mut backlog).await?;
         }
-        backlog.tasks = self.count_sort(TASKS, kind, &mut backlog).await?;
-        backlog.dead_letters = self.count_sort(DEAD_LETTERS, kind, &mut backlog).await?;
+        backlog.tasks = self.count_category(TASKS, kind, &mut backlog).await?;
+        backlog.dead_letters = self.count_category(DEAD_LETTERS, kind, &mut backlog).await?;
         for sql in [failing, FAILING_ALARMS, PUT_OFF_TASKS] {
-            backlog.failing += self.count_sort(sql, kind, &mut backlog).await?;
+            backlog.failing += self.count_category(sql, kind, &mut backlog).await?;
         }
         Ok(backlog)
     }
 
-    /// Returns the count of one sort. Its oldest time, and whether it was cut, go into the backlog.
-    async fn count_sort(&self, sql: &'static str, kind: &str, backlog: &mut Backlog) -> Result<u64, Fault> {
+    /// Returns the count of one category, and updates `oldest_due_at_ms` and `is_partial` of `backlog`.
+    async fn count_category(
+        &self,
+        sql: &'static str,
+        kind: &str,
+        backlog: &mut Backlog,
+    ) -> Result<u64, Fault> {
         let read = |row: &mut Columns| (row.get::<u64>(), row.optional::<i64>());
         let counts = self.query(sql, &[kind, &MOST_COUNTED.to_string()], read).await?.pop();
         let (count, oldest) = counts.unwrap_or_default();
@@ -193,7 +229,7 @@ impl Tables<'_> {
         Ok(count)
     }
 
-    /// Finds up to `limit` keys with the prefix, for each sort of rows that the order concerns.
+    /// Finds up to `limit` keys with the prefix, for each category of rows that the order concerns.
     pub(crate) async fn worst_keys(
         &self,
         revision: Revision,
@@ -256,23 +292,13 @@ impl Tables<'_> {
             since_ms: row.optional(),
             error: row.optional(),
         };
-        let sql = by_revision!(revision, work_of_key);
-        let of_rows = self.query(sql, &[kind, key, &slot_of(key).to_string()], read).await?.pop();
-        let mut stuck = Stuck { key: key.to_owned(), ..of_rows.unwrap_or_default() };
+        let sql = by_revision!(revision, key_summary);
+        let summary = self.query(sql, &[kind, key, &slot_of(key).to_string()], read).await?.pop();
+        let mut stuck = Stuck { key: key.to_owned(), ..summary.unwrap_or_default() };
         if let Some(alarm) = self.alarm(kind, key).await? {
-            if alarm.is_due || alarm.failures > 0 {
-                stuck.waiting += 1;
-            }
-            if alarm.is_due {
-                stuck.since_ms = earlier(stuck.since_ms, alarm.due_at_ms);
-            }
-            stuck.since_ms = earlier(stuck.since_ms, alarm.failing_since_at_ms);
-            if alarm.failures > stuck.failures {
-                stuck.failures = alarm.failures;
-                stuck.error = alarm.error;
-            }
+            stuck.add_alarm(alarm);
         }
-        Ok((stuck.waiting > 0).then_some(stuck))
+        Ok(if stuck.waiting > 0 { Some(stuck) } else { None })
     }
 }
 

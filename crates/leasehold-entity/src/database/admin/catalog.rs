@@ -1,5 +1,8 @@
 //! Queries PostgreSQL's catalog for `leasehold doctor`: missing rights, invalid indexes, replication and row
 //! security.
+//!
+//! In these statements, `@` expands to the entities' schema. `to_regclass('@layout')` serves to find that
+//! schema in the catalog.
 
 use super::Tables;
 use crate::database::{Fault, columns::Columns};
@@ -18,13 +21,15 @@ impl Tables<'_> {
         self.query(DENIED, &[], Columns::get).await
     }
 
+    /// Lists the indexes that cannot be used, as after a failed `CREATE INDEX CONCURRENTLY`.
     pub(crate) async fn invalid_indexes(&self) -> Result<Vec<String>, Fault> {
         const INVALID: &str = "SELECT indexrelid::regclass::text FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid
             WHERE NOT indisvalid AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout')) ORDER BY 1";
         self.query(INVALID, &[], Columns::get).await
     }
 
-    /// Returns the statements that add the missing tables to each publication that lists `owner`.
+    /// Finds the publications that have the table `owner` but not all others, and returns the statements that
+    /// complete them.
     pub(crate) async fn missing_publications(&self) -> Result<Vec<String>, Fault> {
         const MISSING: &str = "SELECT format('ALTER PUBLICATION %I ADD TABLE %s', p.pubname, string_agg(c.oid::regclass::text, ', ' ORDER BY c.relname))
             FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class o ON o.oid = r.prrelid
@@ -36,7 +41,7 @@ impl Tables<'_> {
     }
 
     /// Lists the tables whose replica identity was an index that has been dropped.
-    pub(crate) async fn with_lost_identity(&self) -> Result<Vec<String>, Fault> {
+    pub(crate) async fn tables_without_replica_identity(&self) -> Result<Vec<String>, Fault> {
         const LOST: &str = "SELECT c.oid::regclass::text FROM pg_class c
             WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout')) AND relreplident = 'i'
                 AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisreplident) ORDER BY 1";
@@ -45,7 +50,7 @@ impl Tables<'_> {
 
     /// Lists the tables whose row security may hide rows from the role.
     #[cfg(feature = "postgres")]
-    pub(crate) async fn with_hidden_rows(&self) -> Result<Vec<String>, Fault> {
+    pub(crate) async fn tables_with_hidden_rows(&self) -> Result<Vec<String>, Fault> {
         static HIDDEN: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
             format!(
                 "SELECT t::text FROM (SELECT to_regclass('@' || name) FROM unnest('{{message,suspect,history,history_floor}}'::text[]) name) tables(t)
@@ -56,6 +61,7 @@ impl Tables<'_> {
         self.query(&HIDDEN, &[], Columns::get).await
     }
 
+    /// Whether the server runs with `fsync = off`, and so can lose commits in a crash.
     pub(crate) async fn is_fsync_off(&self) -> Result<bool, Fault> {
         let setting: Vec<String> = self.query("SELECT current_setting('fsync')", &[], Columns::get).await?;
         Ok(setting == ["off"])

@@ -1,4 +1,8 @@
 //! The operator's statements for kinds, keys, states, alarms and histories.
+//!
+//! A *kind* is all entities of one type, and an *alarm* is an entity's unnamed timer. The details of an
+//! alarm's failures are stored in the table `receipt`, under reserved ids.
+//! [`Database::query`](crate::database::Database::query) explains the SQL dialect.
 
 use super::{Tables, next_text};
 use crate::database::{Fault, columns::Columns, history::ERASED_AT_ONCE, messages::ALARM_ERROR};
@@ -43,8 +47,9 @@ macro_rules! alarm_error {
 }
 pub(super) use alarm_error;
 
-/// A subquery for when the alarm of the key `alarm.key` first failed, in milliseconds. The id is
-/// [`FAILING_SINCE`](crate::database::messages::FAILING_SINCE), and an erasure empties the reply.
+/// A subquery for when the alarm of the key `alarm.key` first failed, in Unix milliseconds. It repeats the
+/// value of [`FAILING_SINCE`](crate::database::messages::FAILING_SINCE), because `concat!` takes only
+/// literals. `nullif` handles a reply that an erasure has emptied.
 macro_rules! alarm_failing_since {
     () => {
         concat!(
@@ -78,7 +83,7 @@ impl Tables<'_> {
         limit: usize,
     ) -> Result<Vec<String>, Fault> {
         const KEYS: &str = "SELECT key FROM @state WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
-        // With two lower bounds, SQLite could begin each page at the lower one.
+        // Merge the two lower bounds here. Given both, SQLite might start each page at the lower one.
         let next = next_text(after);
         let first = prefix.max(&next);
         let mut keys: Vec<String> =
@@ -98,7 +103,7 @@ impl Tables<'_> {
         Ok(self.count(VERSION, &[kind, key]).await? > 0)
     }
 
-    /// The fencing token of the last claim of a shard.
+    /// The fencing token of the last claim of a shard, or `None` if it was never claimed.
     pub(crate) async fn fence(&self, kind: &str, lease: &str) -> Result<Option<i64>, Fault> {
         const FENCE: &str = "SELECT fence FROM @owner WHERE kind = $1 AND lease = $2 AND fence > 0";
         Ok(self.query(FENCE, &[kind, lease], Columns::get).await?.pop())
@@ -138,7 +143,8 @@ impl Tables<'_> {
         Ok(keys)
     }
 
-    /// Deletes a history in steps, except for its latest `kept` entries and the one before these.
+    /// Deletes a history in steps, except for its latest `kept + 1` entries. An erasure's commit can then
+    /// remove the rest: it deletes the latest entry and `kept` more.
     pub(crate) async fn shorten_history(&self, kind: &str, key: &str, kept: u32) -> Result<(), Fault> {
         const FIRST: &str =
             "SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1";
@@ -148,7 +154,7 @@ impl Tables<'_> {
                     SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
                 ORDER BY sequence LIMIT (SELECT CAST($4 AS bigint))) oldest)
             RETURNING sequence";
-        // A key without a history needs no right to delete entries.
+        // Skip the deletion if there is no history, so that the role then needs no right to delete entries.
         if self.count(FIRST, &[kind, key]).await? == 0 {
             return Ok(());
         }

@@ -1,4 +1,7 @@
 //! The operator's statements that read, insert and change whole rows of the table `message`.
+//!
+//! Timers and tasks have a `name`, and messages have none. A row without `due_at` is a *dead letter*, which
+//! is no longer delivered. [`Database::query`](crate::database::Database::query) explains the SQL dialect.
 
 use super::Tables;
 use crate::database::{Fault, FaultKind, columns::Columns, slot_of};
@@ -7,7 +10,7 @@ use serde_json::json;
 
 /// How long a replica's list of running tasks is valid. It is written every 2 s, so this allows for a few
 /// failed writes.
-const RUNS_ARE_VALID_MS: &str = "10000";
+const RUN_LIST_TTL_MS: &str = "10000";
 
 /// An SQL expression for the error of a row. The dead letter of an alarm has it in its body.
 macro_rules! error_of_row {
@@ -17,6 +20,7 @@ macro_rules! error_of_row {
 }
 pub(super) use error_of_row;
 
+/// An SQL expression for the type of a row, as in [`Message::trigger`].
 macro_rules! trigger {
     () => {
         "CASE WHEN name IS NULL THEN 'message' WHEN name = '' THEN 'alarm' WHEN task IS NOT NULL THEN 'task'
@@ -109,10 +113,13 @@ impl Message {
 #[derive(Clone, Copy)]
 pub(crate) enum Operation {
     ReadDeadLetters,
+    /// Makes dead letters and failing rows due now, and resets their failure counts.
     Revive,
     DeleteDeadLetters,
     DeleteAny,
+    /// Makes failing rows due now, and keeps their failure counts.
     Retry,
+    /// Turns waiting rows into dead letters.
     SetAside,
     /// Sets aside only rows that are still tasks. A task that succeeds becomes its result, and keeps its id.
     SetAsideTasks,
@@ -172,6 +179,7 @@ impl Tables<'_> {
         })
     }
 
+    /// Reads the first waiting messages of a key.
     pub(crate) async fn mailbox(&self, kind: &str, key: &str, limit: usize) -> Result<Vec<Message>, Fault> {
         const MAILBOX: &str = concat!(
             "SELECT",
@@ -197,11 +205,12 @@ impl Tables<'_> {
         Ok(tasks)
     }
 
+    /// Reads the named rows of a key, the earliest due first. `row_type` is `timer` or `task`.
     async fn named_rows(
         &self,
         kind: &str,
         key: &str,
-        sort: &str,
+        row_type: &str,
         limit: usize,
     ) -> Result<Vec<Message>, Fault> {
         const NAMED: &str = concat!(
@@ -210,18 +219,19 @@ impl Tables<'_> {
             " FROM @message WHERE kind = $1 AND (task IS NULL) = (SELECT $3 = 'timer') AND key BETWEEN $2 AND $2
             AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY key, due_at LIMIT CAST($4 AS bigint)"
         );
-        self.query(NAMED, &[kind, key, sort, &limit.to_string()], Message::from_row).await
+        self.query(NAMED, &[kind, key, row_type, &limit.to_string()], Message::from_row).await
     }
 
+    /// Fills in `is_running` and `run`, from the lists of running tasks that the replicas publish.
     async fn add_runs(&self, kind: &str, tasks: &mut [Message]) -> Result<(), Fault> {
         const LISTS: &str = "SELECT replica, CAST(@millis(seen_at) AS bigint), runs FROM @task_run
             WHERE kind = $1 AND @millis(seen_at) > @millis(@now) - CAST($2 AS bigint) ORDER BY seen_at";
         let read = |row: &mut Columns| (row.get::<String>(), row.get::<i64>(), row.get::<Runs>());
-        for (replica, seen_at, runs) in self.query(LISTS, &[kind, RUNS_ARE_VALID_MS], read).await? {
-            for (id, failures, millis) in runs.0 {
-                // A run that has failed since has changed the count.
+        for (replica, seen_at, Runs(runs)) in self.query(LISTS, &[kind, RUN_LIST_TTL_MS], read).await? {
+            for (id, failures, elapsed_ms) in runs {
+                // Compare the failure count too. If it differs, the listed run has failed since.
                 if let Some(task) = tasks.iter_mut().find(|task| task.id == id && task.failures == failures) {
-                    let began_at_ms = seen_at.saturating_sub(millis);
+                    let began_at_ms = seen_at.saturating_sub(elapsed_ms);
                     task.is_running = true;
                     task.run = Some(TaskRun { replica: replica.clone(), began_at_ms });
                 }

@@ -1,8 +1,9 @@
-//! Searches that go through the work of a kind, page by page.
+//! Searches that go through the stored work of a kind (a type of entity), page by page.
+//! [`Database::query`](crate::database::Database::query) explains the SQL dialect.
 //!
-//! A page is found in an index, and then read by its ids. An owner or another operator can take any of its
-//! rows away meanwhile. So only what was found tells whether there is more, and never what was read or
-//! changed.
+//! Each page takes two statements: one finds ids in an index, and one reads those rows. A replica or another
+//! operator can delete rows in between, so a short page does not mean the end. Only the number of ids that
+//! were found decides whether the search goes on.
 
 use super::{
     Tables,
@@ -12,7 +13,7 @@ use super::{
     next_text,
     rows::{by_ids, error_of_row, trigger},
 };
-use crate::database::{Fault, Revision, columns::Columns, messages::ALARM_ERROR, slot_of};
+use crate::database::{Fault, Revision, beyond_all_keys, columns::Columns, messages::ALARM_ERROR, slot_of};
 use serde::Serialize;
 use serde_json::json;
 use std::time::Duration;
@@ -33,6 +34,7 @@ pub struct Work {
     /// When the work first failed, counted from 1970. Without that time, a message or a task has the time
     /// when it was sent.
     pub since_at_ms: Option<i64>,
+    /// Whether it is a dead letter, which is kept but no longer delivered.
     pub is_dead: bool,
     /// The time of the database when this was read.
     #[serde(skip)]
@@ -49,11 +51,13 @@ impl Work {
         self.is_dead || self.failures > 0 || self.error.is_some()
     }
 
+    /// The time from `since_at_ms` until the work was read, by the database's clock.
     pub(crate) fn age(&self) -> Option<Duration> {
         let millis = self.read_at_ms.saturating_sub(self.since_at_ms?);
         Some(Duration::from_millis(millis.try_into().unwrap_or(0)))
     }
 
+    /// Reads a row of `work_by_ids!`.
     fn from_row(row: &mut Columns) -> Self {
         let key = row.get();
         let id = row.get();
@@ -63,7 +67,7 @@ impl Work {
         let variant = match &*trigger {
             "task" => task,
             "alarm" => None,
-            _ => variant_in(&start_of_body).map(str::to_owned),
+            _ => parse_variant(&start_of_body).map(str::to_owned),
         };
         Self {
             key,
@@ -98,17 +102,18 @@ impl Work {
 }
 
 /// The variant with which the JSON of an enum begins, in serde's default form: `"Name"` or `{"Name":…`.
-fn variant_in(json: &str) -> Option<&str> {
+fn parse_variant(json: &str) -> Option<&str> {
     let json = json.trim_start();
     let json = json.strip_prefix('{').unwrap_or(json);
     let (name, _) = json.trim_start().strip_prefix('"')?.split_once('"')?;
     let is_name = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_-.:/".contains(c));
-    is_name.then_some(name)
+    if is_name { Some(name) } else { None }
 }
 
 /// Where a search looks.
 #[derive(Clone, Copy)]
 pub(crate) enum Source {
+    /// The row with this id.
     Id(i64),
     /// The dead letters, by key and id.
     DeadLetters,
@@ -140,9 +145,8 @@ impl KeyRange {
             return Self { first: key.to_owned(), last: key.to_owned() };
         }
         let prefix = prefix.unwrap_or_default();
-        // These characters have 204 bytes, and a key has at most 200.
-        let beyond_all_keys = char::MAX.to_string().repeat(51);
-        Self { first: prefix.to_owned(), last: format!("{prefix}{beyond_all_keys}") }
+        let suffix = beyond_all_keys();
+        Self { first: prefix.to_owned(), last: format!("{prefix}{suffix}") }
     }
 
     fn contains(&self, key: &str) -> bool {
@@ -211,13 +215,14 @@ pub(crate) struct Search<'a> {
     kind: &'a str,
     keys: KeyRange,
     source: Source,
+    /// The revision of the tables, once it has been read.
     revision: Option<Revision>,
     /// The last row that was found.
     after: Option<Position>,
     /// The highest id when the search began. Senders may never stop, so later rows are left out.
     last_id: Option<i64>,
     /// The tasks that were put off when the search began, in the order of their ids.
-    put_off: Option<Vec<i64>>,
+    put_off_ids: Option<Vec<i64>>,
     has_ended: bool,
     /// How many rows the pages so far were chosen from.
     pub(crate) examined: u64,
@@ -235,7 +240,7 @@ impl<'a> Search<'a> {
             revision: None,
             after: None,
             last_id: None,
-            put_off: None,
+            put_off_ids: None,
             has_ended: false,
             examined: 0,
             is_partial: false,
@@ -249,9 +254,10 @@ impl<'a> Search<'a> {
         }
         if matches!(self.source, Source::FailingAlarms) {
             let alarms = self.find_alarms(limit).await?;
+            // Alarms have no ids, so their keys alone give the position.
             let positions = alarms.iter().map(|alarm| Position { text: alarm.key.clone(), id: 0 }).collect();
             self.advance(positions, limit);
-            return Ok((!alarms.is_empty()).then_some(alarms));
+            return Ok(if alarms.is_empty() { None } else { Some(alarms) });
         }
         let positions = self.find_rows(limit).await?;
         let ids: Vec<_> = positions.iter().map(|position| position.id).collect();
@@ -275,6 +281,7 @@ impl<'a> Search<'a> {
         Ok(revision)
     }
 
+    /// Moves the cursor past `found`. Fewer than `limit` positions end the search.
     fn advance(&mut self, mut found: Vec<Position>, limit: usize) {
         self.examined += found.len() as u64;
         self.has_ended = found.is_empty() || found.len() < limit;
@@ -298,6 +305,7 @@ impl<'a> Search<'a> {
         self.tables.query(ALARMS, &values, Work::from_alarm).await
     }
 
+    /// Finds the positions of the next rows in the table `message`.
     async fn find_rows(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         match self.source {
             Source::Id(id) if self.after.is_none() => Ok(vec![Position::of_id(id)]),
@@ -313,6 +321,7 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// The id of the last row that was found, or 0, which is below all ids.
     fn after_id(&self) -> i64 {
         self.after.as_ref().map_or(0, |after| after.id)
     }
@@ -354,6 +363,7 @@ impl<'a> Search<'a> {
         Ok(ids.into_iter().filter(|id| *id <= last_id).map(Position::of_id).collect())
     }
 
+    /// The highest id that the search includes, which is read on first use. 0 if the table is empty.
     async fn last_id(&mut self) -> Result<i64, Fault> {
         const LAST: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
         if self.last_id.is_none() {
@@ -369,15 +379,15 @@ impl<'a> Search<'a> {
             "SELECT CASE WHEN failures = 0 AND key >= $3 AND key <= $4 THEN id END FROM ",
             bounded!(paused_tasks)
         );
-        if self.put_off.is_none() {
+        if self.put_off_ids.is_none() {
             let values = [self.kind, &MOST_COUNTED.to_string(), &self.keys.first, &self.keys.last];
             let paused: Vec<Option<i64>> = self.tables.query(PAUSED, &values, Columns::optional).await?;
             self.is_partial = paused.len() as u64 >= MOST_COUNTED;
             let mut ids: Vec<_> = paused.into_iter().flatten().collect();
             ids.sort_unstable();
-            self.put_off = Some(ids);
+            self.put_off_ids = Some(ids);
         }
-        let ids = self.put_off.as_deref().unwrap_or_default();
+        let ids = self.put_off_ids.as_deref().unwrap_or_default();
         let start = ids.partition_point(|id| *id <= self.after_id());
         Ok(ids[start..].iter().take(limit).copied().map(Position::of_id).collect())
     }
@@ -385,9 +395,9 @@ impl<'a> Search<'a> {
 
 #[test]
 fn a_variant_is_found_at_the_start_of_a_body() {
-    assert_eq!(variant_in(r#""Plan""#), Some("Plan"));
-    assert_eq!(variant_in(" {\n \"add_item\": [\"cut off"), Some("add_item"));
+    assert_eq!(parse_variant(r#""Plan""#), Some("Plan"));
+    assert_eq!(parse_variant(" {\n \"add_item\": [\"cut off"), Some("add_item"));
     for other in ["", "7", "[\"a\"]", "{}", "\"\"", "\"two words\"", "\"cut off"] {
-        assert_eq!(variant_in(other), None, "{other}");
+        assert_eq!(parse_variant(other), None, "{other}");
     }
 }

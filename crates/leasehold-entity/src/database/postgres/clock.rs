@@ -6,8 +6,8 @@ use leasehold::store::{SystemWallClock, WallClock};
 use std::{sync::Mutex, time::SystemTime};
 use tokio::time::Instant;
 
-/// An estimate of the server's clock, which is right within a round trip. It is never behind a statement that
-/// has been answered, so no timer's turn precedes its time.
+/// An estimate of the server's clock, accurate to within a round trip. It is never behind the timestamp of an
+/// answered statement, so the handler of a due timer never sees a time before the timer's.
 #[derive(Debug)]
 pub(super) struct DatabaseClock(Mutex<Reading>);
 
@@ -19,18 +19,20 @@ struct Reading {
 }
 
 impl DatabaseClock {
+    /// Starts from the local clock, until the first answer corrects it.
     pub(super) fn new() -> Self {
         Self(Mutex::new(Reading { time: SystemWallClock.time(), at: Instant::now() }))
     }
 
-    /// Adjusts the clock to a request that left at `sent`, ran at the server's `time`, and has just been
-    /// answered. The clock is moved only as far as that demands.
-    pub(super) fn observe(&self, time: SystemTime, sent: Instant) {
+    /// Corrects the estimate with a request that was sent at `sent_at`, ran at the server's `time`, and has
+    /// just been answered. The server's clock is now between `time` and `time` plus the round trip, so the
+    /// estimate is clamped to that range.
+    pub(super) fn observe(&self, time: SystemTime, sent_at: Instant) {
         let mut reading = lock(&self.0);
         let now = Instant::now();
-        let shown = reading.time + (now - reading.at);
-        let latest_possible = time + (now - sent);
-        *reading = Reading { time: shown.clamp(time, latest_possible), at: now };
+        let estimate = reading.time + (now - reading.at);
+        let latest_possible = time + (now - sent_at);
+        *reading = Reading { time: estimate.clamp(time, latest_possible), at: now };
     }
 }
 

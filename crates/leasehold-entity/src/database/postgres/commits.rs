@@ -1,21 +1,21 @@
 //! Commits a batch on PostgreSQL: turns its parts into the arguments of the functions in `sql/commits.sql`,
 //! and reads their results.
+//!
+//! A *part* holds the writes of one shard or checkpoint. It is written only if its *owner row* shows that the
+//! sender still owns those rows.
 
-use super::{CallFailure, Postgres, functions::Variants, get, history, index, messages, text};
-use crate::database::{Fault, OwnerRow, PROCESS, Part, history::count_erasures, millis};
+use super::{CallFailure, Postgres, batch_index, functions::Variants, get, history, json_text, messages};
+use crate::database::{Fault, OwnerRow, PROCESS, Part, UnwrittenPart, history::count_erasures, millis};
 use std::{borrow::Cow, sync::Arc};
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
 /// The largest state that `commit_call` takes. PostgreSQL compresses larger rows, and only `commit_batch`
 /// chooses the method.
-const LARGEST_LONE_STATE: usize = 1500;
+const MAX_FAST_PATH_STATE_BYTES: usize = 1500;
 
 /// An empty array for the ids and the replies of *packs*, which are rows with several receipts. The functions
 /// keep these arguments for the replicas of release 0.1.6.
 const NO_PACKS: &[&str] = &[];
-
-/// The index and the owner row of each part that a commit has not written.
-type Unwritten = Vec<(usize, Option<OwnerRow>)>;
 
 /// The arrays that `commit_batch` takes. A row names its part by its position, counted from 1. NULL values
 /// delete a state or an alarm.
@@ -42,11 +42,11 @@ struct Batch<'a> {
     receipt_keys: Vec<&'a str>,
     call_ids: Vec<&'a str>,
     replies: Vec<Cow<'a, str>>,
-    kept_for: Vec<i64>,
+    keep_millis: Vec<i64>,
 }
 
 impl<'a> Batch<'a> {
-    fn of(parts: &'a [Part]) -> Self {
+    fn new(parts: &'a [Part]) -> Self {
         let mut batch = Self::default();
         for (position, part) in (1..).zip(parts) {
             batch.add(position, part);
@@ -64,7 +64,7 @@ impl<'a> Batch<'a> {
             self.state_parts.push(position);
             self.state_keys.push(key);
             self.versions.push(state.as_ref().map(|state| state.version));
-            self.states.push(state.as_ref().map(|state| text(&state.json)));
+            self.states.push(state.as_ref().map(|state| json_text(&state.json)));
         }
         for (key, alarm) in &part.alarms {
             self.alarm_parts.push(position);
@@ -77,8 +77,8 @@ impl<'a> Batch<'a> {
             self.receipt_parts.push(position);
             self.receipt_keys.push(key);
             self.call_ids.push(&receipt.id);
-            self.replies.push(text(&receipt.reply));
-            self.kept_for.push(millis(receipt.keep));
+            self.replies.push(json_text(&receipt.reply));
+            self.keep_millis.push(millis(receipt.keep));
         }
     }
 
@@ -88,17 +88,18 @@ impl<'a> Batch<'a> {
             &*PROCESS, &self.kinds, &self.leases, &self.fences, &self.previous_numbers, &self.numbers,
             &self.state_parts, &self.state_keys, &self.versions, &self.states,
             &self.alarm_parts, &self.alarm_keys, &self.slots, &self.delays, &self.failures,
-            &self.receipt_parts, &self.receipt_keys, &self.call_ids, &self.replies, &self.kept_for,
+            &self.receipt_parts, &self.receipt_keys, &self.call_ids, &self.replies, &self.keep_millis,
         ]
     }
 }
 
 impl Postgres {
-    pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Unwritten, Fault> {
+    /// Commits a batch, and returns the parts that were not written. A single part tries the fast path first.
+    pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Vec<UnwrittenPart>, Fault> {
         if let [part] = &*parts {
             match self.commit_call(part).await {
                 Ok(true) => return Ok(Vec::new()),
-                // Nothing was written, so the function for batches decides.
+                // In these two cases nothing was written, so fall back to `commit_batch`.
                 Ok(false) => {}
                 Err(failure) if failure.code == Some(SqlState::LOCK_NOT_AVAILABLE) => {}
                 Err(failure) => return Err(failure.fault),
@@ -107,8 +108,8 @@ impl Postgres {
         Ok(self.commit_batch(&parts).await?)
     }
 
-    async fn commit_batch(&self, parts: &[Part]) -> Result<Unwritten, CallFailure> {
-        let batch = Batch::of(parts);
+    async fn commit_batch(&self, parts: &[Part]) -> Result<Vec<UnwrittenPart>, CallFailure> {
+        let batch = Batch::new(parts);
         let has_mail = parts.iter().any(|part| !part.mail.is_empty());
         let mail = if has_mail { messages::arguments(parts) } else { Vec::new() };
         let mut values = batch.values();
@@ -116,38 +117,40 @@ impl Postgres {
         values.extend([&NO_PACKS as &(dyn ToSql + Sync); 2]);
         let commit = if has_mail { &self.functions.commit_messages } else { &self.functions.commit };
         let rows = self.call_with_entries(commit, &values, parts).await?;
-        Ok(rows.iter().map(|row| unwritten(row, parts.len())).collect::<Result<_, Fault>>()?)
+        Ok(rows.iter().map(|row| parse_unwritten_part(row, parts.len())).collect::<Result<_, Fault>>()?)
     }
 
-    /// Commits a single small call by a cheaper function. Returns false if the part has more than one small
-    /// call, or has not been written.
+    /// The fast path for a part with exactly one small state and the receipt of the same key. Returns whether
+    /// the part was written, which is false for a part of any other shape.
     async fn commit_call(&self, part: &Part) -> Result<bool, CallFailure> {
-        let ([(key, Some(state))], [(caller_key, receipt)], [], []) =
-            (&*part.states, &*part.receipts, &*part.alarms, &*part.mail)
-        else {
+        let [(key, Some(state))] = &*part.states else { return Ok(false) };
+        let [(receipt_key, receipt)] = &*part.receipts else { return Ok(false) };
+        if !part.alarms.is_empty() || !part.mail.is_empty() {
             return Ok(false);
-        };
-        if key != caller_key || state.json.len() > LARGEST_LONE_STATE {
+        }
+        if key != receipt_key || state.json.len() > MAX_FAST_PATH_STATE_BYTES {
             return Ok(false);
         }
         #[rustfmt::skip]
         let values: [&(dyn ToSql + Sync); 12] = [
             &*PROCESS, &&*part.kind, &&*part.lease, &part.fence, &part.previous, &part.sequence,
-            &&**key, &state.version, &text(&state.json),
-            &&*receipt.id, &text(&receipt.reply), &millis(receipt.keep),
+            &&**key, &state.version, &json_text(&state.json),
+            &&*receipt.id, &json_text(&receipt.reply), &millis(receipt.keep),
         ];
         let rows =
             self.call_with_entries(&self.functions.commit_call, &values, std::slice::from_ref(part)).await?;
         Ok(!rows.is_empty())
     }
 
+    /// Calls a commit function, and appends the history entries of `parts` in the same statement.
     async fn call_with_entries(
         &self,
         commit: &Variants,
         values: &[&(dyn ToSql + Sync)],
         parts: &[Part],
     ) -> Result<Vec<Row>, CallFailure> {
-        // An erasure appends nothing, but must not miss entries that a policy hides.
+        // An erasure appends nothing, but needs the variant with history too. That one checks that no row
+        // security policy hides entries from the erasure.
         if !has_entries(parts) && count_erasures(parts) == 0 {
             return self.try_call(&self.commits, &commit.plain, values).await;
         }
@@ -159,12 +162,12 @@ impl Postgres {
 }
 
 /// Reads the index of a part that was not written, and its owner row if it has one.
-fn unwritten(row: &Row, parts: usize) -> Result<(usize, Option<OwnerRow>), Fault> {
-    let owner = match get(row, 1)? {
+fn parse_unwritten_part(row: &Row, part_count: usize) -> Result<UnwrittenPart, Fault> {
+    let owner_row = match get(row, 1)? {
         Some(fence) => Some(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? }),
         None => None,
     };
-    Ok((index(row, parts)?, owner))
+    Ok(UnwrittenPart { index: batch_index(row, part_count)?, owner_row })
 }
 
 fn has_entries(parts: &[Part]) -> bool {

@@ -1,9 +1,10 @@
-//! Builds the script that installs the functions of the folder `sql`, and the statements that call them. Each
-//! call is guarded by a cheap or a thorough check that the tables are complete, as the parent module
-//! explains.
+//! Builds the script that installs the functions of the folder `sql`, and the statements that call them.
+//!
+//! Each call is guarded by a check that no table is still being restored, and that row security hides no
+//! rows. The *cheap* check passes only unmodified tables. The *thorough* one is its fallback.
 
 use super::{
-    history, invalid,
+    config_error, history,
     locks::{Access, LockCheck},
     messages,
     revision::STORED_REVISION,
@@ -19,22 +20,26 @@ use tokio_postgres::types::Type;
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
     SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
     SET enable_incremental_sort = off";
-/// The settings of writes. Only a warning shows that a commit has stopped waiting for a standby.
+/// The settings of writes. They enable warnings, because only a warning shows that a commit has stopped
+/// waiting for a standby.
 const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
 /// The settings of reads. With `row_security` off, a read fails if a policy is added while it waits for the
 /// table. Writes cannot have this, because the user's triggers may rely on policies. The time limit is that
 /// of commits, for the reason that `commits.sql` gives.
 const FOR_READS: &str =
     "set_config('row_security', @has_policies@::text, true), set_config('lock_timeout', '500ms', true)";
+/// The settings of sweeps. They share their session with the searches, so they must not wait long for a lock.
+const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
 
 /// The name of the entities' schema. They need their own, because a store of leases refuses a schema that has
 /// other tables.
-pub(crate) fn schema_of(leases: &Schema) -> String {
-    format!("{leases}_entity")
+pub(crate) fn schema_of(lease_schema: &Schema) -> String {
+    format!("{lease_schema}_entity")
 }
 
-pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
-    let name = schema_of(&Schema::new(leases).map_err(invalid)?);
+/// The script that creates or upgrades the entities' schema. `lease_schema` names the schema of the lease store.
+pub(crate) fn install_sql(lease_schema: &str) -> Result<String, StorageError> {
+    let name = schema_of(&Schema::new(lease_schema).map_err(config_error)?);
     let parts = [
         include_str!("sql/tables.sql"),
         include_str!("sql/idioms.sql"),
@@ -56,11 +61,8 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     Ok(sql)
 }
 
-/// The settings of sweeps. They share their session with the searches, so they must not wait long for a lock.
-const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
-
 /// The tables that must be whole for any function. A statement names those that it needs beyond them.
-const TABLES: [&str; 5] = ["state", "receipt", "alarm", "owner", "assignment"];
+const CORE_TABLES: [&str; 5] = ["state", "receipt", "alarm", "owner", "assignment"];
 const MESSAGES: &[&str] = &["message"];
 const HISTORIES: &[&str] = &["history", "history_floor"];
 
@@ -76,8 +78,56 @@ const ALLOWANCES: &str = "allowances bigint[]";
 const PAGES: &str = "p_position bigint[], p_slot bigint[]";
 const PAGE_LIMITS: &str = "running bigint[], most_rows bigint, most_bytes bigint";
 const SHARDS: &str = "of_kind text, shard_count bigint, shards bigint[]";
-const MOST: &str = "most bigint";
+const LIMIT: &str = "most bigint";
 
+// Arguments that only one function has.
+const SINGLE_CALL: &str =
+    "sender text, of_kind text, of_lease text, its_fence bigint, previous bigint, number bigint,
+    of_key text, new_version bigint, new_state text, its_id text, its_reply text, millis bigint";
+const TASKS: &str = "t_position bigint[], t_task text[], t_most bigint[]";
+const MARKS: &str = "m_kind text[], m_work text[], m_crashes bigint[], m_interruptions bigint[]";
+const GROUP: &str = "of_kind text, to_group text, leases text[], replacing text";
+const MAILBOXES: &str =
+    "after_slot bigint, after_key text, except_keys text[], running bigint[], full_keys text[]";
+const KNOWN_TASKS: &str = "running bigint[], except_tasks text[], e_task text[], e_key text[]";
+const EXPIRIES: &str =
+    "of_kind text, keep_millis bigint, shortens boolean, from_key text, from_sequence bigint";
+
+// These select the positions of the unwritten parts from the result of a commit function.
+const UNWRITTEN_IN_BATCH: &str = "SELECT at_position FROM committed";
+const UNWRITTEN_IN_CALL: &str = "SELECT 1::bigint FROM committed WHERE commit_call IS NULL";
+
+/// Each function's index among the prepared statements of its session. The indexes of one session must be
+/// distinct, and below [`FUNCTIONS_PER_SESSION`].
+mod cache_index {
+    /// The indexes of a function's two variants.
+    pub(super) struct Pair {
+        pub(super) plain: usize,
+        pub(super) with_history: usize,
+    }
+
+    // The session for commits.
+    pub(super) const COMMIT: Pair = Pair { plain: 0, with_history: 5 };
+    pub(super) const COMMIT_MESSAGES: Pair = Pair { plain: 1, with_history: 6 };
+    pub(super) const COMMIT_CALL: Pair = Pair { plain: 2, with_history: 7 };
+
+    // The session for reads.
+    pub(super) const READ: Pair = Pair { plain: 0, with_history: 5 };
+    pub(super) const READ_MESSAGES: Pair = Pair { plain: 1, with_history: 6 };
+    pub(super) const MARK: usize = 4;
+
+    // The background session.
+    pub(super) const DUE_ALARMS: usize = 0;
+    pub(super) const SWEEP_V0_1_6: usize = 1;
+    pub(super) const DUE_MESSAGES: usize = 2;
+    pub(super) const COUNT_MESSAGES: usize = 3;
+    pub(super) const DUE_TASKS: usize = 4;
+    pub(super) const SWEEP_RECEIPTS: usize = 5;
+    pub(super) const SWEEP_HISTORY: usize = 6;
+    pub(super) const CORRECT_EXPIRIES: usize = 7;
+}
+
+/// The statements that call the installed functions.
 pub(super) struct Functions {
     // These functions run on the session for commits.
     pub(super) commit: Variants,
@@ -93,7 +143,7 @@ pub(super) struct Functions {
     pub(super) sweep_receipts: Function,
     pub(super) sweep_history: Function,
     /// The tables of release 0.1.6 can sweep histories only together with receipts.
-    pub(super) sweep_of_0_1_6: Function,
+    pub(super) sweep_v0_1_6: Function,
     pub(super) due_messages: Function,
     pub(super) count_messages: Function,
     pub(super) due_tasks: Function,
@@ -110,48 +160,41 @@ impl Functions {
         let write = statement(FOR_WRITES);
         let read = statement(FOR_READS);
         let sweep = statement(FOR_SWEEPS);
-        let of_batch = "SELECT at_position FROM committed";
-        let of_call = "SELECT 1::bigint FROM committed WHERE commit_call IS NULL";
-        let call =
-            "sender text, of_kind text, of_lease text, its_fence bigint, previous bigint, number bigint,
-            of_key text, new_version bigint, new_state text, its_id text, its_reply text, millis bigint";
-        let tasks = "t_position bigint[], t_task text[], t_most bigint[]";
-        let marks = "m_kind text[], m_work text[], m_crashes bigint[], m_interruptions bigint[]";
-        let group = "of_kind text, to_group text, leases text[], replacing text";
-        let mailboxes =
-            "after_slot bigint, after_key text, except_keys text[], running bigint[], full_keys text[]";
-        let known_tasks = "running bigint[], except_tasks text[], e_task text[], e_key text[]";
-        let expiries =
-            "of_kind text, keep_millis bigint, shortens boolean, from_key text, from_sequence bigint";
         let sweep_receipts = Statement {
             call: format!("SELECT * FROM \"{schema}\".sweep_expired('\"{schema}\".receipt', $1)"),
-            ..sweep("sweep_expired", &[], &[MOST])
+            ..sweep("sweep_expired", &[], &[LIMIT])
         };
         Self {
-            commit: write("commit_batch", &[], &[BATCH, PACKS]).commits(0, 5, of_batch),
+            commit: write("commit_batch", &[], &[BATCH, PACKS])
+                .commit_variants(cache_index::COMMIT, UNWRITTEN_IN_BATCH),
             commit_messages: write("commit_messages", MESSAGES, &[BATCH, messages::COMMIT, PACKS])
-                .commits(1, 6, of_batch),
-            commit_call: write("commit_call", &[], &[call]).commits(2, 7, of_call),
+                .commit_variants(cache_index::COMMIT_MESSAGES, UNWRITTEN_IN_BATCH),
+            commit_call: write("commit_call", &[], &[SINGLE_CALL])
+                .commit_variants(cache_index::COMMIT_CALL, UNWRITTEN_IN_CALL),
 
-            read: read("read_batch", &[], &[KEYS, ALLOWANCES]).reads(0, 5),
+            read: read("read_batch", &[], &[KEYS, ALLOWANCES]).read_variants(cache_index::READ),
             read_messages: read(
                 "read_due_messages",
                 MESSAGES,
-                &[KEYS, ALLOWANCES, PAGES, tasks, PAGE_LIMITS],
+                &[KEYS, ALLOWANCES, PAGES, TASKS, PAGE_LIMITS],
             )
-            .reads(1, 6),
-            mark: write("mark_suspects", &["suspect"], &[marks]).at(4),
+            .read_variants(cache_index::READ_MESSAGES),
+            mark: write("mark_suspects", &["suspect"], &[MARKS]).prepared(cache_index::MARK),
 
-            assign: write("assign", &[], &[group]).checked(None),
-            due_alarms: read("due_alarms", &[], &[SHARDS, "except_keys text[]", MOST]).at(0),
-            sweep_of_0_1_6: sweep("sweep_receipts", &[], &[MOST]).at(1),
-            due_messages: read("due_messages", MESSAGES, &[SHARDS, mailboxes, MOST]).at(2),
-            count_messages: read("count_messages", MESSAGES, &["of_kind text, most_of_key bigint", MOST])
-                .at(3),
-            due_tasks: read("due_tasks", MESSAGES, &[SHARDS, known_tasks, MOST]).at(4),
-            sweep_receipts: sweep_receipts.at(5),
-            sweep_history: sweep("sweep_history", HISTORIES, &[MOST]).at(6),
-            correct_expiries: write("correct_expiries", HISTORIES, &[expiries, MOST]).at(7),
+            assign: write("assign", &[], &[GROUP]).checked(None),
+            due_alarms: read("due_alarms", &[], &[SHARDS, "except_keys text[]", LIMIT])
+                .prepared(cache_index::DUE_ALARMS),
+            sweep_v0_1_6: sweep("sweep_receipts", &[], &[LIMIT]).prepared(cache_index::SWEEP_V0_1_6),
+            due_messages: read("due_messages", MESSAGES, &[SHARDS, MAILBOXES, LIMIT])
+                .prepared(cache_index::DUE_MESSAGES),
+            count_messages: read("count_messages", MESSAGES, &["of_kind text, most_of_key bigint", LIMIT])
+                .prepared(cache_index::COUNT_MESSAGES),
+            due_tasks: read("due_tasks", MESSAGES, &[SHARDS, KNOWN_TASKS, LIMIT])
+                .prepared(cache_index::DUE_TASKS),
+            sweep_receipts: sweep_receipts.prepared(cache_index::SWEEP_RECEIPTS),
+            sweep_history: sweep("sweep_history", HISTORIES, &[LIMIT]).prepared(cache_index::SWEEP_HISTORY),
+            correct_expiries: write("correct_expiries", HISTORIES, &[EXPIRIES, LIMIT])
+                .prepared(cache_index::CORRECT_EXPIRIES),
         }
     }
 }
@@ -172,16 +215,15 @@ pub(super) struct Function {
     pub(super) locks: Option<LockCheck>,
 }
 
-/// A session keeps 16 prepared statements, and each function needs two. A function's *place* is below this
-/// number, and differs from that of the session's other functions.
-const PLACES: usize = 8;
+/// A session keeps 16 prepared statements, and each function needs two: one for each check.
+const FUNCTIONS_PER_SESSION: usize = 8;
 
 /// Adds a parameter to `types` for each of the declared arguments, and returns them as `name => $1, …`.
 fn add_parameters(arguments: &str, types: &mut Vec<Type>) -> String {
     let mut named = Vec::new();
     for argument in arguments.split(',') {
-        let (name, its_type) = argument.trim().split_once(' ').expect("an argument has a name and a type");
-        types.push(match its_type {
+        let (name, type_name) = argument.trim().split_once(' ').expect("an argument has a name and a type");
+        types.push(match type_name {
             "text" => Type::TEXT,
             "text[]" => Type::TEXT_ARRAY,
             "bigint" => Type::INT8,
@@ -201,6 +243,7 @@ struct Statement<'a> {
     name: &'static str,
     call: String,
     setting: &'static str,
+    /// The tables to check: [`CORE_TABLES`], followed by the function's extra ones.
     tables: Vec<&'static str>,
     types: Vec<Type>,
 }
@@ -215,24 +258,25 @@ impl<'a> Statement<'a> {
     ) -> Self {
         let mut types = Vec::new();
         let call = format!("SELECT * FROM \"{schema}\".{name}({})", add_parameters(arguments, &mut types));
-        Self { schema, name, call, setting, tables: [&TABLES, tables].concat(), types }
+        Self { schema, name, call, setting, tables: [&CORE_TABLES, tables].concat(), types }
     }
 
-    /// Adds the checks, and gives the function a [place](PLACES).
-    fn at(&self, place: usize) -> Function {
-        self.checked(Some(place))
+    /// Adds the checks, and has the session keep the statements prepared at `index`.
+    fn prepared(&self, index: usize) -> Function {
+        self.checked(Some(index))
     }
 
-    fn reads(mut self, place: usize, place_with_history: usize) -> Variants {
-        let plain = self.at(place);
+    /// Builds both variants of a function that reads.
+    fn read_variants(mut self, indexes: cache_index::Pair) -> Variants {
+        let plain = self.prepared(indexes.plain);
         self.tables.extend(HISTORIES);
-        Variants { plain, with_history: self.at(place_with_history) }
+        Variants { plain, with_history: self.prepared(indexes.with_history) }
     }
 
     /// Builds both variants of a function that commits. With a history, `append_history` follows the
     /// function. `unwritten` selects the positions of the parts that it leaves out.
-    fn commits(mut self, place: usize, place_with_history: usize, unwritten: &str) -> Variants {
-        let plain = self.at(place);
+    fn commit_variants(mut self, indexes: cache_index::Pair, unwritten: &str) -> Variants {
+        let plain = self.prepared(indexes.plain);
         let entries = add_parameters(history::APPEND, &mut self.types);
         self.tables.push("history");
         self.call = format!(
@@ -240,26 +284,27 @@ impl<'a> Statement<'a> {
              SELECT committed.* FROM \"{}\".append_history(unwritten => ARRAY({unwritten}), {entries}) LEFT JOIN committed ON true",
             self.call, self.schema
         );
-        Variants { plain, with_history: self.at(place_with_history) }
+        Variants { plain, with_history: self.prepared(indexes.with_history) }
     }
 
-    /// Wraps the call in each of the two checks. Without a place, the statements are not prepared.
-    fn checked(&self, place: Option<usize>) -> Function {
+    /// Wraps the call in each of the two checks. Without an index, the statements are not prepared.
+    fn checked(&self, index: Option<usize>) -> Function {
         let tables: Vec<_> = self.tables.iter().map(|table| format!("\"{}\".{table}", self.schema)).collect();
-        let cheap = self.behind(&cheap_check(&tables), "false");
-        let thorough = self.behind(&thorough_check(&tables), "bool_or(row_security_active(t))");
+        let cheap = self.guarded_sql(&cheap_check(&tables), "false");
+        let thorough = self.guarded_sql(&thorough_check(&tables), "bool_or(row_security_active(t))");
         let access = if self.setting == FOR_READS { Access::Read } else { Access::Write };
+        let extra_tables = &tables[CORE_TABLES.len()..];
         Function {
-            locks: LockCheck::new(&tables[TABLES.len()..], access),
-            cheap: Query::new(cheap, &self.types, place.map(|place| place + PLACES)),
-            thorough: Query::new(thorough, &self.types, place),
+            locks: LockCheck::new(extra_tables, access),
+            cheap: Query::new(cheap, &self.types, index.map(|index| index + FUNCTIONS_PER_SESSION)),
+            thorough: Query::new(thorough, &self.types, index),
         }
     }
 
     /// A statement that calls the function only if `check` names no table as `unfinished` or `hidden`. It has
     /// at least one row. `has_policies` is the expression for whether row security applies to any of the
     /// tables.
-    fn behind(&self, check: &str, has_policies: &str) -> String {
+    fn guarded_sql(&self, check: &str, has_policies: &str) -> String {
         let Self { name, call, .. } = self;
         let setting = self.setting.replace("@has_policies@", has_policies);
         // `OFFSET 0` keeps the planner from calling the function before the check.

@@ -2,16 +2,18 @@
 //! for each column.
 
 use super::{
+    json_text,
     messages::{Argument, column},
-    text,
 };
 use crate::database::{Part, history::NewEntry, millis};
 use tokio_postgres::types::ToSql;
 
-/// The arguments after the first one, which the statement takes from the function that commits.
+/// The parameters of `append_history`, as it declares them. Its first parameter is left out, because the
+/// statement fills that from the result of the commit function.
 pub(super) const APPEND: &str = "y_part bigint[], y_kind text[], y_key text[], y_sequence bigint[], y_trigger text[], y_variant text[],
     y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[], y_earliest bigint[]";
 
+/// A new entry, with the entity that it belongs to.
 #[derive(Clone, Copy)]
 struct EntryRow<'a> {
     /// The position of its part in the batch, counted from 1.
@@ -21,7 +23,7 @@ struct EntryRow<'a> {
     entry: &'a NewEntry,
 }
 
-/// Returns the values for [`APPEND`].
+/// Returns the values for [`APPEND`], in the same order.
 pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut rows = Vec::new();
     for (position, part) in (1..).zip(parts) {
@@ -36,17 +38,17 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
         column(&rows, |row| row.entry.head.sequence),
         column(&rows, |row| row.entry.trigger),
         column(&rows, |row| row.entry.variant),
-        sparse(&rows, |row| row.entry.sender.as_ref().map(|(kind, _)| &**kind)),
-        sparse(&rows, |row| row.entry.sender.as_ref().map(|(_, key)| &**key)),
-        sparse(&rows, |row| row.entry.trace_id.as_deref()),
-        sparse(&rows, |row| row.entry.recorded.as_ref().map(text)),
+        sparse_column(&rows, |row| row.entry.sender.as_ref().map(|(kind, _)| &**kind)),
+        sparse_column(&rows, |row| row.entry.sender.as_ref().map(|(_, key)| &**key)),
+        sparse_column(&rows, |row| row.entry.trace_id.as_deref()),
+        sparse_column(&rows, |row| row.entry.recorded.as_ref().map(json_text)),
         column(&rows, |row| millis(row.entry.keep)),
         column(&rows, |row| row.entry.head.expires_at_ms),
     ]
 }
 
 /// Like `column`, but sends an empty array if all values are NULL, which costs the server less.
-fn sparse<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
+fn sparse_column<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
     rows: &[R],
     value: impl Fn(R) -> Option<T>,
 ) -> Argument<'a> {

@@ -1,4 +1,5 @@
-//! Keeps a lock on a table that only some requests need, as for `CREATE INDEX`, from holding up the others.
+//! Fails fast while a table is locked, for example by `CREATE INDEX`, so that requests which do not need that
+//! table are not held up.
 //!
 //! A session sends one request at a time, so all requests wait while one waits for a lock. A function that
 //! has timed out on a lock is therefore refused without a wait, until its tables are free.
@@ -16,6 +17,7 @@ pub(super) enum Access {
 /// Looks for the locks that one function would wait for.
 pub(super) struct LockCheck {
     query: Query,
+    /// Set from a lock timeout until the tables are found free. The query runs only during that time.
     has_timed_out: AtomicBool,
 }
 
@@ -25,6 +27,7 @@ impl LockCheck {
         if tables.is_empty() {
             return None;
         }
+        // The lock modes that conflict with this access.
         let modes = match access {
             Access::Read => "AccessExclusiveLock",
             Access::Write => "ShareLock,ShareRowExclusiveLock,ExclusiveLock,AccessExclusiveLock",
@@ -39,17 +42,18 @@ impl LockCheck {
         Some(Self { query: Query::new(sql, &[], None), has_timed_out: AtomicBool::new(false) })
     }
 
+    /// Records that the function has timed out on a lock.
     pub(super) fn on_timeout(&self) {
         self.has_timed_out.store(true, Relaxed);
     }
 
     /// Returns a table that is still locked after the last timeout. If the query fails, returns `None`, so
     /// that the function is tried again.
-    pub(super) async fn locked_table(&self, on: &Session) -> Option<String> {
+    pub(super) async fn locked_table(&self, session: &Session) -> Option<String> {
         if !self.has_timed_out.load(Relaxed) {
             return None;
         }
-        let rows = on.query(&self.query, &[]).await.unwrap_or_default();
+        let rows = session.query(&self.query, &[]).await.unwrap_or_default();
         let table = rows.first().and_then(|row| row.try_get(0).ok());
         self.has_timed_out.store(table.is_some(), Relaxed);
         table

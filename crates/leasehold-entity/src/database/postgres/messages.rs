@@ -1,9 +1,9 @@
 //! Builds the arguments of the SQL functions for messages, timers and tasks, and reads their results.
 
-use super::{get, text};
+use super::{get, json_text};
 use crate::database::{
     Fault, Part, duration_of, history,
-    messages::{Backlog, Found, Mail, Message, NewMessage, RowType, Update},
+    messages::{Backlog, Due, Found, Mail, Message, NewMessage, RowType, Update},
     millis,
 };
 use bytes::Bytes;
@@ -11,12 +11,17 @@ use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 use tokio_postgres::{Row, types::ToSql};
 
-/// What `commit_messages` takes beyond the arguments of `commit_batch`.
+/// The parameters that `commit_messages` has beyond those of `commit_batch`. The `h_` arrays describe the
+/// handled rows, which it deletes, and the `m_` arrays the rows that it inserts.
 pub(super) const COMMIT: &str = "h_part bigint[], h_key text[], h_id bigint[],
     m_part bigint[], m_sender text[], m_trace text[], m_hops bigint[], m_kind text[], m_key text[], m_slot bigint[], m_name text[],
     m_task text[], m_task_id text[], m_version bigint[], m_body text[], m_is_time boolean[], m_millis bigint[],
     updates text, erasures text, cancellations text";
 
+/// The column of `read_due_messages` with the type of a task. It is NULL for all other rows.
+pub(super) const TASK_COLUMN: usize = 5;
+
+/// The value of one parameter of a function.
 pub(super) type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
 /// What one change of a key does to the table.
@@ -30,48 +35,49 @@ struct Change<'a> {
 
 /// A new row, and the change that sends it.
 #[derive(Clone, Copy)]
-struct Sent<'a> {
-    by: Change<'a>,
+struct Insert<'a> {
+    change: Change<'a>,
     row: &'a NewMessage,
 }
 
 /// Returns the values for [`COMMIT`].
 pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut changes = Vec::new();
-    let mut sent = Vec::new();
+    let mut inserts = Vec::new();
     for (position, part) in (1..).zip(parts) {
         changes.extend(part.mail.iter().map(|(key, mail)| Change { part: position, key, mail }));
-        sent.extend(surviving_rows(position, part));
+        inserts.extend(surviving_rows(position, part));
     }
-    let handling: Vec<_> = changes.iter().copied().filter(|change| change.mail.handled.is_some()).collect();
-    let erased_entries = history::share_of(history::count_erasures(parts));
+    let handled: Vec<_> = changes.iter().copied().filter(|change| change.mail.handled.is_some()).collect();
+    let erased_entries = history::entries_per_erasure(history::count_erasures(parts));
     vec![
-        column(&handling, |change| change.part),
-        column(&handling, |change| change.key),
-        column(&handling, |change| change.mail.handled),
-        column(&sent, |sent| sent.by.part),
-        column(&sent, |sent| sent.by.key),
-        column(&sent, |sent| sent.by.mail.trace.as_deref()),
-        column(&sent, |sent| sent.by.mail.hops),
-        column(&sent, |sent| sent.row.kind),
-        column(&sent, |sent| &*sent.row.key),
-        column(&sent, |sent| i64::from(sent.row.slot)),
-        column(&sent, |sent| sent.row.name.as_deref()),
-        column(&sent, |sent| sent.row.task.as_ref().map(|(kind, _)| *kind)),
-        column(&sent, |sent| sent.row.task.as_ref().map(|(_, id)| id.as_str())),
-        column(&sent, |sent| sent.row.version),
-        column(&sent, |sent| text(&sent.row.body)),
-        column(&sent, |sent| sent.row.due.millis().0),
-        column(&sent, |sent| sent.row.due.millis().1),
-        records(changes.iter().filter_map(Change::update)),
-        records(changes.iter().filter_map(|change| change.erasure(erased_entries))),
-        records(changes.iter().flat_map(Change::cancellations)),
+        column(&handled, |change| change.part),
+        column(&handled, |change| change.key),
+        column(&handled, |change| change.mail.handled),
+        column(&inserts, |insert| insert.change.part),
+        column(&inserts, |insert| insert.change.key),
+        column(&inserts, |insert| insert.change.mail.trace.as_deref()),
+        column(&inserts, |insert| insert.change.mail.hops),
+        column(&inserts, |insert| insert.row.kind),
+        column(&inserts, |insert| &*insert.row.key),
+        column(&inserts, |insert| i64::from(insert.row.slot)),
+        column(&inserts, |insert| insert.row.name.as_deref()),
+        column(&inserts, |insert| insert.row.task.as_ref().map(|(kind, _)| *kind)),
+        column(&inserts, |insert| insert.row.task.as_ref().map(|(_, id)| id.as_str())),
+        column(&inserts, |insert| insert.row.version),
+        column(&inserts, |insert| json_text(&insert.row.body)),
+        column(&inserts, |insert| matches!(insert.row.due, Due::At(_))),
+        column(&inserts, |insert| insert.row.due.millis()),
+        json_array(changes.iter().filter_map(Change::update)),
+        json_array(changes.iter().filter_map(|change| change.erasure(erased_entries))),
+        json_array(changes.iter().flat_map(Change::cancellations)),
     ]
 }
 
 /// Updates, erasures and cancellations are rare, so they are passed as records of JSON, and need no arrays of
 /// their own.
 impl Change<'_> {
+    /// The record of the change's update to an existing row, if it has one.
     fn update(&self) -> Option<Value> {
         let Self { part, key, mail } = self;
         let record = match mail.update.as_ref()? {
@@ -79,7 +85,7 @@ impl Change<'_> {
                 json!({ "part": part, "key": key, "id": id, "millis": pause.map(millis), "failures": failures, "error": error })
             }
             Update::Result { id, version, body } => json!({
-                "part": part, "key": key, "id": id, "millis": 0, "failures": 0, "body": text(body), "version": version, "trace": mail.trace,
+                "part": part, "key": key, "id": id, "millis": 0, "failures": 0, "body": json_text(body), "version": version, "trace": mail.trace,
             }),
         };
         Some(record)
@@ -111,21 +117,21 @@ impl Change<'_> {
 
 /// Returns the new rows of a part, without those that a later change in the same part removes. The SQL
 /// function inserts after it deletes, so it would keep them.
-fn surviving_rows(position: i64, part: &Part) -> Vec<Sent<'_>> {
-    let mut sent = Vec::new();
-    for of_key in part.mail.chunk_by(|a, b| a.0 == b.0).rev() {
+fn surviving_rows(position: i64, part: &Part) -> Vec<Insert<'_>> {
+    let mut inserts = Vec::new();
+    for key_changes in part.mail.chunk_by(|(key, _), (next_key, _)| key == next_key).rev() {
         // The changes are visited backwards, so these three tell what the later ones do.
         let mut cancelled = HashSet::<&str>::new();
         let mut cancels_all = false;
         let mut erases = false;
-        for (key, mail) in of_key.iter().rev() {
+        for (key, mail) in key_changes.iter().rev() {
             for row in mail.sent.iter().rev() {
                 let is_removed = match &row.name {
                     Some(name) => cancels_all || cancelled.contains(&**name),
                     None => erases && row.kind == &*part.kind && row.key == *key,
                 };
                 if !is_removed {
-                    sent.push(Sent { by: Change { part: position, key, mail }, row });
+                    inserts.push(Insert { change: Change { part: position, key, mail }, row });
                 }
             }
             cancelled.extend(mail.cancelled.iter().map(|name| &**name));
@@ -133,8 +139,8 @@ fn surviving_rows(position: i64, part: &Part) -> Vec<Sent<'_>> {
             erases |= mail.erasure.is_some();
         }
     }
-    sent.reverse();
-    sent
+    inserts.reverse();
+    inserts
 }
 
 /// Builds an array argument with one value of each row.
@@ -146,43 +152,52 @@ pub(super) fn column<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
 }
 
 /// Builds a JSON array, or NULL if there are no records.
-fn records(records: impl Iterator<Item = Value>) -> Argument<'static> {
+fn json_array(records: impl Iterator<Item = Value>) -> Argument<'static> {
     let records: Vec<_> = records.collect();
     let array = if records.is_empty() { None } else { Some(Value::Array(records).to_string()) };
     Box::new(array)
 }
 
-/// Reads a row of `read_due_messages`.
-pub(super) fn message(row: &Row, id: i64, body: Bytes, late: i64) -> Result<Message, Fault> {
-    let name = |column| Ok::<_, Fault>(get::<Option<&str>>(row, column)?.map(Arc::from));
+/// Reads a row of `read_due_messages`. The caller has read its first four columns, and passes their values.
+pub(super) fn parse_message(row: &Row, id: i64, body: Bytes, late_ms: i64) -> Result<Message, Fault> {
+    let shared_text = |index| Ok::<_, Fault>(get::<Option<&str>>(row, index)?.map(Arc::from));
+    let name = shared_text(4)?;
+    let task = get(row, TASK_COLUMN)?;
+    let task_id = get(row, 6)?;
+    let sender_kind = shared_text(7)?;
+    let sender_key = shared_text(8)?;
     Ok(Message {
         id,
-        row_type: RowType::of(name(4)?, get(row, 5)?, get(row, 6)?),
-        sender: name(7)?.zip(name(8)?),
+        row_type: RowType::of(name, task, task_id),
+        sender: sender_kind.zip(sender_key),
         version: get(row, 9)?,
         body,
         trace: get(row, 10)?,
         hops: get(row, 11)?,
         failures: get(row, 12)?,
-        late: duration_of(late),
+        late: duration_of(late_ms),
         sent_at: get(row, 13)?,
     })
 }
 
 /// Reads the rows of `due_messages`. Only those of mailboxes have a slot.
-pub(super) fn found(rows: &[Row]) -> Result<Found, Fault> {
+pub(super) fn parse_due_work(rows: &[Row]) -> Result<Found, Fault> {
     let mut due_work = Found::default();
     for row in rows {
-        match get::<Option<i64>>(row, 1)? {
-            Some(slot) => due_work.mailboxes.push(((slot as u32, get(row, 0)?), get(row, 2)?)),
-            None => due_work.timers.push(get(row, 0)?),
+        let slot: Option<i64> = get(row, 1)?;
+        let key: String = get(row, 0)?;
+        if let Some(slot) = slot {
+            let is_due = get(row, 2)?;
+            due_work.mailboxes.push(((slot as u32, key), is_due));
+        } else {
+            due_work.timers.push(key);
         }
     }
     Ok(due_work)
 }
 
 /// Reads the row of `count_messages`.
-pub(super) fn backlog(row: &Row) -> Result<Backlog, Fault> {
+pub(super) fn parse_backlog(row: &Row) -> Result<Backlog, Fault> {
     Ok(Backlog {
         waiting: get(row, 0)?,
         admitted: get(row, 1)?,

@@ -14,10 +14,10 @@ use tokio_postgres::{
 const MAX_VALUES: usize = 6;
 
 impl Postgres {
-    /// Puts the SQL of PostgreSQL in place of each `@`.
+    /// Replaces each `@` placeholder with its PostgreSQL equivalent.
     pub(super) fn translate(&self, sql: &str) -> String {
-        // Neither the name of the database nor the system identifier changes in a failover or in a restore
-        // into the same database.
+        // `@instance` must differ in a copy of the database, but survive a failover or a restore into the
+        // same database. The database's name and the system identifier do both.
         let instance = if self.may_identify_server {
             "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))"
         } else {
@@ -36,7 +36,8 @@ impl Postgres {
             .replace('@', &format!("\"{}\".", self.schema))
     }
 
-    /// Runs a statement within `run_statement`, which the tables of release 0.1.6 lack.
+    /// Runs a portable statement through the function `run_statement`, or directly if that is unavailable, as
+    /// with the tables of release 0.1.6.
     pub(super) async fn run_query(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, Fault> {
         let sql = self.translate(sql);
         if self.has_current_tables() {
@@ -46,9 +47,11 @@ impl Postgres {
             }
         }
         let rows = self.send_texts(sql, values).await?;
-        rows.iter().map(|row| (0..row.len()).map(|column| text_in(row, column)).collect()).collect()
+        rows.iter().map(|row| (0..row.len()).map(|column| column_as_string(row, column)).collect()).collect()
     }
 
+    /// Runs a statement through `run_statement`, which applies the planner settings of the installed
+    /// functions, and returns each row as an array of strings.
     async fn run_with_settings(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, CallFailure> {
         assert!(values.len() <= MAX_VALUES, "too many values for {sql}");
         let parameters: String = (1..=values.len()).map(|number| format!(", ${number}")).collect();
@@ -62,6 +65,7 @@ impl Postgres {
         Ok(rows)
     }
 
+    /// Sends an unprepared statement with `text` parameters on the background session.
     pub(super) async fn send_texts(&self, sql: String, values: &[String]) -> Result<Vec<Row>, CallFailure> {
         let query = Query::new(sql, &vec![Type::TEXT; values.len()], None);
         let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
@@ -77,7 +81,7 @@ fn may_lack_function(code: &SqlState) -> bool {
 }
 
 /// Reads a column of type `text` or `bigint` as a text. NULL becomes the empty text.
-fn text_in(row: &Row, column: usize) -> Result<String, Fault> {
+fn column_as_string(row: &Row, column: usize) -> Result<String, Fault> {
     let text = match row.try_get::<_, Option<i64>>(column) {
         Ok(number) => number.map(|number| number.to_string()),
         Err(_) => get(row, column)?,

@@ -1,7 +1,9 @@
 //! Reads the rows of many keys in one call of the SQL function `read_batch`, or of `read_due_messages` if a
 //! key asks for its due work.
+//!
+//! That due work comes as a *page*: a limited number of the key's messages, timers and tasks.
 
-use super::{Postgres, get, index, messages};
+use super::{Postgres, batch_index, get, messages};
 use crate::database::{
     Fault, Read, Record, State, Table,
     history::Head,
@@ -13,16 +15,19 @@ use tokio_postgres::{Row, types::ToSql};
 
 /// The arguments of `read_batch`, each with one value for each read.
 #[derive(Default)]
-struct Keys<'a> {
+struct KeyArguments<'a> {
+    /// The one-letter code by which `reads.sql` knows each table.
     tables: Vec<&'static str>,
     kinds: Vec<&'a str>,
     keys: Vec<&'a str>,
+    /// The call id for a receipt, and otherwise empty.
     ids: Vec<&'a str>,
+    /// The maximum number of bytes to return.
     allowances: Vec<i64>,
 }
 
-impl<'a> Keys<'a> {
-    fn of(reads: &'a [Read]) -> Self {
+impl<'a> KeyArguments<'a> {
+    fn new(reads: &'a [Read]) -> Self {
         let mut keys = Self::default();
         for read in reads {
             let (table, id) = match &read.of {
@@ -49,18 +54,20 @@ impl<'a> Keys<'a> {
 
 /// The further arguments of `read_due_messages`, for the pages among the reads.
 #[derive(Default)]
-struct Pages<'a> {
+struct PageArguments<'a> {
+    /// The position of each page among the reads, counted from 1.
     positions: Vec<i64>,
     slots: Vec<i64>,
     // The three `task_` arrays have one value for each type of tasks of each page.
     task_positions: Vec<i64>,
     task_types: Vec<&'a str>,
     task_limits: Vec<i64>,
+    /// The ids of the running tasks, which the pages leave out.
     running: Vec<i64>,
 }
 
-impl<'a> Pages<'a> {
-    fn of(reads: &'a [Read]) -> Self {
+impl<'a> PageArguments<'a> {
+    fn new(reads: &'a [Read]) -> Self {
         let mut pages = Self::default();
         for (position, read) in (1..).zip(reads) {
             let Table::Page(page) = &read.of else { continue };
@@ -91,9 +98,10 @@ impl<'a> Pages<'a> {
 }
 
 impl Postgres {
+    /// Returns one result for each read, which is `None` if it has found no row.
     pub(super) async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Record>>, Fault> {
-        let keys = Keys::of(&reads);
-        let pages = Pages::of(&reads);
+        let keys = KeyArguments::new(&reads);
+        let pages = PageArguments::new(&reads);
         let mut values = keys.values().to_vec();
         let variants = if pages.positions.is_empty() {
             &self.functions.read
@@ -106,34 +114,42 @@ impl Postgres {
 
         let mut results: Vec<_> = reads.iter().map(|_| None).collect();
         for row in self.call(&self.reads, function, &values).await? {
-            let at = index(&row, reads.len())?;
-            results[at] = Some(record(&row, &reads[at].of, results[at].take())?);
+            let index = batch_index(&row, reads.len())?;
+            results[index] = Some(parse_record(&row, &reads[index].of, results[index].take())?);
         }
         Ok(results)
     }
 }
 
 /// Converts a result row into a record. A page has several rows, and `earlier` holds those read so far.
-/// `reads.sql` says what the two numbers of a row mean.
-fn record(row: &Row, of: &Table, earlier: Option<Record>) -> Result<Record, Fault> {
-    let first: i64 = get(row, 1)?;
-    let second: i64 = get(row, 3)?;
+///
+/// All tables share one result type, with two numbers whose meaning depends on the table. If the JSON exceeds
+/// the allowance, it is NULL, and the second number is its size.
+fn parse_record(row: &Row, table: &Table, earlier: Option<Record>) -> Result<Record, Fault> {
+    let first_number: i64 = get(row, 1)?;
+    let second_number: i64 = get(row, 3)?;
     let json = get::<Option<&str>>(row, 2)?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
-    let size = usize::try_from(second).unwrap_or(0);
-    Ok(match (of, json) {
-        (Table::State, Some(json)) => Record::State(State { version: first, json }),
+    let size = usize::try_from(second_number).unwrap_or(0);
+    Ok(match (table, json) {
+        (Table::State, Some(json)) => Record::State(State { version: first_number, json }),
         (Table::Receipt(_) | Table::MarkedReceipt(_), Some(json)) => Record::Reply(json),
         (Table::State | Table::Receipt(_) | Table::MarkedReceipt(_), None) => Record::TooLarge(size),
-        (Table::Alarm, _) => {
-            Record::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
-        }
-        (Table::History, _) => Record::Head(Head { sequence: first, expires_at_ms: second }),
-        (Table::Owner, _) => Record::Owner { fence: first, sequence: second },
+        (Table::Alarm, _) => Record::Alarm {
+            failures: first_number,
+            late: Duration::from_millis(second_number.unsigned_abs()),
+        },
+        (Table::History, _) => Record::Head(Head { sequence: first_number, expires_at_ms: second_number }),
+        (Table::Owner, _) => Record::Owner { fence: first_number, sequence: second_number },
         (Table::Page(_), json) => {
             let mut page = if let Some(Record::Page(page)) = earlier { page } else { Rows::default() };
             match json {
-                Some(body) => page.rows.push(messages::message(row, first, body, second)?),
-                None => page.withhold(size, get::<Option<&str>>(row, 5)?.is_some()),
+                Some(body) => {
+                    page.rows.push(messages::parse_message(row, first_number, body, second_number)?);
+                }
+                None => {
+                    let is_task = get::<Option<&str>>(row, messages::TASK_COLUMN)?.is_some();
+                    page.withhold(size, is_task);
+                }
             }
             Record::Page(page)
         }

@@ -11,14 +11,14 @@ use crate::{
 };
 use tokio_postgres::error::SqlState;
 
-/// An SQL expression for the number in the body of `assign`, or NULL for the releases up to 0.1.6. No
-/// transaction's snapshot hides it.
+/// An SQL expression for the number in the body of `assign`, or NULL for the releases up to 0.1.6. It sees
+/// the latest definition, whatever the transaction's snapshot is.
 pub(super) const STORED_REVISION: &str =
     "substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
   FROM 'revision CONSTANT int := ([0-9]+)')::int";
 
-/// An SQL condition for tables from before release 0.1.6, which added the column `era`. A dump of an earlier
-/// release takes it away, even if it leaves newer tables in place.
+/// An SQL condition for tables from before release 0.1.6, which added the column `owner.era`. It tests a
+/// column, because restoring an older dump removes that column, but may leave newer tables in place.
 const LACKS_ERA: &str = "to_regclass('@owner') IS NOT NULL
   AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')";
 
@@ -34,10 +34,11 @@ impl Postgres {
         *lock(&self.known_revision) = Revision::OLDEST_SUPPORTED;
     }
 
+    /// Reads the revision from the database, and caches it.
     pub(super) async fn read_revision(&self) -> Result<Revision, Fault> {
         let revision = match self.select_revision(STORED_REVISION).await {
-            // All roles may read the text of a function by default. One that may not takes the tables for
-            // those of release 0.1.6.
+            // The right to read function definitions was revoked from this role. Query again without the
+            // stored number, so that the tables count as those of release 0.1.6 at best.
             Err(failure) if failure.code == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
                 self.select_revision("NULL::int").await?
             }
@@ -47,9 +48,9 @@ impl Postgres {
         Ok(revision)
     }
 
-    /// Queries the revision. `stored` is the SQL expression for the stored number.
-    async fn select_revision(&self, stored: &str) -> Result<Revision, CallFailure> {
-        let sql = self.translate(&["SELECT", LACKS_ERA, ",", stored].join(" "));
+    /// Queries the revision. `number_sql` is the SQL expression for the stored number.
+    async fn select_revision(&self, number_sql: &str) -> Result<Revision, CallFailure> {
+        let sql = self.translate(&["SELECT", LACKS_ERA, ",", number_sql].join(" "));
         let rows = self.send_texts(sql, &[]).await?;
         let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
         let lacks_era: bool = get(row, 0)?;

@@ -1,30 +1,37 @@
-//! Appends, erases and sweeps history entries on SQLite. The module [`history`](crate::database::history)
-//! explains tombstones.
+//! Appends, erases and sweeps history entries on SQLite.
+//!
+//! Erasing a key turns its latest entry into a *tombstone*, with `expires_at = 0`, which hides the earlier
+//! entries until sweeps have deleted them. See [`history`](crate::database::history).
 
-use super::{delete_each, execute, exists, first, prepare};
+use super::{delete_each, execute, exists, prepare, query_optional};
 use crate::database::{
     history::{Head, NewEntry},
     millis,
 };
 use rusqlite::{Connection, Result, params};
 
-/// How many erased histories take equal shares of a sweep, so that a long one holds up no short one.
+/// The maximum number of erased histories in one sweep. They share its limit equally, so that a long history
+/// does not delay the deletion of short ones.
 const MAX_TOMBSTONES: u32 = 100;
 
 const DELETE: &str = "DELETE FROM leasehold_entity_history WHERE rowid = ?";
 
 /// Returns the number and the expiry of a key's latest entry, or zeros if it has none.
-fn latest(db: &Connection, kind: &str, key: &str) -> Result<(i64, i64)> {
+fn latest_entry(db: &Connection, kind: &str, key: &str) -> Result<Head> {
     let sql = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
-    Ok(first(db, sql, [kind, key], |row| row.try_into())?.unwrap_or_default())
+    let entry = query_optional(db, sql, [kind, key], |row| {
+        Ok(Head { sequence: row.get(0)?, expires_at_ms: row.get(1)? })
+    })?;
+    Ok(entry.unwrap_or_default())
 }
 
 /// Reads the head of a key's history. If no entry is live, the numbering continues above the *floor*, which
 /// is the highest number that a sweep has deleted.
 pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<Head> {
-    let (mut sequence, expires_at_ms) = latest(db, kind, key)?;
+    let Head { mut sequence, expires_at_ms } = latest_entry(db, kind, key)?;
     if expires_at_ms <= now {
-        let floor = first(db, "SELECT sequence FROM leasehold_entity_history_floor", (), |row| row.get(0))?;
+        let floor =
+            query_optional(db, "SELECT sequence FROM leasehold_entity_history_floor", (), |row| row.get(0))?;
         sequence = sequence.max(floor.unwrap_or(0));
     }
     Ok(Head { sequence, expires_at_ms })
@@ -33,8 +40,8 @@ pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<H
 pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, now: i64) -> Result<()> {
     let (sender_kind, sender_key) = entry.sender.as_ref().map(|(kind, key)| (&**kind, &**key)).unzip();
     // No entry may expire before an earlier one, or the history would have a hole.
-    let (_, earliest) = latest(db, kind, key)?;
-    let expires_at = earliest.max(now + millis(entry.keep));
+    let earliest_expiry = latest_entry(db, kind, key)?.expires_at_ms;
+    let expires_at = earliest_expiry.max(now + millis(entry.keep));
     let insert =
         "INSERT INTO leasehold_entity_history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT))";
     #[rustfmt::skip]
@@ -47,12 +54,12 @@ pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, n
 
 /// Makes the latest entry a tombstone, and deletes up to `limit` earlier ones.
 pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64) -> Result<()> {
-    let tombstone = "UPDATE leasehold_entity_history SET committed_at = ?3, expires_at = 0, bytes = 0, trigger = 'erasure',
+    let make_tombstone = "UPDATE leasehold_entity_history SET committed_at = ?3, expires_at = 0, bytes = 0, trigger = 'erasure',
             variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
         WHERE kind = ?1 AND key = ?2 AND sequence = (SELECT max(sequence) FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2)
         RETURNING sequence";
-    if let Some(latest) = first(db, tombstone, params![kind, key, now], |row| row.get(0))? {
-        sweep_erased(db, kind, key, latest, limit)?;
+    if let Some(sequence) = query_optional(db, make_tombstone, params![kind, key, now], |row| row.get(0))? {
+        sweep_erased(db, kind, key, sequence, limit)?;
     }
     Ok(())
 }
@@ -60,20 +67,21 @@ pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64
 /// Deletes the oldest entries before a tombstone, and the tombstone once none is left. Returns the number of
 /// deleted entries, without the tombstone.
 fn sweep_erased(db: &Connection, kind: &str, key: &str, sequence: i64, limit: u32) -> Result<u32> {
-    let oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
-    let tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
+    let select_oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
+    let delete_tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
         AND NOT EXISTS (SELECT 1 FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence < ?3)";
-    let deleted = delete_each(db, oldest, params![kind, key, sequence, limit], DELETE)?;
-    execute(db, tombstone, params![kind, key, sequence])?;
+    let deleted = delete_each(db, select_oldest, params![kind, key, sequence, limit], DELETE)?;
+    execute(db, delete_tombstone, params![kind, key, sequence])?;
     Ok(deleted as u32)
 }
 
+/// Whether there is an expired entry or a tombstone to sweep.
 pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
     exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])
 }
 
-/// Deletes expired and erased entries. Returns how many expired entries it has deleted, or the limit if
-/// erased ones may be left.
+/// Deletes expired and erased entries. Returns how many expired entries it has deleted. If erased ones may be
+/// left, it returns `limit` instead, which makes the caller sweep again at once.
 pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);
@@ -85,17 +93,18 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
 
 /// Deletes up to `limit` erased entries. Returns whether more may be left.
 fn sweep_tombstones(db: &Connection, limit: u32) -> Result<bool> {
-    let find = "SELECT kind, key, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
+    let select_tombstones = "SELECT kind, key, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
         WHERE expires_at = 0 LIMIT ?";
     let max_tombstones = limit.min(MAX_TOMBSTONES);
-    let tombstones: Vec<(String, String, i64)> =
-        prepare(db, find)?.query_map([max_tombstones], |row| row.try_into())?.collect::<Result<_>>()?;
+    let tombstones: Vec<(String, String, i64)> = prepare(db, select_tombstones)?
+        .query_map([max_tombstones], |row| row.try_into())?
+        .collect::<Result<_>>()?;
     let count = tombstones.len() as u32;
-    let share = limit / count.max(1);
+    let limit_per_tombstone = limit / count.max(1);
     let mut has_more = count == max_tombstones;
     for (kind, key, sequence) in tombstones {
-        let deleted = sweep_erased(db, &kind, &key, sequence, share)?;
-        has_more |= deleted == share;
+        let deleted = sweep_erased(db, &kind, &key, sequence, limit_per_tombstone)?;
+        has_more |= deleted == limit_per_tombstone;
     }
     Ok(has_more)
 }
@@ -108,12 +117,12 @@ fn sweep_expired(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     let expired_rows: Vec<(i64, i64)> = prepare(db, select_expired)?
         .query_map(params![now, limit], |row| row.try_into())?
         .collect::<Result<_>>()?;
-    let mut highest = 0;
+    let mut highest_sequence = 0;
     for (id, sequence) in &expired_rows {
         execute(db, DELETE, [id])?;
-        highest = highest.max(*sequence);
+        highest_sequence = highest_sequence.max(*sequence);
     }
-    let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
-    execute(db, raise, [highest])?;
+    let raise_floor = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
+    execute(db, raise_floor, [highest_sequence])?;
     Ok(expired_rows.len())
 }

@@ -1,6 +1,9 @@
 //! Creates and migrates the tables, and finds out which ones a file has.
+//!
+//! The tables have two version numbers. The *revision* counts compatible migrations, and the *layout* changes
+//! only if earlier releases can no longer use the tables.
 
-use super::{PREFIX, exists, first};
+use super::{PREFIX, exists, query_optional};
 use crate::database::{Revision, revision::LAYOUT};
 use rusqlite::{Connection, Result};
 
@@ -10,34 +13,37 @@ const MIGRATIONS: [(Revision, &str); 2] =
     [(Revision::OF_0_1_6, include_str!("tables.sql")), (Revision(2), include_str!("revision_2.sql"))];
 
 /// All releases make these tables.
-const FIRST_TABLES: [&str; 5] = ["state", "alarm", "receipt", "assignment", "owner"];
+const CORE_TABLES: [&str; 5] = ["state", "alarm", "receipt", "assignment", "owner"];
 
 /// Applies the missing migrations, unless the tables have another layout. Returns their layout.
 pub(super) fn migrate(db: &Connection) -> Result<i64> {
     if let Some(stored_layout) = layout(db)? {
-        // An empty table in place of a lost one would pass for entities without rows.
+        // Do not recreate a lost table: it would be empty, and hide that the entities' data is gone.
         if stored_layout != LAYOUT || has_lost_table(db)? {
             return Ok(stored_layout);
         }
     }
     let installed_revision = revision(db)?;
-    for (next, statements) in MIGRATIONS {
-        if installed_revision < next {
+    for (target_revision, statements) in MIGRATIONS {
+        if installed_revision < target_revision {
             db.execute_batch(statements)?;
         }
     }
     Ok(LAYOUT)
 }
 
-/// Reads the layout version. Returns `None` if the file has no tables for entities.
+/// Reads the layout version. Returns `None` if the file has no tables for entities, and 0, which no release
+/// supports, if the version's row is missing.
 pub(super) fn layout(db: &Connection) -> Result<Option<i64>> {
     if !has_table(db, "layout")? {
         return Ok(None);
     }
-    let version = first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?;
+    let version = query_optional(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?;
     Ok(Some(version.unwrap_or(0)))
 }
 
+/// Reads the revision. Releases up to 0.1.6 stored none, so they are told apart by the table `history`, which
+/// 0.1.6 added.
 pub(super) fn revision(db: &Connection) -> Result<Revision> {
     if has_table(db, "revision")? {
         db.query_row("SELECT revision FROM leasehold_entity_revision", (), |row| row.get(0)).map(Revision)
@@ -49,7 +55,7 @@ pub(super) fn revision(db: &Connection) -> Result<Revision> {
 }
 
 fn has_lost_table(db: &Connection) -> Result<bool> {
-    for table in FIRST_TABLES {
+    for table in CORE_TABLES {
         if !has_table(db, table)? {
             return Ok(true);
         }

@@ -1,14 +1,17 @@
 //! Writes, reads, searches and counts messages, timers and tasks on SQLite.
 //!
-//! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once
-//! gets an earlier time.
+//! All times are Unix milliseconds, and `now` is rounded up. So that no row is delivered early, it is due
+//! only when `due_at < now`. A row that must be due at once therefore gets `now - 1`.
+//!
+//! Timers and tasks have a `name`. The rows of a key without one are its *mailbox*. A row without `due_at` is
+//! a *dead letter*, which is no longer delivered. A key's *slot* is a hash from which its shard is derived.
 
-use super::{execute, first, prepare};
+use super::{execute, prepare, query_optional};
 use crate::database::{
     duration_of,
     messages::{
-        Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
-        PageRead, ROW_BYTES, RowType, Rows, TaskSearch, Update,
+        Backlog, Due, Erasure, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch,
+        PAGE_BYTES, PAGE_ROWS, PageRead, ROW_BYTES, RowType, Rows, TaskSearch, Update,
     },
     millis,
 };
@@ -34,7 +37,19 @@ macro_rules! sql {
 
 /// Applies one change of a key to the table of messages.
 pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i64) -> Result<()> {
-    // An operator may have set a row aside since it was read.
+    update_row(db, mail, now)?;
+    if let Some(id) = mail.handled {
+        delete_handled_row(db, id)?;
+    }
+    if let Some(erasure) = &mail.erasure {
+        erase(db, kind, key, erasure, now)?;
+    }
+    delete_cancelled_rows(db, kind, key, mail)?;
+    insert_sent_rows(db, kind, key, mail, now)
+}
+
+/// Stores a failure or a task's result, unless an operator has made the row a dead letter since it was read.
+fn update_row(db: &Connection, mail: &Mail, now: i64) -> Result<()> {
     match &mail.update {
         Some(Update::Failure { id, failures, error, pause }) => {
             let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ?,
@@ -50,66 +65,89 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         }
         None => {}
     }
+    Ok(())
+}
 
-    if let Some(id) = mail.handled
-        && execute(db, "DELETE FROM leasehold_entity_message WHERE id = ? AND due_at IS NOT NULL", [id])? == 0
-    {
+/// Deletes the row that a handler has processed. If it is gone or a dead letter by now, this reports a
+/// constraint violation, so that the change is rejected.
+fn delete_handled_row(db: &Connection, id: i64) -> Result<()> {
+    let deleted =
+        execute(db, "DELETE FROM leasehold_entity_message WHERE id = ? AND due_at IS NOT NULL", [id])?;
+    if deleted == 0 {
         let why = "a message was removed or set aside during its turn";
         return Err(Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CONSTRAINT), Some(why.into())));
     }
+    Ok(())
+}
 
-    if let Some(erasure) = &mail.erasure {
-        let sql = sql!(
-            "DELETE",
-            "mailbox",
-            "kind = ? AND slot = ? AND key = ? AND name IS NULL AND due_at IS NOT NULL"
-        );
-        execute(db, sql, params![kind, erasure.slot, key])?;
-        execute(db, sql!("DELETE", "dead", "kind = ? AND key = ? AND due_at IS NULL"), [kind, key])?;
-        let sql = "UPDATE leasehold_entity_receipt INDEXED BY leasehold_entity_receipt_key SET reply = '', expires_at = min(expires_at, ?)
+/// Deletes the mailbox and the dead letters of a key, and empties its receipts.
+fn erase(db: &Connection, kind: &str, key: &str, erasure: &Erasure, now: i64) -> Result<()> {
+    let sql = sql!(
+        "DELETE",
+        "mailbox",
+        "kind = ? AND slot = ? AND key = ? AND name IS NULL AND due_at IS NOT NULL"
+    );
+    execute(db, sql, params![kind, erasure.slot, key])?;
+    execute(db, sql!("DELETE", "dead", "kind = ? AND key = ? AND due_at IS NULL"), [kind, key])?;
+    let sql = "UPDATE leasehold_entity_receipt INDEXED BY leasehold_entity_receipt_key SET reply = '', expires_at = min(expires_at, ?)
             WHERE key = ? AND kind = ? AND call_id IS NOT ?";
-        execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
-    }
+    execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
+    Ok(())
+}
 
+fn delete_cancelled_rows(db: &Connection, kind: &str, key: &str, mail: &Mail) -> Result<()> {
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;
     }
     for name in &mail.cancelled {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name = ?"), [kind, key, name])?;
     }
+    Ok(())
+}
 
-    for new in &mail.sent {
+/// Inserts the new rows of `mail`. `kind` and `key` name their sender.
+fn insert_sent_rows(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i64) -> Result<()> {
+    for row in &mail.sent {
         let sql = "INSERT INTO leasehold_entity_message
             (kind, key, slot, name, task, task_id, sender_kind, sender_key, version, body, trace, hops, sent_at, due_at)
             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT), ?, ?, ?, ?)";
-        let due_at = match new.due.millis() {
-            (true, time) => time,
-            (false, Some(0)) => Some(now - 1),
-            (false, delay) => delay.map(|delay| now + delay),
+        let due_at = match row.due {
+            Due::After(delay) if delay.is_zero() => Some(now - 1),
+            Due::After(delay) => Some(now + millis(delay)),
+            Due::At(_) => row.due.millis(),
+            Due::Never => None,
         };
-        let (task, task_id) = new.task.as_ref().map(|(task, id)| (task, id)).unzip();
-        let to = &*new.key;
-        let name = new.name.as_deref();
+        let (task, task_id) = row.task.as_ref().map(|(task, id)| (task, id)).unzip();
+        let name = row.name.as_deref();
         #[rustfmt::skip]
         execute(db, sql, params![
-            new.kind, to, new.slot, name, task, task_id, kind, key, new.version, &*new.body, mail.trace, mail.hops, now, due_at,
+            row.kind, &*row.key, row.slot, name, task, task_id, kind, key,
+            row.version, &*row.body, mail.trace, mail.hops, now, due_at,
         ])?;
     }
     Ok(())
 }
 
-/// One sort of the rows of a page: the messages, the timers, or the tasks of one type.
+/// The two types of rows with a name. The discriminant is their value of the indexed expression `task IS
+/// NULL`.
+#[derive(Clone, Copy)]
+enum NamedRows {
+    Tasks = 0,
+    Timers = 1,
+}
+
+/// The query for one section of a page: the messages, the timers, or the tasks of one type.
 struct PageQuery<'a> {
     sql: &'static str,
-    /// The second value of the statement. It is the slot for a mailbox, and otherwise says whether timers are
-    /// wanted.
+    /// The value of the index column between the kind and the key: the slot for a mailbox, and otherwise a
+    /// [`NamedRows`].
     selector: u32,
-    /// The type of the wanted tasks, or the empty text for any row.
-    task_type: &'a str,
+    /// If set, only tasks of this type are returned.
+    task_type: Option<&'a str>,
     max_rows: u32,
 }
 
-fn queries_of(page: &PageRead) -> Vec<PageQuery<'_>> {
+fn page_queries(page: &PageRead) -> Vec<PageQuery<'_>> {
     let mailbox = sql!(
         "SELECT *",
         "mailbox",
@@ -121,11 +159,21 @@ fn queries_of(page: &PageRead) -> Vec<PageQuery<'_>> {
         "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at"
     );
     let mut queries = vec![
-        PageQuery { sql: mailbox, selector: page.slot, task_type: "", max_rows: PAGE_ROWS },
-        PageQuery { sql: named_sql, selector: 1, task_type: "", max_rows: PAGE_ROWS },
+        PageQuery { sql: mailbox, selector: page.slot, task_type: None, max_rows: PAGE_ROWS },
+        PageQuery {
+            sql: named_sql,
+            selector: NamedRows::Timers as u32,
+            task_type: None,
+            max_rows: PAGE_ROWS,
+        },
     ];
     for (task_type, max_rows) in &page.tasks {
-        queries.push(PageQuery { sql: named_sql, selector: 0, task_type, max_rows: *max_rows });
+        queries.push(PageQuery {
+            sql: named_sql,
+            selector: NamedRows::Tasks as u32,
+            task_type: Some(&**task_type),
+            max_rows: *max_rows,
+        });
     }
     queries
 }
@@ -140,7 +188,7 @@ pub(super) fn read(
     now: i64,
 ) -> Result<Rows> {
     let mut due_rows = Rows::default();
-    for query in queries_of(page) {
+    for query in page_queries(page) {
         let mut statement = prepare(db, query.sql)?;
         let mut rows = statement.query(params![kind, query.selector, key])?;
         let mut count = 0;
@@ -152,11 +200,11 @@ pub(super) fn read(
             let due_at: i64 = row.get("due_at")?;
             let message = parse_message(row, duration_of(now - 1 - due_at))?;
             // A message that has never failed is due, even if the clock has stepped back.
-            let is_due = due_at < now || message.is_message() && message.failures == 0;
+            let is_due = due_at < now || (message.is_message() && message.failures == 0);
             if !is_due {
                 break;
             }
-            let is_of_type = query.task_type.is_empty() || message.task_kind() == Some(query.task_type);
+            let is_of_type = query.task_type.is_none() || message.task_kind() == query.task_type;
             if !is_of_type || page.running.contains(&message.id) {
                 continue;
             }
@@ -174,11 +222,11 @@ pub(super) fn read(
 }
 
 fn parse_message(row: &Row<'_>, late: Duration) -> Result<Message> {
-    let name = |column: &str| Ok::<_, Error>(row.get::<_, Option<String>>(column)?.map(Arc::from));
+    let shared_text = |column: &str| Ok::<_, Error>(row.get::<_, Option<String>>(column)?.map(Arc::from));
     Ok(Message {
         id: row.get("id")?,
-        row_type: RowType::of(name("name")?, row.get("task")?, row.get("task_id")?),
-        sender: name("sender_kind")?.zip(name("sender_key")?),
+        row_type: RowType::of(shared_text("name")?, row.get("task")?, row.get("task_id")?),
+        sender: shared_text("sender_kind")?.zip(shared_text("sender_key")?),
         version: row.get("version")?,
         // The body is read as bytes, so that a damaged text fails only its own turn.
         body: row.get_ref("body")?.as_bytes().unwrap_or_default().to_vec().into(),
@@ -195,21 +243,22 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
     let MessageSearch { kind, count, shards, mut after, except, limit } = search;
     let shards: HashSet<_> = shards.into_iter().collect();
     let mut due_work = Found::default();
-    let is_own = |slot: u32| shards.contains(&i64::from(slot % count));
+    let is_searched = |slot: u32| shards.contains(&i64::from(slot % count));
 
-    // No key has a NUL, so this is the first text behind `after`. SQLite would step through a mailbox to find
-    // a greater key.
-    let next = sql!(
+    // Seek to the next mailbox. No key contains a NUL, so appending one gives the lowest string after the
+    // previous key. With a plain `>`, SQLite would step through all messages of that key.
+    let next_mailbox = sql!(
         "SELECT slot, key, failures = 0 OR due_at < ?",
         "mailbox",
         "kind = ? AND (slot, key) >= (?, ? || char(0)) AND name IS NULL AND due_at IS NOT NULL ORDER BY slot, key, id LIMIT 1"
     );
-    while due_work.mailboxes.len() < limit as usize
-        && let Some((slot, key, is_due)) = first(db, next, params![now, &*kind, after.0, after.1], |row| {
+    while due_work.mailboxes.len() < limit as usize {
+        let (after_slot, after_key) = &after;
+        let mailbox = query_optional(db, next_mailbox, params![now, &*kind, after_slot, after_key], |row| {
             <(u32, String, bool)>::try_from(row)
-        })?
-    {
-        if is_own(slot) {
+        })?;
+        let Some((slot, key, is_due)) = mailbox else { break };
+        if is_searched(slot) {
             after = (slot, key);
             due_work.mailboxes.push((after.clone(), is_due));
         } else {
@@ -219,8 +268,9 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
     }
 
     let except: HashSet<_> = except.iter().collect();
-    let timers =
-        select_due_rows(db, &kind, true, now, limit, |row| is_own(row.slot) && !except.contains(&row.key))?;
+    let timers = select_due_rows(db, &kind, NamedRows::Timers, now, limit, |row| {
+        is_searched(row.slot) && !except.contains(&row.key)
+    })?;
     due_work.timers = timers.into_iter().map(|row| row.key).collect();
     Ok(due_work)
 }
@@ -231,20 +281,19 @@ pub(super) fn due_tasks(db: &Connection, search: &TaskSearch, now: i64) -> Resul
     let shards: HashSet<_> = shards.iter().collect();
     let running: HashSet<_> = except.running.iter().collect();
     let of_keys: HashSet<_> = except.of_keys.iter().map(|(task, key)| (task, key)).collect();
-    let is_wanted = |DueRow { key, slot, id, task }: &DueRow| {
+    let is_match = |DueRow { key, slot, id, task }: &DueRow| {
         let is_known = running.contains(id) || except.types.contains(task) || of_keys.contains(&(task, key));
         shards.contains(&i64::from(slot % count)) && !is_known
     };
-    Ok(select_due_rows(db, kind, false, now, *limit, is_wanted)?
-        .into_iter()
-        .map(|row| (row.key, row.task))
-        .collect())
+    let tasks = select_due_rows(db, kind, NamedRows::Tasks, now, *limit, is_match)?;
+    Ok(tasks.into_iter().map(|row| (row.key, row.task)).collect())
 }
 
 struct DueRow {
     key: String,
     slot: u32,
     id: i64,
+    /// The type of a task. Empty for a timer.
     task: String,
 }
 
@@ -252,10 +301,10 @@ struct DueRow {
 fn select_due_rows(
     db: &Connection,
     kind: &str,
-    is_timer: bool,
+    named_rows: NamedRows,
     now: i64,
     limit: u32,
-    is_wanted: impl Fn(&DueRow) -> bool,
+    is_match: impl Fn(&DueRow) -> bool,
 ) -> Result<Vec<DueRow>> {
     let mut statement = prepare(
         db,
@@ -266,8 +315,9 @@ fn select_due_rows(
         ),
     )?;
     let read = |row: &Row<'_>| row.try_into().map(|(key, slot, id, task)| DueRow { key, slot, id, task });
-    let rows = statement.query_map(params![kind, is_timer, now], read)?;
-    rows.filter(|row| row.as_ref().map_or(true, &is_wanted)).take(limit as usize).collect()
+    let rows = statement.query_map(params![kind, named_rows as u32, now], read)?;
+    // Errors pass the filter, so that `collect` returns them.
+    rows.filter(|row| row.as_ref().map_or(true, &is_match)).take(limit as usize).collect()
 }
 
 /// Measures the backlog of `kind`: its waiting messages, its dead letters and the age of its oldest work.
@@ -313,5 +363,5 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
 }
 
 fn query_integer(db: &Connection, sql: &str, values: impl Params) -> Result<Option<i64>> {
-    first(db, sql, values, |row| row.get(0))
+    query_optional(db, sql, values, |row| row.get(0))
 }

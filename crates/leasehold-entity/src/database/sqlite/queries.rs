@@ -9,21 +9,23 @@ use rusqlite::{Connection, Error, Result, params_from_iter, types::ValueRef};
 pub(super) fn run(db: &Connection, sql: &str, mut values: Vec<String>, now: i64) -> Result<Vec<Vec<String>>> {
     let translated = translate(db, sql, now);
     if !sql.contains("@each(") {
-        return rows(db, &translated, &values);
+        return query_rows(db, &translated, &values);
     }
     let array = values.pop().unwrap_or_default();
     let numbers: Vec<i64> =
         serde_json::from_str(&array).map_err(|error| Error::ToSqlConversionFailure(error.into()))?;
-    let mut all = Vec::new();
+    let mut rows = Vec::new();
     for number in numbers {
         values.push(number.to_string());
-        all.extend(rows(db, &translated, &values)?);
+        rows.extend(query_rows(db, &translated, &values)?);
         values.pop();
     }
-    Ok(all)
+    Ok(rows)
 }
 
-/// Puts the SQL of SQLite in place of each `@`.
+/// Replaces each `@` placeholder with its SQLite equivalent. Times are stored as Unix milliseconds, so
+/// `@millis` needs no conversion. The rows of one transaction share their `sent_at`, which so stands in for a
+/// transaction id.
 fn translate(db: &Connection, sql: &str, now: i64) -> String {
     let sql = expand(sql, "@numbers(", |array| format!("SELECT value FROM json_each({array})"));
     let sql = expand(&sql, "@each(", |number| format!("CAST({number} AS bigint)"));
@@ -37,6 +39,8 @@ fn translate(db: &Connection, sql: &str, now: i64) -> String {
         .replace('$', "?")
 }
 
+/// Expands `@indexed_by`. The name `TABLE_pkey` becomes that of the index which SQLite creates for the
+/// primary key.
 fn indexed_by(index: &str) -> String {
     match index.strip_suffix("_pkey") {
         Some(table) => format!("INDEXED BY sqlite_autoindex_{PREFIX}{table}_1"),
@@ -44,20 +48,21 @@ fn indexed_by(index: &str) -> String {
     }
 }
 
-fn rows(db: &Connection, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>> {
+fn query_rows(db: &Connection, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>> {
     let mut statement = prepare(db, sql)?;
-    let columns = statement.column_count();
+    let column_count = statement.column_count();
     statement
         .query_map(params_from_iter(values), |row| {
-            (0..columns).map(|at| row.get_ref(at).map(text)).collect()
+            (0..column_count).map(|index| row.get_ref(index).map(value_to_string)).collect()
         })?
         .collect()
 }
 
-fn text(value: ValueRef<'_>) -> String {
+/// Converts a column to a string. NULL becomes the empty string.
+fn value_to_string(value: ValueRef<'_>) -> String {
     match value {
         ValueRef::Integer(number) => number.to_string(),
-        // A damaged text must not hide the other rows.
+        // Convert lossily, so that invalid UTF-8 in one row does not fail the whole query.
         other => String::from_utf8_lossy(other.as_bytes().unwrap_or_default()).into_owned(),
     }
 }

@@ -7,8 +7,17 @@ use crate::database::{
 };
 use rusqlite::{Connection, Result, params};
 
-pub(super) fn correct(db: &Connection, step: &ExpiryStep, now: i64) -> Result<Corrected> {
-    let page = match step.direction {
+/// A history entry. Its times are Unix milliseconds.
+struct Entry {
+    key: String,
+    sequence: i64,
+    committed_at: i64,
+    expires_at: i64,
+}
+
+/// Reads the entries that `step` visits, in the order of its direction.
+fn read_page(db: &Connection, step: &ExpiryStep) -> Result<Vec<Entry>> {
+    let sql = match step.direction {
         Direction::Extend => {
             "SELECT key, sequence, committed_at, expires_at FROM leasehold_entity_history
             WHERE kind = ? AND (key, sequence) < (?, ?) ORDER BY key DESC, sequence DESC LIMIT ?"
@@ -18,25 +27,38 @@ pub(super) fn correct(db: &Connection, step: &ExpiryStep, now: i64) -> Result<Co
             WHERE kind = ? AND (key, sequence) > (?, ?) ORDER BY key, sequence LIMIT ?"
         }
     };
+    let (from_key, from_sequence) = &step.from;
+    prepare(db, sql)?
+        .query_map(params![&*step.kind, from_key, from_sequence, step.limit], |row| {
+            Ok(Entry {
+                key: row.get(0)?,
+                sequence: row.get(1)?,
+                committed_at: row.get(2)?,
+                expires_at: row.get(3)?,
+            })
+        })?
+        .collect()
+}
+
+/// Makes each entry of one page expire `step.keep` after its commit, if that moves its expiry in the step's
+/// direction.
+pub(super) fn correct(db: &Connection, step: &ExpiryStep, now: i64) -> Result<Corrected> {
     let update =
         "UPDATE leasehold_entity_history SET expires_at = ? WHERE kind = ? AND key = ? AND sequence = ?";
-    let (from_key, from_sequence) = &step.from;
-    let entries: Vec<(String, i64, i64, i64)> = prepare(db, page)?
-        .query_map(params![&*step.kind, from_key, from_sequence, step.limit], |row| row.try_into())?
-        .collect::<Result<_>>()?;
     let mut corrected = Corrected::default();
-    for (key, sequence, committed_at, expires_at) in entries {
+    for Entry { key, sequence, committed_at, expires_at } in read_page(db, step)? {
         let new_expiry = committed_at + millis(step.keep);
-        let is_wrong = match step.direction {
+        let needs_update = match step.direction {
             Direction::Extend => expires_at < new_expiry,
             Direction::Shorten => expires_at > new_expiry,
         };
-        // An entry that has expired stays so, because the sweep may have deleted later ones. The same goes
-        // for a tombstone.
-        if is_wrong && expires_at > now {
+        // Never revive an expired entry: the sweep may have deleted later ones, which would leave a hole.
+        // This also skips the tombstones of erased histories, whose expiry is 0.
+        if needs_update && expires_at > now {
             execute(db, update, params![new_expiry, &*step.kind, key, sequence])?;
             corrected.changed += 1;
         } else if expires_at > new_expiry.max(now) {
+            // The entry expires too late, but this pass only extends.
             corrected.too_late += 1;
         }
         corrected.last = Some((key, sequence));

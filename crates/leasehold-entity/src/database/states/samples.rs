@@ -1,5 +1,7 @@
 //! Reads the rows that `Storage::check` and the check at startup compare with the user's types. Each
 //! statement reads one stretch of an index, so its cost does not grow with the tables.
+//!
+//! A *kind* is all entities of one type. [`Database::query`] explains the SQL dialect.
 
 use super::StoredVersion;
 use crate::database::{Database, Fault, Read, Record, State, Table, columns::Columns};
@@ -9,8 +11,8 @@ use std::sync::Arc;
 /// A message, timer, task or result.
 pub(crate) struct WaitingRow {
     pub(crate) id: i64,
-    /// Whether the row is of the kind that was asked for, and is neither a dead letter nor a revived alarm,
-    /// whose body no turn reads.
+    /// Whether the row should be checked. That excludes rows of other kinds, dead letters and revived alarms,
+    /// because no handler of this kind reads their bodies.
     pub(crate) is_wanted: bool,
     pub(crate) key: String,
     /// The kind of a task that has no result yet.
@@ -22,8 +24,9 @@ pub(crate) struct WaitingRow {
     pub(crate) body: String,
 }
 
-/// A statement that returns the columns of a [`WaitingRow`].
-macro_rules! rows {
+/// Builds a statement that returns the columns of a [`WaitingRow`]. `$body` is the expression for the body,
+/// and `$rest` is everything from `FROM` on.
+macro_rules! select_rows {
     ($body:literal, $rest:literal) => {
         concat!(
             "SELECT id, CAST(CASE WHEN kind = $1 AND due_at IS NOT NULL AND (name IS NULL OR name <> '') THEN 1 ELSE 0 END AS bigint),
@@ -55,9 +58,10 @@ pub(crate) async fn read_states(
     let kind = Arc::<str>::from(kind);
     let reads = listed.iter().map(|state| Read::whole(kind.clone(), state.key.as_str().into(), Table::State));
     let mut states = Vec::new();
-    for (listed, record) in listed.iter().zip(database.read(reads.collect()).await?) {
+    let records = database.read(reads.collect()).await?;
+    for (entry, record) in listed.iter().zip(records) {
         if let Some(Record::State(state)) = record {
-            states.push((listed.key.clone(), state));
+            states.push((entry.key.clone(), state));
         }
     }
     Ok(states)
@@ -70,17 +74,17 @@ pub(crate) async fn list_first_rows(
     kind: &str,
     limit: usize,
 ) -> Result<Vec<WaitingRow>, Fault> {
-    const MAILBOXES: &str = rows!(
+    const MAILBOXES: &str = select_rows!(
         "substr(body, 1, 100)",
         " FROM @message @indexed_by(message_mailbox) WHERE kind = $1 AND name IS NULL AND due_at IS NOT NULL
         ORDER BY slot, key, id LIMIT (SELECT CAST($2 AS bigint))"
     );
-    const OF_FIRST_KEYS: &str = rows!(
+    const OF_FIRST_KEYS: &str = select_rows!(
         "substr(body, 1, 100)",
         " FROM @message @indexed_by(message_name) WHERE kind = $1 AND name IS NOT NULL
         ORDER BY key, name LIMIT (SELECT CAST($2 AS bigint))"
     );
-    const NEXT_DUE: &str = rows!(
+    const NEXT_DUE: &str = select_rows!(
         "substr(body, 1, 100)",
         " FROM @message @indexed_by(message_due) WHERE kind = $1 AND (task IS NULL) = (SELECT $3 = 'timer') AND name IS NOT NULL
         AND due_at >= @epoch ORDER BY due_at LIMIT (SELECT CAST($2 AS bigint))"
@@ -88,24 +92,25 @@ pub(crate) async fn list_first_rows(
     let limit = limit.to_string();
     let mut rows = database.query(MAILBOXES, &[kind, &limit]).await?;
     rows.extend(database.query(OF_FIRST_KEYS, &[kind, &limit]).await?);
-    for sort in ["timer", "task"] {
-        rows.extend(database.query(NEXT_DUE, &[kind, &limit, sort]).await?);
+    for row_type in ["timer", "task"] {
+        rows.extend(database.query(NEXT_DUE, &[kind, &limit, row_type]).await?);
     }
-    waiting_rows(rows)
+    parse_rows(rows)
 }
 
-/// Lists the rows of all kinds after the id `after`, without their bodies. No index has all rows of one kind.
+/// Lists the rows after the id `after`, without their bodies. No index has all rows of one kind, so this
+/// returns those of other kinds too, with `is_wanted` unset.
 pub(crate) async fn list_rows(
     database: &dyn Database,
     kind: &str,
     after: i64,
     limit: usize,
 ) -> Result<Vec<WaitingRow>, Fault> {
-    const BY_ID: &str = rows!(
+    const BY_ID: &str = select_rows!(
         "CAST('' AS text)",
         " FROM @message WHERE id > CAST($2 AS bigint) ORDER BY id LIMIT (SELECT CAST($3 AS bigint))"
     );
-    waiting_rows(database.query(BY_ID, &[kind, &after.to_string(), &limit.to_string()]).await?)
+    parse_rows(database.query(BY_ID, &[kind, &after.to_string(), &limit.to_string()]).await?)
 }
 
 /// Reads the listed rows that still wait, with their whole bodies.
@@ -114,15 +119,15 @@ pub(crate) async fn read_rows(
     kind: &str,
     listed: &[WaitingRow],
 ) -> Result<Vec<WaitingRow>, Fault> {
-    const READ: &str = rows!("body", " FROM @message WHERE id = @each($2)");
+    const READ: &str = select_rows!("body", " FROM @message WHERE id = @each($2)");
     let ids: Vec<_> = listed.iter().map(|row| row.id).collect();
-    let mut rows = waiting_rows(database.query(READ, &[kind, &json!(ids).to_string()]).await?)?;
+    let mut rows = parse_rows(database.query(READ, &[kind, &json!(ids).to_string()]).await?)?;
     rows.retain(|row| row.is_wanted);
     rows.sort_by_key(|row| row.id);
     Ok(rows)
 }
 
-fn waiting_rows(rows: Vec<Vec<String>>) -> Result<Vec<WaitingRow>, Fault> {
+fn parse_rows(rows: Vec<Vec<String>>) -> Result<Vec<WaitingRow>, Fault> {
     Columns::read_all(rows, |row| WaitingRow {
         id: row.get(),
         is_wanted: row.get::<i64>() == 1,

@@ -26,10 +26,11 @@ impl Cause {
     }
 }
 
+/// Replaces the key, ids and numbers in `error` with placeholders, and cuts it to [`COMPARED_BYTES`].
 fn pattern(error: &str, key: &str) -> String {
-    let mut pattern = error_pattern(error, key);
-    pattern.truncate(pattern.floor_char_boundary(COMPARED_BYTES));
-    pattern
+    let mut text = error_pattern(error, key);
+    text.truncate(text.floor_char_boundary(COMPARED_BYTES));
+    text
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The checks that `leasehold doctor` runs on a database of entities.
 
-use super::{Admin, Error, Result, unchanged};
+use super::{Admin, Error, Result, read_error};
 use crate::{
     StorageError,
     database::{self, waits},
@@ -24,7 +24,8 @@ impl Admin {
         })
     }
 
-    /// Fails unless an installation has had its effect. PostgreSQL only warns if it leaves an upgrade out.
+    /// Fails unless a migration has taken effect. This needs a check, because the script for PostgreSQL only
+    /// warns when it has to skip the upgrade.
     pub async fn need_upgraded_tables(&self) -> Result<()> {
         if self.has_current_tables().await? {
             return Ok(());
@@ -49,6 +50,7 @@ impl Admin {
         Ok(findings)
     }
 
+    /// Checks for outdated tables, a missing index and unfinished renamings.
     async fn diagnose_tables(&self) -> Result<Vec<Finding>> {
         let mut findings = Vec::new();
         if !self.has_current_tables().await? {
@@ -56,7 +58,7 @@ impl Admin {
                 reads down. Run `leasehold doctor --migrate --database URL` as their owner.";
             findings.push(finding(Warning, "old-tables", text));
         }
-        if !database::has_receipt_index(&*self.database).await.map_err(unchanged)? {
+        if !database::has_receipt_index(&*self.database).await.map_err(read_error)? {
             let table = self.database.table("receipt");
             let text = format!(
                 "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
@@ -67,6 +69,7 @@ impl Admin {
         let kinds = self.kinds().await?;
         let mut commands: Vec<_> =
             kinds.iter().filter_map(|kind| database::rename::unfinished_command(&kind.group)).collect();
+        // Both the old and the new name of a kind carry the command, so remove duplicates.
         commands.sort_unstable();
         commands.dedup();
         for command in commands {
@@ -78,6 +81,7 @@ impl Admin {
         Ok(findings)
     }
 
+    /// Checks indexes, logical replication, the role's access and durability.
     async fn diagnose_postgres(&self) -> Result<Vec<Finding>> {
         let tables = self.tables();
         let mut findings = Vec::new();
@@ -95,7 +99,7 @@ impl Admin {
             );
             findings.push(finding(Warning, "unpublished-tables", &text));
         }
-        for table in tables.with_lost_identity().await? {
+        for table in tables.tables_without_replica_identity().await? {
             let text = format!(
                 "The table {table} has lost its replica identity, so commits fail while it is published. Run this as its owner: \
                 ALTER TABLE {table} REPLICA IDENTITY DEFAULT"
@@ -110,7 +114,7 @@ impl Admin {
             findings.push(finding(Danger, "rights-missing", &text));
         }
         #[cfg(feature = "postgres")]
-        for table in tables.with_hidden_rows().await? {
+        for table in tables.tables_with_hidden_rows().await? {
             let text = format!(
                 "Row security may hide rows of {table} from this role, so the work that needs them fails. Give the role a policy \
                 with `USING (true)`, and no restrictive one."
@@ -124,8 +128,10 @@ impl Admin {
         Ok(findings)
     }
 
+    /// Reports each kind of entities whose due work has waited for more than [`LONG_WAIT`].
     async fn diagnose_waits(&self) -> Vec<Finding> {
-        // A role without the rights has its finding already.
+        // Ignore a failure. The query fails for a role that lacks rights, which `diagnose_postgres` has
+        // reported.
         let waits = waits::of_all_kinds(&*self.database).await.unwrap_or_default();
         let mut findings = Vec::new();
         for wait in waits.iter().filter(|wait| wait.of_turn > LONG_WAIT) {

@@ -1,6 +1,7 @@
-//! Groups the failures of a kind by their causes.
+//! Implements `leasehold entity failures`, which groups the failures of a kind (a type of entity) by cause.
+//! It covers work that is still being retried, and *dead letters*, which no longer are.
 
-use super::{Admin, Filter, Result, Work, cause::Cause, check_key, repairs::SEARCHED_AT_ONCE};
+use super::{Admin, Filter, Result, Work, cause::Cause, check_key, repairs::SEARCH_PAGE_ROWS};
 use crate::database::admin::{
     backlog::earlier,
     work::{KeyRange, Search, Source},
@@ -9,7 +10,7 @@ use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// The number of examples for each group, which fit on one screen.
-const EXAMPLES: usize = 20;
+const MAX_EXAMPLES: usize = 20;
 
 /// The failing work and the dead letters of a kind.
 #[derive(Debug, Serialize)]
@@ -28,6 +29,7 @@ pub struct Group {
     /// letter.
     #[serde(rename = "group")]
     pub id: String,
+    /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
     /// The variant of the protocol, or the kind of a task.
     pub variant: Option<String>,
@@ -62,6 +64,7 @@ impl Group {
         self.failing + self.dead_letters
     }
 
+    /// Counts `work`, and keeps it as an example if it is among the oldest.
     fn add(&mut self, work: Work) {
         if work.is_dead {
             self.dead_letters += 1;
@@ -69,16 +72,18 @@ impl Group {
             self.failing += 1;
         }
         self.since_at_ms = earlier(self.since_at_ms, work.since_at_ms);
+        // Work without a time sorts last.
         let since = |work: &Work| work.since_at_ms.unwrap_or(i64::MAX);
-        let place = self.examples.partition_point(|example| since(example) <= since(&work));
-        self.examples.insert(place, work);
-        self.examples.truncate(EXAMPLES);
+        let index = self.examples.partition_point(|example| since(example) <= since(&work));
+        self.examples.insert(index, work);
+        self.examples.truncate(MAX_EXAMPLES);
     }
 }
 
 impl Admin {
-    /// Reads up to `most_rows` dead letters, and as many failing rows, failing alarms and tasks that are put
-    /// off. It reads them one after the other, so work that changes meanwhile can be missed or counted twice.
+    /// Groups the failures that `filter` selects. Reads up to `most_rows` each of failing rows, postponed
+    /// tasks, failing alarms and dead letters. The reads share no snapshot, so work that changes meanwhile
+    /// can be missed or counted twice.
     pub async fn failures(
         &self,
         kind: &str,
@@ -95,13 +100,14 @@ impl Admin {
         for source in [Source::Failing, Source::PutOffTasks, Source::FailingAlarms, Source::DeadLetters] {
             let mut search = Search::new(self.tables(), kind, keys.clone(), source);
             while search.examined < most_rows {
-                let limit = (most_rows - search.examined).min(SEARCHED_AT_ONCE as u64) as usize;
+                let limit = (most_rows - search.examined).min(SEARCH_PAGE_ROWS as u64) as usize;
                 let Some(page) = search.next(limit).await? else { break };
                 for work in page.into_iter().filter(|work| work.has_failed() && filter.selects(work)) {
                     let cause = Cause::of(&work);
                     groups.entry(cause.id.clone()).or_insert_with(|| Group::new(cause, &work)).add(work);
                 }
             }
+            // Ask for one more row, to learn whether `most_rows` has cut the search short.
             let has_more = search.next(1).await?.is_some();
             is_partial |= has_more || search.is_partial;
         }

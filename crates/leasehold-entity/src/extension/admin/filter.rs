@@ -19,6 +19,7 @@ pub struct Filter {
     /// The minimum age. It and `newer_than` count from [`Work::since_at_ms`], by the clock of the database.
     /// Work without that time meets neither.
     pub older_than: Option<Duration>,
+    /// The maximum age, exclusive.
     pub newer_than: Option<Duration>,
     /// The id of a [`Group`](super::Group).
     pub group: Option<String>,
@@ -31,16 +32,29 @@ impl Filter {
         *self == Self::default()
     }
 
+    /// Whether `work` meets all conditions.
     pub(super) fn selects(&self, work: &Work) -> bool {
-        let Self { prefix, trigger, variant, name, error, older_than, newer_than, group } = self;
-        let has_error = |part: &String| work.error.as_ref().is_some_and(|error| error.contains(part));
-        prefix.as_ref().is_none_or(|prefix| work.key.starts_with(prefix))
-            && trigger.as_ref().is_none_or(|trigger| work.trigger == *trigger)
-            && (variant.is_none() || work.variant == *variant)
-            && (name.is_none() || work.name == *name)
-            && error.as_ref().is_none_or(has_error)
-            && older_than.is_none_or(|least| work.age().is_some_and(|age| age >= least))
-            && newer_than.is_none_or(|most| work.age().is_some_and(|age| age < most))
-            && group.as_ref().is_none_or(|group| Cause::of(work).id == *group)
+        self.prefix.as_ref().is_none_or(|prefix| work.key.starts_with(prefix))
+            && self.matches_type(work)
+            && self.matches_error(work)
+            && self.matches_age(work)
+            && self.group.as_ref().is_none_or(|group| Cause::of(work).id == *group)
+    }
+
+    fn matches_type(&self, work: &Work) -> bool {
+        self.trigger.as_ref().is_none_or(|trigger| work.trigger == *trigger)
+            && (self.variant.is_none() || work.variant == self.variant)
+            && (self.name.is_none() || work.name == self.name)
+    }
+
+    fn matches_error(&self, work: &Work) -> bool {
+        let Some(substring) = &self.error else { return true };
+        work.error.as_ref().is_some_and(|error| error.contains(substring))
+    }
+
+    fn matches_age(&self, work: &Work) -> bool {
+        let Some(age) = work.age() else { return self.older_than.is_none() && self.newer_than.is_none() };
+        self.older_than.is_none_or(|min_age| age >= min_age)
+            && self.newer_than.is_none_or(|max_age| age < max_age)
     }
 }

@@ -1,7 +1,8 @@
-//! Renames a kind in all tables.
+//! Renames a kind (a type of entity) in all tables.
 //!
-//! The new name is marked first, and loses its mark first. So the two rows of `assignment` tell a repetition
-//! where to go on.
+//! The table `assignment` names the *group* of shards that serves each kind. During a renaming, the rows of
+//! both names carry a *mark* in that column, so that no replica serves them. The new name is marked first,
+//! and loses its mark first. So after an interruption, the two rows show where to resume.
 
 use super::{Admin, Error, Result};
 use crate::{
@@ -23,17 +24,24 @@ pub struct Renamed {
     pub messages: usize,
 }
 
+/// A kind's row in the table `assignment`.
+struct Assignment {
+    /// The name of the group. During a renaming, it begins with the mark.
+    group: String,
+    shard_count: u32,
+}
+
 impl Admin {
     /// Fails if the group of a kind has replicas in this store, or is unknown there. A kind that is being
     /// renamed passes, because they cannot serve it.
     pub async fn need_unserved(&self, kind: &str, store: &StoreHandle) -> Result<()> {
-        let Some([group, count]) = self.group(kind).await? else { return Ok(()) };
+        let Some(Assignment { group, shard_count }) = self.assignment(kind).await? else { return Ok(()) };
         if unfinished_command(&group).is_some() {
             return Ok(());
         }
-        let layout = Layout::new(&group, count.parse().unwrap_or_default())
-            .map_err(|error| Error::Unavailable(error.to_string()))?;
-        if !layout.check(store.shared()).await.map_err(|error| Error::Unavailable(error.to_string()))? {
+        let layout = Layout::new(&group, shard_count).map_err(unavailable)?;
+        let is_known = layout.check(store.shared()).await.map_err(unavailable)?;
+        if !is_known {
             return Err(Error::Usage(format!(
                 "this store does not know the group `{group}`, so it cannot tell whether `{kind}` is served: name the store of its replicas, or add --force"
             )));
@@ -43,7 +51,7 @@ impl Admin {
             Ok(true) => Err(Error::Usage(format!(
                 "the group `{group}` still serves the kind `{kind}`, and all its calls would fail: stop its replicas, or add --force"
             ))),
-            Err(error) => Err(Error::Unavailable(error.to_string())),
+            Err(error) => Err(unavailable(error)),
         }
     }
 
@@ -51,17 +59,20 @@ impl Admin {
     /// nothing from the start on. After an error, no replica serves either name until a repetition has
     /// succeeded. A repetition after a success moves the messages that were sent to the old name since.
     pub async fn rename(&self, old: &str, new: &str) -> Result<Renamed> {
-        check_name("kind", old).and_then(|()| check_name("new kind", new)).map_err(Error::Usage)?;
+        check_name("kind", old).map_err(Error::Usage)?;
+        check_name("new kind", new).map_err(Error::Usage)?;
         if new == CHECKPOINT || old == CHECKPOINT {
             return Err(Error::Usage(format!("the kind `{CHECKPOINT}` is reserved for checkpoints")));
-        } else if new == old {
+        }
+        if new == old {
             return Err(Error::Usage("the two names are the same".into()));
         }
         let renaming = Renaming { database: &*self.database, old, new };
-        if self.group(old).await?.is_none()
-            && let Some([group, _]) = self.group(new).await?
+        if self.assignment(old).await?.is_none()
+            && let Some(Assignment { group, .. }) = self.assignment(new).await?
             && unfinished_command(&group).is_none()
         {
+            // An earlier run has finished, so only late messages can be left.
             return Ok(Renamed { states: 0, messages: renaming.move_messages().await? });
         }
         let group = self.mark_both_names(&renaming).await?;
@@ -71,17 +82,20 @@ impl Admin {
         })
     }
 
-    async fn group(&self, kind: &str) -> Result<Option<[String; 2]>> {
-        group_of(&*self.database, kind).await.map_err(super::unchanged)
+    async fn assignment(&self, kind: &str) -> Result<Option<Assignment>> {
+        let row = group_of(&*self.database, kind).await.map_err(super::read_error)?;
+        // An unreadable count becomes 0, which `Layout::new` rejects.
+        Ok(row.map(|[group, shards]| Assignment { group, shard_count: shards.parse().unwrap_or_default() }))
     }
 
     /// Marks the new name and then the old one, and returns the group of the kind.
     async fn mark_both_names(&self, renaming: &Renaming<'_>) -> Result<Layout> {
         let Renaming { old, new, .. } = *renaming;
         let mark = format!("{} ", renaming.mark());
-        // A replica can give the kind to another group at any time before it is marked.
+        // Loop until the mark is read back. A replica can assign the kind to another group at any time before
+        // that, and `mark_old_name` then has no effect.
         loop {
-            let Some([group, count]) = self.group(old).await? else {
+            let Some(Assignment { group, shard_count }) = self.assignment(old).await? else {
                 renaming.release(new).await?;
                 return Err(Error::Usage(format!(
                     "{} has no entities of the kind `{old}`; `leasehold entity kinds` lists those that it has",
@@ -89,8 +103,7 @@ impl Admin {
                 )));
             };
             if let Some(name) = group.strip_prefix(&mark) {
-                let layout = Layout::new(name, count.parse().unwrap_or_default());
-                return layout.map_err(|error| Error::Unavailable(error.to_string()));
+                return Layout::new(name, shard_count).map_err(unavailable);
             }
             if let Some(command) = unfinished_command(&group) {
                 renaming.release(new).await?;
@@ -98,11 +111,13 @@ impl Admin {
                     "the kind `{old}` is being renamed: first finish `{command}`"
                 )));
             }
-            // States without an assignment are left by changes in plain SQL.
-            if self.keys(new, "", "", 1).await?.is_empty() {
+            // Manual SQL can leave states without an assignment. The name then counts as taken too.
+            let has_states = !self.keys(new, "", "", 1).await?.is_empty();
+            if !has_states {
                 renaming.reserve_new_name().await?;
             }
-            if self.group(new).await?.is_none_or(|[group, _]| group != renaming.mark()) {
+            let is_reserved = self.assignment(new).await?.is_some_and(|row| row.group == renaming.mark());
+            if !is_reserved {
                 return Err(Error::Usage(format!(
                     "the kind `{new}` exists already, and kinds cannot be merged: choose another name, or first rename `{new}`"
                 )));
@@ -111,6 +126,7 @@ impl Admin {
         }
     }
 
+    /// Stops the commits of the old name, moves all its rows, and removes both marks.
     async fn move_rows(&self, renaming: &Renaming<'_>, group: &Layout) -> Result<Renamed> {
         renaming.fence().await?;
         let states = renaming.move_states().await?;
@@ -124,8 +140,12 @@ impl Admin {
         renaming.move_small_tables().await?;
         self.database.assign(renaming.new, group, Some(&renaming.mark())).await?;
         renaming.release(renaming.old).await?;
-        // Until now, senders could still find the old name.
+        // Move the messages once more, because senders could use the old name until now.
         messages += renaming.move_messages().await?;
         Ok(Renamed { states, messages })
     }
+}
+
+fn unavailable(error: impl ToString) -> Error {
+    Error::Unavailable(error.to_string())
 }

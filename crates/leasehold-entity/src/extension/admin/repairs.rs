@@ -1,7 +1,10 @@
 //! Lists, revives, retries, drops or sets aside stored work, while replicas keep serving it.
 //!
-//! An owner may have read a row before. But its commit cannot handle or change one that is gone or set aside,
-//! and it drops the run of such a task within seconds.
+//! To *set a row aside* makes it a *dead letter*, which is kept but no longer delivered. To *revive* it
+//! undoes that.
+//!
+//! A replica may already have read a row that is changed here. That is safe: its commit cannot handle or
+//! update a row that is gone or set aside, and it cancels such a task within seconds.
 
 use super::{Admin, Filter, Message, Result, Work, check_key};
 use crate::database::admin::{
@@ -13,7 +16,7 @@ use std::collections::VecDeque;
 
 /// How many rows a search with a filter reads at once. They come without their bodies, so each has under
 /// 2 KiB.
-pub(super) const SEARCHED_AT_ONCE: usize = 1000;
+pub(super) const SEARCH_PAGE_ROWS: usize = 1000;
 
 /// Selects all work of a kind, or only the work with the given key or id.
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +91,7 @@ pub struct Progress {
 #[allow(missing_debug_implementations, reason = "only the program has one")]
 pub struct Pages<'a> {
     tables: Tables<'a>,
-    which: Selection<'a>,
+    selection: Selection<'a>,
     action: Action,
     options: Options,
     limit: usize,
@@ -98,9 +101,9 @@ pub struct Pages<'a> {
     ids: VecDeque<i64>,
     /// The tasks that a search has selected to be set aside. They have a statement of their own.
     task_ids: VecDeque<i64>,
-    /// The selected alarms. The keys of one run are neighbours among the failing alarms, so one statement can
-    /// retry them.
-    alarm_runs: VecDeque<Vec<String>>,
+    /// The keys of the selected alarms, in ranges that are never empty. The keys of a range are adjacent
+    /// among the failing alarms, so one statement can retry them.
+    alarm_ranges: VecDeque<Vec<String>>,
     /// The latest key of which a dead message was not selected.
     key_with_dead_letter: Option<String>,
     progress: Progress,
@@ -109,27 +112,28 @@ pub struct Pages<'a> {
 impl Pages<'_> {
     /// Takes the next step, or returns `None` at the end. A page can be empty although more follow.
     pub async fn next(&mut self) -> Result<Option<Page>> {
-        if let Some(key) = self.which.key {
+        if let Some(key) = self.selection.key {
             check_key(key)?;
         }
-        if self.ids.is_empty() && self.task_ids.is_empty() && self.alarm_runs.is_empty() {
+        if self.ids.is_empty() && self.task_ids.is_empty() && self.alarm_ranges.is_empty() {
             let Some(found) = self.search().await? else { return Ok(None) };
             self.select(found);
         }
         let mut page = Page::default();
         if self.options.is_dry_run {
-            let alarms: usize = self.alarm_runs.drain(..).map(|run| run.len()).sum();
+            let alarms: usize = self.alarm_ranges.drain(..).map(|range| range.len()).sum();
             self.progress.changed += (self.ids.len() + self.task_ids.len() + alarms) as u64;
             self.ids.clear();
             self.task_ids.clear();
         } else if !self.ids.is_empty() {
             let ids = take_first(&mut self.ids, self.limit);
-            page.rows = self.tables.apply(self.operation(), self.which.kind, &ids).await?;
+            page.rows = self.tables.apply(self.operation(), self.selection.kind, &ids).await?;
         } else if !self.task_ids.is_empty() {
             let ids = take_first(&mut self.task_ids, self.limit);
-            page.rows = self.tables.apply(Operation::SetAsideTasks, self.which.kind, &ids).await?;
-        } else if let Some(run) = self.alarm_runs.pop_front() {
-            page.alarms = self.tables.retry_alarms(self.which.kind, &run[0], &run[run.len() - 1]).await?;
+            page.rows = self.tables.apply(Operation::SetAsideTasks, self.selection.kind, &ids).await?;
+        } else if let Some(range) = self.alarm_ranges.pop_front() {
+            page.alarms =
+                self.tables.retry_alarms(self.selection.kind, &range[0], &range[range.len() - 1]).await?;
         }
         self.progress.changed += (page.rows.len() + page.alarms.len()) as u64;
         Ok(Some(page))
@@ -140,9 +144,10 @@ impl Pages<'_> {
         self.progress
     }
 
+    /// Returns the next page of candidates, or `None` when all searches have ended.
     async fn search(&mut self) -> Result<Option<Vec<Work>>> {
-        // A filter may select few of many rows.
-        let limit = if self.options.filter.is_empty() { self.limit } else { SEARCHED_AT_ONCE };
+        // A filter may select few of many rows, so read larger pages with one.
+        let limit = if self.options.filter.is_empty() { self.limit } else { SEARCH_PAGE_ROWS };
         while let Some(search) = self.searches.front_mut() {
             let examined_before = search.examined;
             let found = search.next(limit).await?;
@@ -156,27 +161,39 @@ impl Pages<'_> {
         Ok(None)
     }
 
+    /// Queues those of the `found` rows and alarms that the action takes.
     fn select(&mut self, found: Vec<Work>) {
-        let spares_results = self.action == Action::SetAside && self.which.id.is_none();
-        let mut run = Vec::new();
+        // A task can finish before it is set aside. Its result then has the same id, and must be left alone
+        // unless the operator has named that id.
+        let spares_results = self.action == Action::SetAside && self.selection.id.is_none();
+        let mut alarm_range = Vec::new();
         for work in found {
             let is_selected = self.decide(&work);
-            match work.id {
-                Some(id) if is_selected && spares_results && work.trigger == "task" => {
-                    self.task_ids.push_back(id);
+            let Some(id) = work.id else {
+                // Only alarms have no id. One that is not selected ends the current range.
+                if is_selected {
+                    alarm_range.push(work.key);
+                } else if !alarm_range.is_empty() {
+                    self.alarm_ranges.push_back(std::mem::take(&mut alarm_range));
                 }
-                Some(id) if is_selected => self.ids.push_back(id),
-                None if is_selected => run.push(work.key),
-                None if !run.is_empty() => self.alarm_runs.push_back(std::mem::take(&mut run)),
-                _ => {}
+                continue;
+            };
+            if !is_selected {
+                continue;
+            }
+            if spares_results && work.trigger == "task" {
+                self.task_ids.push_back(id);
+            } else {
+                self.ids.push_back(id);
             }
         }
-        if !run.is_empty() {
-            self.alarm_runs.push_back(run);
+        if !alarm_range.is_empty() {
+            self.alarm_ranges.push_back(alarm_range);
         }
     }
 
-    /// Whether the action takes this work. The dead letters of a key must come in their order.
+    /// Returns whether the action takes this work, and counts the messages that would overtake a dead letter.
+    /// To detect those, it must be called for the dead letters of a key in order.
     fn decide(&mut self, work: &Work) -> bool {
         if !self.applies_to(work) {
             return false;
@@ -197,17 +214,19 @@ impl Pages<'_> {
             self.progress.held_back += 1;
             return false;
         }
-        self.progress.overtaking += u64::from(overtakes);
+        if overtakes {
+            self.progress.overtaking += 1;
+        }
         true
     }
 
     /// Whether the action can apply to this work. The statement of the operation checks this again, under the
     /// lock of the row.
     const fn applies_to(&self, work: &Work) -> bool {
-        let has_id = self.which.id.is_some();
+        let has_id = self.selection.id.is_some();
         match self.action {
             Action::List => work.is_dead,
-            Action::Revive => work.is_dead || has_id && work.failures > 0,
+            Action::Revive => work.is_dead || (has_id && work.failures > 0),
             Action::Drop => work.is_dead || has_id,
             Action::Retry => !work.is_dead && work.has_failed(),
             Action::SetAside => !work.is_dead,
@@ -218,7 +237,7 @@ impl Pages<'_> {
         match self.action {
             Action::List => Operation::ReadDeadLetters,
             Action::Revive => Operation::Revive,
-            Action::Drop if self.which.id.is_some() => Operation::DeleteAny,
+            Action::Drop if self.selection.id.is_some() => Operation::DeleteAny,
             Action::Drop => Operation::DeleteDeadLetters,
             Action::Retry => Operation::Retry,
             Action::SetAside => Operation::SetAside,
@@ -231,11 +250,11 @@ fn take_first(ids: &mut VecDeque<i64>, limit: usize) -> Vec<i64> {
 }
 
 /// Returns the sources in which an action looks for work.
-fn sources(which: &Selection<'_>, action: Action, scope: Scope) -> Vec<Source> {
-    if let Some(id) = which.id {
+fn sources(selection: &Selection<'_>, action: Action, scope: Scope) -> Vec<Source> {
+    if let Some(id) = selection.id {
         return vec![Source::Id(id)];
     }
-    let has_key = which.key.is_some();
+    let has_key = selection.key.is_some();
     match (action, scope) {
         (Action::List | Action::Revive | Action::Drop, _) => vec![Source::DeadLetters],
         (Action::Retry, _) => vec![Source::Failing, Source::PutOffTasks, Source::FailingAlarms],
@@ -268,14 +287,14 @@ impl Admin {
         let search = |source| Search::new(tables, which.kind, keys.clone(), source);
         Pages {
             tables,
-            which: *which,
+            selection: *which,
             action,
             searches: sources(which, action, options.scope).into_iter().map(search).collect(),
             options,
             limit: limit.max(1),
             ids: VecDeque::new(),
             task_ids: VecDeque::new(),
-            alarm_runs: VecDeque::new(),
+            alarm_ranges: VecDeque::new(),
             key_with_dead_letter: None,
             progress: Progress::default(),
         }

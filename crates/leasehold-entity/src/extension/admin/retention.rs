@@ -1,10 +1,13 @@
 //! Implements `leasehold entity keep-history`, which applies a new retention time to the stored history
 //! entries of a kind.
+//!
+//! This *correction* makes one pass that extends expiries and, if allowed, one that shortens them. Each pass
+//! runs in small steps, while replicas keep serving.
 
-use super::{Admin, Error, Result, unchanged};
+use super::{Admin, Error, Result, read_error};
 use crate::database::{
     Fault, FaultKind, millis,
-    retention::{Corrected, Direction, EntryPosition, ExpiryStep, lifetimes},
+    retention::{Corrected, Direction, EntryPosition, ExpiryStep, Lifetime, lifetimes},
     retry_pauses,
 };
 use serde::Serialize;
@@ -13,9 +16,9 @@ use tokio::time::{Instant, sleep};
 
 /// How many entries one step visits. Commits that append entries wait for it, so it must take only
 /// milliseconds.
-const STEP: u32 = 500;
-/// How often a step is tried. It gives way to a slow commit, and may be repeated.
-const TRIES: u32 = 8;
+const ENTRIES_PER_STEP: u32 = 500;
+/// How often a step is tried. A step fails if it would have to wait for a slow commit, and is safe to repeat.
+const MAX_ATTEMPTS: u32 = 8;
 
 /// Whether a correction may make entries expire sooner, which deletes those that are older than the new time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +47,25 @@ pub struct RetentionPreview {
     pub kept_longer: u64,
 }
 
+impl RetentionPreview {
+    /// Counts what a retention time of `keep_ms` would do to one entry.
+    fn count_entry(&mut self, entry: &Lifetime, keep_ms: i64, shortening: Shortening) {
+        // An entry that has expired is never changed.
+        let Some(current_ms) = entry.kept_ms else { return };
+        match current_ms.cmp(&keep_ms) {
+            Ordering::Equal => {}
+            Ordering::Less => self.would_extend += 1,
+            Ordering::Greater if shortening == Shortening::Forbidden => self.kept_longer += 1,
+            Ordering::Greater => {
+                self.would_shorten += 1;
+                if entry.age_ms >= keep_ms {
+                    self.would_delete += 1;
+                }
+            }
+        }
+    }
+}
+
 impl Admin {
     /// Counts what [`keep_history`](Self::keep_history) would change. It only reads.
     pub async fn preview_retention(
@@ -52,26 +74,19 @@ impl Admin {
         keep: Duration,
         shortening: Shortening,
     ) -> Result<RetentionPreview> {
-        self.layout(kind).await?;
+        self.require_kind(kind).await?;
         self.need_current_tables().await?;
         let keep_ms = millis(keep);
         let mut preview = RetentionPreview::default();
         let mut position = EntryPosition::default();
         loop {
-            let page = lifetimes(&*self.database, kind, &position, STEP).await.map_err(unchanged)?;
+            let page =
+                lifetimes(&*self.database, kind, &position, ENTRIES_PER_STEP).await.map_err(read_error)?;
             if page.is_empty() {
                 return Ok(preview);
             }
             for entry in page {
-                match (entry.kept_ms.map(|kept_ms| kept_ms.cmp(&keep_ms)), shortening) {
-                    (None | Some(Ordering::Equal), _) => {}
-                    (Some(Ordering::Less), _) => preview.would_extend += 1,
-                    (Some(Ordering::Greater), Shortening::Forbidden) => preview.kept_longer += 1,
-                    (Some(Ordering::Greater), Shortening::Allowed) => {
-                        preview.would_shorten += 1;
-                        preview.would_delete += u64::from(entry.age_ms >= keep_ms);
-                    }
-                }
+                preview.count_entry(&entry, keep_ms, shortening);
                 position = entry.position;
             }
         }
@@ -86,7 +101,7 @@ impl Admin {
         shortening: Shortening,
         mut on_step: impl FnMut(Retention),
     ) -> Result<Retention> {
-        self.layout(kind).await?;
+        self.require_kind(kind).await?;
         self.need_current_tables().await?;
         let passes: &[Direction] = match shortening {
             Shortening::Allowed => &[Direction::Extend, Direction::Shorten],
@@ -97,9 +112,9 @@ impl Admin {
             let mut position = Some(direction.start());
             while let Some(from) = position {
                 let began = Instant::now();
-                let step = ExpiryStep { kind: kind.into(), keep, direction, from, limit: STEP };
+                let step = ExpiryStep { kind: kind.into(), keep, direction, from, limit: ENTRIES_PER_STEP };
                 let corrected =
-                    self.correct_expiries(step).await.map_err(|fault| interrupted(&fault, total))?;
+                    self.correct_expiries(step).await.map_err(|fault| interruption_error(&fault, total))?;
                 match direction {
                     Direction::Extend => total.extended += corrected.changed,
                     Direction::Shorten => total.shortened += corrected.changed,
@@ -109,19 +124,22 @@ impl Admin {
                 }
                 on_step(total);
                 position = corrected.last;
-                // Commits get at least half of the time.
+                // Pause for as long as the step took, to leave commits at least half of the database's time.
                 sleep(began.elapsed()).await;
             }
         }
         Ok(total)
     }
 
+    /// Runs one step, and retries it after failures that have changed nothing.
     async fn correct_expiries(&self, step: ExpiryStep) -> std::result::Result<Corrected, Fault> {
         let mut pauses = retry_pauses();
-        let mut tries = 1;
+        let mut attempts = 1;
         loop {
             match self.database.correct_expiries(step.clone()).await {
-                Err(fault) if fault.kind == FaultKind::Unavailable && tries < TRIES => tries += 1,
+                Err(fault) if fault.kind == FaultKind::Unavailable && attempts < MAX_ATTEMPTS => {
+                    attempts += 1;
+                }
                 answer => return answer,
             }
             sleep(pauses.next_delay()).await;
@@ -129,7 +147,8 @@ impl Admin {
     }
 }
 
-fn interrupted(fault: &Fault, total: Retention) -> Error {
+/// Converts the failure of a step. The result is `Unavailable` only if the whole command has changed nothing.
+fn interruption_error(fault: &Fault, total: Retention) -> Error {
     let changed = total.extended + total.shortened;
     if changed == 0 && fault.kind != FaultKind::Unknown {
         return Error::Unavailable(fault.why.clone());

@@ -15,6 +15,7 @@ pub struct StuckKeys {
 }
 
 impl Admin {
+    /// Counts the waiting work and the dead letters of a kind of entities.
     pub async fn backlog(&self, kind: &str) -> Result<Backlog> {
         Ok(self.tables().backlog(kind).await?)
     }
@@ -44,9 +45,10 @@ impl Admin {
             }
         }
         match order {
-            Order::Failures => keys.sort_by_key(|key| Reverse(key.failures)),
-            Order::Oldest => keys.sort_by_key(|key| key.since_ms.unwrap_or(i64::MAX)),
-            Order::Most => keys.sort_by_key(|key| Reverse(key.waiting)),
+            Order::Failures => keys.sort_by_key(|stuck| Reverse(stuck.failures)),
+            // Keys without a time sort last.
+            Order::Oldest => keys.sort_by_key(|stuck| stuck.since_ms.unwrap_or(i64::MAX)),
+            Order::Most => keys.sort_by_key(|stuck| Reverse(stuck.waiting)),
         }
         let has_more = keys.len() > limit;
         keys.truncate(limit);

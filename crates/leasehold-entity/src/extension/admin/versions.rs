@@ -1,20 +1,22 @@
 //! Counts the states of a kind by their versions.
 
-use super::{Admin, Result, unchanged};
+use super::{Admin, Result, read_error};
 use crate::database::states;
 use std::collections::BTreeMap;
 
 /// How many keys one request reads. That takes a few milliseconds, however large the kind is.
-const PAGE: usize = 5000;
+const PAGE_KEYS: usize = 5000;
 
 impl Admin {
-    /// Counts the states of each version. The pages are read one after the other.
+    /// Returns the number of states for each format version. The pages share no snapshot, so the counts are
+    /// approximate while states change. Fails for an unknown kind.
     pub async fn versions(&self, kind: &str) -> Result<BTreeMap<i64, u64>> {
-        self.layout(kind).await?;
+        self.require_kind(kind).await?;
         let mut counts = BTreeMap::new();
         let mut after = String::new();
         loop {
-            let page = states::versions(&*self.database, kind, &after, PAGE).await.map_err(unchanged)?;
+            let page =
+                states::versions(&*self.database, kind, &after, PAGE_KEYS).await.map_err(read_error)?;
             if page.is_empty() {
                 return Ok(counts);
             }
